@@ -15,7 +15,7 @@ use approval_runtime::process::stop_signal;
 use approval_store::postgres::IfMissing;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::names::Principal;
-use approval_cli::private_file;
+use approval_command::{Program, files::write_private, shell};
 use approval_core::policy::file::BUILT_IN;
 use nix::unistd::geteuid;
 use tokio::{
@@ -23,11 +23,11 @@ use tokio::{
     signal::unix::{SignalKind, signal},
 };
 
-use super::{init::{STARTER_FILTER, names::{Approver, passkey_url, quoted}, templates::{self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE, Settings, TOKENS_FILE}}, open_store::OwnerStore, passkeys::print_invitation, serve::{serve, start_database, with_database}};
+use super::{init::{STARTER_FILTER, names::{Approver, passkey_url}, templates::{self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE, Settings, TOKENS_FILE}}, open_store::OwnerStore, passkeys::print_invitation, serve::{serve, start_database, with_database}};
 use crate::{config::{self, Config, PublicUrl, default_data_dir}, inbox::{self, auth::login::{LoginMethod, OneTimeLink}}};
 
 /// Rewritten at each start. Its name distinguishes a `dev` directory from an `init` one.
-pub(super) const DEV_CONFIG_FILE: &str = "dev.toml";
+const DEV_CONFIG_FILE: &str = "dev.toml";
 const BACKEND: &str = "workspace-server";
 const AGENT: &str = "coding-agent";
 const FIRST_APPROVER: &str = "alice";
@@ -160,7 +160,7 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 /// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
 fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> Result<Config> {
     let write =
-        |name: &str, content: &str| private_file::write(&dir.join(name), content.trim_end());
+        |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
     let is_missing = |name: &str| !dir.join(name).exists();
     let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
     let approvers = approvers.into_iter().collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;
@@ -271,8 +271,12 @@ fn read_token(dir: &Path, subject: &str) -> Result<String> {
     Ok(token.with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned())
 }
 
-/// Writes a shell environment file with the binary's directory, the server's address and the
-/// credentials.
+fn quoted(path: &Path) -> String {
+    shell::quote(&path.to_string_lossy())
+}
+
+/// Writes a shell environment file with the directory of both programs, the server's address and
+/// the credentials.
 fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
     let (backend, person) = (read_token(dir, BACKEND)?, read_token(dir, FIRST_APPROVER)?);
     let executable_path = config::executable_path();
@@ -286,12 +290,20 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
         quoted(&secret_file(dir, BACKEND)),
     );
     let file = dir.join("env");
-    private_file::write(&file, &text)?;
+    write_private(&file, &text)?;
     Ok(file)
 }
 
 /// Prints the next steps.
 fn welcome(address: SocketAddr, dir: &Path, environment: &Path) {
+    // The hook's commands also work in a terminal without the environment file.
+    let sibling = config::executable_path().with_file_name(Program::Ctl.name());
+    let ctl = if sibling.exists() {
+        quoted(&sibling)
+    } else {
+        println!("\nThe commands below need approvalctl. Install it if it is not on your PATH.");
+        Program::Ctl.to_string()
+    };
     println!(
         r#"
 To act as the backend, paste this line into another terminal:
@@ -300,23 +312,22 @@ To act as the backend, paste this line into another terminal:
 
 The backend asks and is held. {FIRST_APPROVER} approves, on the page or here. The backend asks again and is allowed, once:
 
-approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
-approval-authority approve w1
-approval-authority require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+approvalctl approve w1
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
 To hold Claude Code's dangerous commands, such as rm -r, run this. For other agents, see docs/coding-agents.md.
 
-{executable_path} hook install claude --server {address} --token-file {token} --workspace w1 --if '{STARTER_FILTER}'
+{ctl} hook install claude --server {address} --token-file {token} --workspace w1 --if '{STARTER_FILTER}'
 
 The hook applies to all your projects, and refuses those commands while this server is stopped. To remove it:
 
-{executable_path} hook uninstall claude
+{ctl} hook uninstall claude
 
 The policy is {dir}/policy.toml. It gates every action. org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
 Ctrl-C stops the server; the data is kept."#,
         dir = dir.display(),
         environment = quoted(environment),
-        executable_path = quoted(&config::executable_path()),
         token = quoted(&secret_file(dir, AGENT)),
     );
 }

@@ -10,7 +10,7 @@ use std::{
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Namespace};
-use approval_cli::private_file;
+use approval_command::files::write_private;
 use approval_core::evidence::{
     VerifyError,
     checkpoint::Checkpoint,
@@ -24,13 +24,9 @@ use crate::{commands::open_store::{open_as_owner, open_store}, config::Config};
 
 /// Arguments of `receipt`.
 #[derive(clap::Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub(super) struct ReceiptArgs {
-    #[command(subcommand)]
-    check: Option<ReceiptCommand>,
-    /// The full id of the approval or budget use, as in `list --output csv`.
-    #[arg(required = true)]
-    id: Option<Uuid>,
+    /// The full id of the approval or budget use, as in `approvalctl history list --output csv`.
+    id: Uuid,
     /// The namespace of the approval.
     #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
     namespace: Namespace,
@@ -40,22 +36,6 @@ pub(super) struct ReceiptArgs {
     /// The configuration file.
     #[arg(long, default_value = "approval-authority.toml")]
     config: PathBuf,
-}
-
-#[derive(clap::Subcommand)]
-enum ReceiptCommand {
-    /// Verify a receipt offline and print its events. Exit codes: 0 verified, 1 altered, 2 cannot
-    /// verify.
-    #[command(
-        after_help = "Examples:\n  approval-authority receipt check receipt.json --key \"$(cat approvals.pub)\""
-    )]
-    Check {
-        /// The receipt file.
-        file: PathBuf,
-        /// A trusted public key, from `key new`; can be repeated.
-        #[arg(long = "key", value_name = "KEY", required = true, value_parser = PublicKey::parse)]
-        keys: Vec<PublicKey>,
-    },
 }
 
 /// Arguments of `audit`.
@@ -108,32 +88,11 @@ fn cannot_verify(error: &anyhow::Error) -> ExitCode {
     AuditOutcome::CannotVerify.into()
 }
 
-/// Writes or checks a receipt.
-pub(super) async fn receipt(arguments: ReceiptArgs) -> ExitCode {
-    let ReceiptArgs { check, id, namespace, output, config } = arguments;
-    let done = match (check, id) {
-        (Some(ReceiptCommand::Check { file, keys }), _) => return check_receipt(&file, &keys),
-        (None, Some(id)) => write_receipt(id, &namespace, output, &config).await,
-        (None, None) => Err(anyhow!("an approval id is required")),
-    };
-    match done {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("approval-authority: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-async fn write_receipt(
-    id: Uuid,
-    namespace: &Namespace,
-    output: Option<PathBuf>,
-    config: &Path,
-) -> Result<()> {
-    let config = Config::load(config).map_err(|why| anyhow!(why))?;
+pub(super) async fn receipt(arguments: ReceiptArgs) -> Result<()> {
+    let ReceiptArgs { id, namespace, output, config } = arguments;
+    let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     let store = open_store(&config)?;
-    let trees = store.trees(Some(namespace)).await?;
+    let trees = store.trees(Some(&namespace)).await?;
     let tree = trees.first().with_context(|| format!("the namespace {namespace} has no events"))?;
     let receipt = store.receipt(tree, id, |_| true).await?.with_context(|| {
         format!(
@@ -146,23 +105,6 @@ async fn write_receipt(
         .with_context(|| format!("cannot write {}", file.display()))?;
     print_line!("wrote {}", file.display());
     Ok(())
-}
-
-fn check_receipt(file: &Path, keys: &[PublicKey]) -> ExitCode {
-    let text = match fs::read_to_string(file) {
-        Ok(text) => text,
-        Err(error) => return cannot_verify(&anyhow!("{}: {error}", file.display())),
-    };
-    match Receipt::check(&text, keys) {
-        Ok(checked) => {
-            print_line!("{}", checked.to_string().trim_end());
-            ExitCode::SUCCESS
-        }
-        Err(error) => {
-            print_line!("{}", Sentence(&error.to_string()));
-            AuditOutcome::from(&error).into()
-        }
-    }
 }
 
 /// Checks logs against their checkpoints.
@@ -330,7 +272,7 @@ pub(super) fn new_key(name: &str, file: &Path) -> Result<()> {
         bail!("{} already exists; refusing to overwrite a key", file.display());
     }
     let (key, text) = random_key(name)?;
-    private_file::write(file, &text).with_context(|| format!("cannot write {}", file.display()))?;
+    write_private(file, &text).with_context(|| format!("cannot write {}", file.display()))?;
     // Some verifiers refuse a file with a final newline.
     let end = if io::stdout().is_terminal() { "\n" } else { "" };
     print!("{}{end}", key.public());

@@ -8,12 +8,10 @@ use std::{
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use approval_engine::auth::{Access, commit_rights::Commits, jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys}, jwt::Issuer, mtls, tokens::Tokens};
 use anyhow::Result;
-use approval_core::{
-    parse::document::FileError,
-    policy::{
-        Policy, UnlistedActions,
-        file::{self, BUILT_IN},
-    },
+use approval_command::files::{FileErrors, read};
+use approval_core::policy::{
+    Policy, UnlistedActions,
+    file::{self, BUILT_IN},
 };
 use futures_util::future::join_all;
 use tokio::{
@@ -22,25 +20,7 @@ use tokio::{
     task::spawn_blocking,
 };
 
-use crate::config::{self, Config, JwksSource, JwtConfig, ProxyConfig};
-
-/// All errors in the files, one per line: `FILE: line N: message`.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", .0.join("\n"))]
-pub(super) struct FileErrors(Vec<String>);
-
-/// Reads a file. The error lists all problems in it.
-pub(super) fn read<T>(
-    path: &Path,
-    parse: impl FnOnce(&str) -> Result<T, Vec<FileError>>,
-) -> Result<T, FileErrors> {
-    let name = path.display();
-    let text = std::fs::read_to_string(path)
-        .map_err(|error| FileErrors(vec![format!("{name}: cannot be read: {error}")]))?;
-    parse(&text).map_err(|errors| {
-        FileErrors(errors.iter().map(|error| format!("{name}: {error}")).collect())
-    })
-}
+use crate::config::{Config, JwksSource, JwtConfig, ProxyConfig};
 
 /// Loads the files, and reloads them after each SIGHUP. If all are valid, they replace the old ones
 /// atomically. Otherwise nothing changes.
@@ -185,7 +165,7 @@ impl AccessFiles {
         let mut errors = Vec::new();
         let policy = collect_errors(policy, &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
-        errors.extend(backends.flat_map(|all| config::missing_settings(&self.proxy, all)));
+        errors.extend(backends.flat_map(|all| self.proxy.missing_settings(all)));
         let tokens = self.tokens.as_ref().map_or_else(
             || Some(Tokens::default()),
             |file| collect_errors(read(file, Tokens::parse), &mut errors),

@@ -6,9 +6,10 @@ use approval_store::{Store, StoreError, client::pooler::SessionMode, schema::Mig
 use approval_engine::{background::checkpoint_file, executor::Executor};
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::names::Namespace;
+use approval_command::files;
 use approval_core::policy::{Selector, file};
 
-use super::{files, owner_stops};
+use super::owner_stops;
 use crate::{commands::open_store::open_as_owner, config::Config};
 
 /// Arguments of `migrate`.

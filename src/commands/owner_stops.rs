@@ -4,12 +4,11 @@ use std::path::PathBuf;
 
 use approval_store::{Store, schema::role::LogPrivileges};
 use anyhow::{Error, Result, anyhow, bail};
-use approval_api::{
+use approval_api::{display::short_id, 
     display,
     escape::{Visible, quoted},
     names::{Namespace, Principal, Text},
 };
-use approval_cli::output::describe::short;
 use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere};
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -43,7 +42,7 @@ pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let stops = store.active_stops().await?;
     let mut matching = stops.iter().filter(|stop| {
         let id = stop.id.to_string();
-        wanted == id || wanted == short(&id)
+        wanted == id || wanted == short_id(&id)
     });
     let (Some(stop), None) = (matching.next(), matching.next()) else {
         bail!("{} is not the id of exactly one stop\n{}", quoted(&wanted), list(&stops));

@@ -1,5 +1,5 @@
-//! `invite` and `passkeys`. They work directly in the database, as the schema's owner, so that no
-//! call to a server can add a passkey.
+//! `passkeys`. These commands work directly in the database, as the schema's owner, so that no call
+//! to a server can add a passkey.
 
 use std::{
     collections::BTreeSet,
@@ -11,18 +11,16 @@ use approval_store::{Store, StoreError, passkeys::{PasskeyRecord, PasskeyState}}
 use approval_engine::auth::PASSKEYS;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::quoted, names::Principal};
+use approval_command::files;
 use approval_core::policy::file;
 use jiff::Timestamp;
 use qrcode::{EcLevel, QrCode, render::unicode::Dense1x2};
 use uuid::Uuid;
 
-use super::{
-    files,
-    open_store::{OwnerStore, open_as_owner},
-};
+use super::open_store::{OwnerStore, open_as_owner};
 use crate::{config::{Config, PublicUrl}, inbox::auth::passkeys};
 
-/// Arguments of `invite`.
+/// Arguments of `passkeys invite`.
 #[derive(clap::Args)]
 pub(super) struct InviteArgs {
     /// The person to invite. The policy must give passkeys:NAME a role.
@@ -34,6 +32,10 @@ pub(super) struct InviteArgs {
 
 #[derive(clap::Subcommand)]
 pub(super) enum PasskeysCommand {
+    /// Invite a person to create a passkey. Prints a link and a QR code that work once, within 24
+    /// hours. Needs the schema owner's login.
+    #[command(after_help = "Examples:\n  approval-authority passkeys invite alice")]
+    Invite(InviteArgs),
     /// List the passkeys and the open invitations.
     #[command(after_help = "Examples:\n  approval-authority passkeys list")]
     List {
@@ -58,7 +60,7 @@ Examples:
     },
 }
 
-pub(super) async fn invite(arguments: InviteArgs) -> Result<()> {
+async fn invite(arguments: InviteArgs) -> Result<()> {
     let (config, owner) = open(&arguments.config).await?;
     let inbox = config.inbox.as_ref().filter(|inbox| inbox.has_passkeys());
     let inbox =
@@ -85,6 +87,7 @@ pub(super) async fn print_invitation(
 
 pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
     match command {
+        PasskeysCommand::Invite(arguments) => invite(arguments).await,
         PasskeysCommand::List { config } => list(&open(&config).await?.1.store).await,
         PasskeysCommand::Remove { target, config } => {
             remove(&open(&config).await?.1.store, &target).await
@@ -95,7 +98,7 @@ pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
 async fn list(store: &Store) -> Result<()> {
     let records = usable(store).await?;
     if records.is_empty() {
-        print_line!("No passkeys. Invite someone with `approval-authority invite NAME`.");
+        print_line!("No passkeys. Invite someone with `approval-authority passkeys invite NAME`.");
     }
     let width = records.iter().map(|record| record.principal.subject().chars().count()).max();
     let width = width.unwrap_or_default();

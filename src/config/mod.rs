@@ -16,6 +16,7 @@ use toml::{Table, Value};
 
 pub use self::jwt::{JwksSource, JwtConfig, is_loopback};
 use approval_core::parse::{document, duration};
+pub use approval_core::policy::proxy_config::{PendingStatus, ProxyConfig, UserSource};
 
 mod database;
 mod evidence;
@@ -29,7 +30,7 @@ pub use database::DatabaseConfig;
 pub use evidence::EvidenceConfig;
 pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
 pub use notify::{EndpointKind, NotifyConfig};
-pub use proxy::{PendingStatus, ProxyConfig, RequestsConfig, UserSource, missing_settings};
+pub use proxy::route_settings;
 pub use tls::MtlsConfig;
 
 /// The prefix of our environment variables.
@@ -307,7 +308,7 @@ impl Config {
         read.inbox = read.inbox.map(|inbox| inbox.resolve_paths(dir));
         read.notify = read.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
         read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
-        read.proxy = read.proxy.resolve_paths(dir);
+        read.proxy.redaction_key_file = read.proxy.redaction_key_file.map(|key| dir.join(key));
         read.policy.file = read.policy.file.map(|policy| dir.join(policy));
         read.check().map_err(with_path)?;
         Ok(read)

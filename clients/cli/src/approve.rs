@@ -28,9 +28,9 @@ In a terminal, the command shows the full request and asks you to confirm. Scrip
 With several requests, each result is printed, and the first failure sets the exit code.
 
 Examples:
-  approval-authority approve payments-staging
-  approval-authority approve 2233aabb 44ccddee --reason \"agreed with Sam\"
-  approval-authority approve 2233aabb --request-hash 31d7f0f8...")]
+  approvalctl approve payments-staging
+  approvalctl approve 2233aabb 44ccddee --reason \"agreed with Sam\"
+  approvalctl approve 2233aabb --request-hash \"$HASH\"")]
 pub struct Approve {
     #[command(flatten)]
     target: DecisionTargets,
@@ -49,10 +49,10 @@ In a terminal, the command shows the full request and asks you to confirm. Scrip
 With several requests, each result is printed, and the first failure sets the exit code.
 
 Examples:
-  approval-authority deny payments-staging
-  approval-authority deny 2233aabb --reason \"we still need it\"
-  approval-authority deny 2233aabb --reason \"take a backup first\" --allow-retry
-  approval-authority deny 2233aabb --reason \"in use\" --request-hash 31d7f0f8...")]
+  approvalctl deny payments-staging
+  approvalctl deny 2233aabb --reason \"we still need it\"
+  approvalctl deny 2233aabb --reason \"take a backup first\" --allow-retry
+  approvalctl deny 2233aabb --reason \"in use\" --request-hash \"$HASH\"")]
 pub struct Deny {
     #[command(flatten)]
     target: DecisionTargets,
@@ -165,7 +165,7 @@ impl Verdict {
         let consequence = match approval.state() {
             ApprovalState::Approved if is_denial => {
                 let namespace = describe::after(" --namespace ", display::namespace(approval));
-                let command = format!("approval-authority revoke {}{namespace}", approval.id);
+                let command = format!("approvalctl approval revoke {}{namespace}", approval.id);
                 format!(
                     ", and the operation can still run. To prevent that, run:\n{}",
                     Visible(&command)

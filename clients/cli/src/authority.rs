@@ -196,7 +196,7 @@ async fn open(file: PathBuf) -> Result<Token, CommandFailure> {
     if fs::metadata(&file).is_ok_and(|about| is_open_to_others(about.mode())) {
         let file = Visible(&file.display().to_string()).to_string();
         print_stderr(&format!(
-            "approval-authority: warning: other users can read or change your token: chmod 600 {file}"
+            "approvalctl: warning: other users can read or change your token: chmod 600 {file}"
         ));
     }
     Token::open(file).await.map_err(credential)

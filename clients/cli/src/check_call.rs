@@ -1,20 +1,13 @@
 //! The call to `Check`, and the parts of it that `mcp` shares with `proxy`.
 
-use approval_api::proto::{self, NAMESPACE_KEY, ReportResultRequest};
-use approval_cli::authority::Authority;
-use approval_client::Error;
+use approval_api::{ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD}, proto::{self, NAMESPACE_KEY, ReportResultRequest}};
+use approval_client::{Error, proto::envoy::{CheckRequest, CheckResponse, DeniedHttpResponse, HeaderValueOption, OkHttpResponse, authorization_client::AuthorizationClient, check_response::HttpResponse}};
 use prost::Message;
 use prost_types::value::Kind;
 use tonic::{Code, Request, Status, transport::Channel};
 use uuid::Uuid;
 
-use crate::{
-    proto::envoy::{
-        CheckRequest, CheckResponse, DeniedHttpResponse, HeaderValueOption, OkHttpResponse,
-        authorization_client::AuthorizationClient, check_response::HttpResponse,
-    },
-    proxy::response::{APPROVAL_ID_HEADER, NAMESPACE_FIELD},
-};
+use crate::authority::Authority;
 
 /// The authority's response to a check.
 pub(super) enum Decision {

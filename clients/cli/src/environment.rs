@@ -1,8 +1,13 @@
-//! The operating system user, and environment variables that have no command-line option.
+//! The operating system user, and environment variables that have no command-line option. All
+//! differences between Linux and macOS are here.
 
 use std::{env, io, path::PathBuf};
 
+use etcetera::{BaseStrategy, base_strategy::Xdg};
 use nix::unistd;
+
+/// The command that opens a URL in the user's browser.
+pub(crate) const URL_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 
 const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
 
@@ -36,16 +41,14 @@ pub(crate) fn search_path() -> Vec<PathBuf> {
     env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
 }
 
-/// The directory for the last login of this user (XDG Base Directory Specification). `None`: the
-/// user has no home.
+/// The directory for the last login and the hooks' sessions. It follows the XDG Base Directory
+/// Specification, also on macOS, as `gh` does. `None`: the user has no home.
 pub(crate) fn state_dir() -> Option<PathBuf> {
-    let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/state"));
-    let state = env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-    state.or_else(home).map(|state| state.join("approval-authority"))
+    Some(Xdg::new().ok()?.state_dir()?.join("approval-authority"))
 }
 
 /// The operating system user's name. Ignores `$USER`, which an agent can set.
-pub fn system_user() -> io::Result<String> {
+pub(crate) fn system_user() -> io::Result<String> {
     let id = unistd::getuid();
     // Containers can run as a user without a name.
     Ok(unistd::User::from_uid(id)?.map_or_else(|| id.to_string(), |user| user.name))

@@ -8,6 +8,7 @@ use std::{
 
 use approval_api::escape::{Sentence, Visible};
 use approval_client::{self, Error, proto::ErrorReason};
+use approval_command::files::FileErrors;
 use tonic::{Code, Status};
 
 use super::output::wrap::wrapped;
@@ -128,7 +129,7 @@ impl CommandFailure {
 
     pub(super) fn report(&self) -> ExitCode {
         if !self.message.is_empty() {
-            let text = format!("approval-authority: {}\n", self.message);
+            let text = format!("approvalctl: {}\n", self.message);
             // If stderr is closed, only the exit code remains.
             let _ = io::stderr().write_all(wrapped(&text, io::stderr()).as_bytes());
         }
@@ -139,6 +140,14 @@ impl CommandFailure {
 /// Prints the failure, if any, and returns the exit code.
 pub fn exit_code(done: Result<(), CommandFailure>) -> ExitCode {
     done.map_or_else(|failure| failure.report(), |()| ExitCode::SUCCESS)
+}
+
+/// Prints an error of a command that has no exit codes of its own, and returns 1.
+pub(crate) fn report_error(error: anyhow::Error) -> ExitCode {
+    // Each of these errors names its file.
+    let prefix = if error.is::<FileErrors>() { "" } else { "approvalctl: " };
+    let _ = writeln!(io::stderr(), "{prefix}{error:#}");
+    Exit::Failure.code()
 }
 
 impl From<io::Error> for CommandFailure {
@@ -206,7 +215,7 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
             (Exit::Refused, "someone else has to decide")
         }
         ErrorReason::LoginRequired => {
-            (Exit::Credential, "run `approval-authority login --again`, then decide")
+            (Exit::Credential, "run `approvalctl login --again`, then decide")
         }
         ErrorReason::ApprovalNotFound => {
             (Exit::Failure, "check the id and --namespace, and that your role can see it")
@@ -218,9 +227,9 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
-        ErrorReason::Stopped => (Exit::Refused, "see `approval-authority stops`"),
+        ErrorReason::Stopped => (Exit::Refused, "see `approvalctl stops`"),
         ErrorReason::StoppedAfterUse => (Exit::Refused, "check whether the operation ran"),
-        ErrorReason::StopNotFound => (Exit::Failure, "see `approval-authority stops`"),
+        ErrorReason::StopNotFound => (Exit::Failure, "see `approvalctl stops`"),
         ErrorReason::ParentNotFound => (Exit::Failure, ""),
         ErrorReason::StoreUnavailable | ErrorReason::OutcomeUnknown | ErrorReason::Internal => {
             (Exit::TryAgain, "try again")

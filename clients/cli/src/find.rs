@@ -1,5 +1,6 @@
 //! Resolves a reference to an approval: its id, a prefix or suffix of its id, or its workspace.
 
+use approval_api::display::{SHORT_ID_DIGITS, short_id};
 use approval_api::{
     display::{self, requester},
     escape::quoted,
@@ -12,7 +13,7 @@ use uuid::Uuid;
 use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
-    output::describe::{SHORT_ID_DIGITS, after, short, title},
+    output::describe::{after, title},
 };
 
 /// Minimum number of id digits, so that a typo rarely matches another approval.
@@ -137,7 +138,7 @@ fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
         // If the user typed a short id, showing short ids would not disambiguate.
         let id =
-            if target.digits.len() < SHORT_ID_DIGITS { short(&approval.id) } else { &approval.id };
+            if target.digits.len() < SHORT_ID_DIGITS { short_id(&approval.id) } else { &approval.id };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
         let (word, by) = (state.word, requester(approval));
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
@@ -154,7 +155,7 @@ fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
     if !target.digits.is_empty() {
         message.push_str(&format!(
             ", and no open approval or any of the newest {MAX_SEARCHED_APPROVALS} has this \
-             short id; for an older one, use the full id from `list --output json`"
+             short id; for an older one, use the full id from `history list --output json`"
         ));
     }
     CommandFailure::new(Exit::Failure, message)

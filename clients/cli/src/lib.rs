@@ -1,41 +1,72 @@
-//! The commands that call the authority, for people and scripts.
+//! `approvalctl`: the commands for people, scripts and agents.
 //!
-//! They see only the public API, as any client does. The binary `approval-authority` includes them
-//! alongside the operator's commands.
+//! They see only the authority's public API, as any client does, and local files. The commands that
+//! need the database or the server's keys are in `approval-authority`.
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
-use clap::Subcommand;
+use approval_command::{
+    Program,
+    generate::{Completions, Man},
+    help,
+};
+use approval_runtime::logs::{self, LogFormat};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
-pub use self::environment::system_user;
-use self::exit::{CommandFailure, Exit, exit_code};
+use self::{
+    exit::{CommandFailure, Exit, exit_code, report_error},
+    output::print_stderr,
+    runtime::{with_worker, on_this_thread},
+};
 
 mod approve;
 mod ask;
-pub mod authority;
+mod authority;
 mod change;
+mod check_call;
 mod environment;
-pub mod exit;
-mod export;
+mod exit;
 mod find;
-pub mod hook;
-mod list;
+mod history;
+mod hook;
 mod login;
+mod mcp;
 mod observed;
-pub mod output;
-pub mod private_file;
+mod output;
+mod policy;
+mod proxy;
 mod require;
+mod runtime;
 mod show;
-mod stats;
 mod status;
 mod stop;
-pub mod table;
-pub mod wait;
-mod watch;
+mod verify;
+mod wait;
 
-/// A command that calls the authority.
+/// Decide requests for approval, and gate agents, tools and APIs.
+#[derive(Parser)]
+#[command(
+    name = Program::Ctl.name(),
+    version,
+    after_help = "\
+Exit codes of commands that call the authority: 0 success or allowed; 1 failure; 2 usage error; \
+3 held for approval; 4 invalid credential; 5 refused by an approver, the policy or a missing \
+role; 6 the state has changed; 7 try again.
+
+To run the server, use approval-authority.
+
+Examples:
+  approvalctl login https://approvals.example.com
+  approvalctl pending
+  approvalctl approve payments-staging"
+)]
+struct CommandLine {
+    #[command(subcommand)]
+    command: Command,
+}
+
 #[derive(Subcommand)]
-pub enum Command {
+enum Command {
     /// Sign in through your browser.
     Login(login::Login),
     /// Delete the stored login.
@@ -44,69 +75,123 @@ pub enum Command {
     Status(status::Status),
     /// List pending requests, most urgent first. High severity comes first, then the least time
     /// left.
-    Pending(list::Pending),
-    /// List approvals and budget uses, or export them as CSV. The newest come first.
-    List(list::List),
-    /// Count requests by action and outcome, with hints.
-    Stats(stats::Stats),
+    Pending(history::list::Pending),
     /// Show the details of an approval.
     Show(show::Show),
     /// Approve a pending request.
     Approve(approve::Approve),
     /// Deny a pending request.
     Deny(approve::Deny),
-    #[command(flatten)]
-    Change(change::ChangeCommand),
+    /// Revoke, withdraw, lift a denial, or report a result.
+    #[command(subcommand)]
+    Approval(change::ChangeCommand),
     /// Stop operations in an emergency. They stay blocked until someone runs `resume`.
     Stop(stop::Stop),
     /// Resume operations after a stop.
     Resume(stop::Resume),
     /// List active stops.
     Stops(stop::Stops),
-    /// Show events as they happen.
-    Watch(watch::Watch),
-    /// Show a backend's traffic, with suggested policy changes.
-    Observed(observed::Observed),
     /// Ask for permission to execute an operation once.
     Require(require::Require),
     /// Gate a coding agent's commands and tool calls.
     Hook(hook::Hook),
+    /// Gate the tool calls of a stdio MCP server.
+    Mcp(mcp::McpArgs),
+    /// Gate an HTTP API with a reverse proxy.
+    Proxy(Box<proxy::ProxyArgs>),
+    /// Show a backend's traffic, with suggested policy changes.
+    Observed(observed::Observed),
+    /// Check, explain, draft and compare policies.
+    #[command(subcommand)]
+    Policy(policy::PolicyCommand),
+    /// List, watch and count approvals.
+    #[command(subcommand)]
+    History(history::HistoryCommand),
+    /// Verify a receipt offline and print its events. Exit codes: 0 verified, 1 altered, 2 cannot
+    /// verify.
+    Verify(verify::Verify),
+    /// Print the completion script for a shell.
+    #[command(after_help = Completions::examples(Program::Ctl))]
+    Completions(Completions),
+    /// Print the manual page.
+    #[command(after_help = Man::examples(Program::Ctl))]
+    Man(Man),
 }
 
-impl Command {
-    /// Call this first, even before starting a runtime. Returns the exit code to use if the command
-    /// cannot start.
-    pub fn prepare(&self) -> ExitCode {
-        if let Self::Hook(hook) = self {
-            return hook.prepare();
-        }
-        Exit::Failure.code()
+/// Runs the command in `typed`, whose first word is the binary's name.
+pub fn main(typed: &[OsString]) -> ExitCode {
+    let arguments = typed.get(1..).unwrap_or_default();
+    // The hook runs before every command of an agent, so it skips the definitions of the others.
+    if arguments.first().is_some_and(|command| command == "hook")
+        && let Ok(hook) = hook::Hook::try_parse_from(arguments)
+    {
+        return exit_code(hook.run());
     }
+    if let Some(pointer) = Program::Ctl.pointer(arguments) {
+        print_stderr(&pointer);
+        return Exit::Usage.code();
+    }
+    run(parse(typed))
 }
 
-/// Runs a command and explains its failure.
-pub async fn main(command: Command) -> ExitCode {
-    exit_code(run(command).await)
-}
-
-async fn run(command: Command) -> Result<(), CommandFailure> {
-    match command {
-        Command::Login(login) => login.run().await,
+fn run(command: Command) -> ExitCode {
+    exit_code(match command {
+        Command::Login(login) => with_worker(login.run()),
         Command::Logout(_) => login::log_out(),
-        Command::Status(status) => status.run().await,
-        Command::Pending(pending) => pending.run().await,
-        Command::List(list) => list.run().await,
-        Command::Stats(stats) => stats.run().await,
-        Command::Show(show) => show.run().await,
-        Command::Approve(approve) => approve.run().await,
-        Command::Deny(deny) => deny.run().await,
-        Command::Change(change) => change.run().await,
-        Command::Stop(stop) => stop.run().await,
-        Command::Resume(resume) => resume.run().await,
-        Command::Stops(stops) => stops.run().await,
-        Command::Watch(watch) => watch.run().await,
-        Command::Observed(observed) => observed.run().await,
-        Command::Require(require) => require.run().await,
-        Command::Hook(hook) => hook.run().await,
+        Command::Status(status) => with_worker(status.run()),
+        Command::Pending(pending) => with_worker(pending.run()),
+        Command::Show(show) => with_worker(show.run()),
+        Command::Approve(approve) => with_worker(approve.run()),
+        Command::Deny(deny) => with_worker(deny.run()),
+        Command::Approval(change) => with_worker(change.run()),
+        Command::Stop(stop) => with_worker(stop.run()),
+        Command::Resume(resume) => with_worker(resume.run()),
+        Command::Stops(stops) => with_worker(stops.run()),
+        Command::Require(require) => with_worker(require.run()),
+        Command::Hook(hook) => hook.run(),
+        Command::Observed(observed) => with_worker(observed.run()),
+        Command::History(history) => with_worker(history.run()),
+        Command::Completions(script) => {
+            script.run(CommandLine::command()).map_err(CommandFailure::from)
+        }
+        Command::Man(man) => man.run(CommandLine::command()).map_err(CommandFailure::from),
+        Command::Policy(policy) => return policy.run(),
+        Command::Verify(verify) => return verify.run(),
+        Command::Mcp(mcp) => return mcp::main(mcp).unwrap_or_else(report_error),
+        // A single thread is enough, and saves the wake-ups between cores.
+        Command::Proxy(proxy) => {
+            logs::init(LogFormat::Human);
+            return on_this_thread(proxy::run(*proxy)).unwrap_or_else(report_error);
+        }
+    })
+}
+
+/// For `--help` or invalid arguments, prints a message and exits.
+fn parse(typed: &[OsString]) -> Command {
+    let matches = help::styled(Program::Ctl, CommandLine::command()).try_get_matches_from(typed);
+    let parsed = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));
+    let CommandLine { command } = parsed.unwrap_or_else(|error| {
+        hook::exit_if_run_by_agent(typed, &error);
+        let is_gate = typed.get(1).is_some_and(|command| command == "require");
+        let is_help_alone = typed.len() == 3 && (typed[2] == "-h" || typed[2] == "--help");
+        if error.kind() == ErrorKind::DisplayHelp && is_gate && !is_help_alone {
+            // `require "$WORKSPACE" ACTION && delete` must not delete a workspace whose name begins
+            // with -h.
+            let why = "--help cannot be combined with other arguments, so nothing was requested; \
+                 write -- before a WORKSPACE that can begin with -";
+            CommandLine::command().error(ErrorKind::ArgumentConflict, why).exit()
+        }
+        error.exit()
+    });
+    command
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn help_lists_every_command_with_examples_that_work_when_pasted() {
+        assert_eq!(help::problems(Program::Ctl, &CommandLine::command()), [""; 0]);
     }
 }

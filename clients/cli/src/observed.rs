@@ -2,8 +2,8 @@
 
 use approval_api::escape::Sentence;
 use approval_client::proto::{ActionTraffic, BackendTraffic, GetTrafficRequest, RequestGroup};
+use approval_core::parse::duration;
 use clap::Args;
-use jiff::{Span, SpanRelativeTo};
 
 use super::{
     authority::CommonArgs,
@@ -20,8 +20,8 @@ Needs the viewer or admin role for all workspaces. The text is valid TOML: revie
 append it to the policy.
 
 Examples:
-  approval-authority observed --since 1d
-  approval-authority observed --backend gitea --output json")]
+  approvalctl observed --since 1d
+  approvalctl observed --backend gitea --output json")]
 pub struct Observed {
     /// Only show kinds of requests seen within this time, such as 30m or 1d.
     #[arg(long, value_name = "DURATION", value_parser = max_age)]
@@ -34,8 +34,7 @@ pub struct Observed {
 }
 
 fn max_age(text: &str) -> Result<prost_types::Duration, &'static str> {
-    let span = text.parse::<Span>().ok();
-    let age = span.and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()).ok());
+    let age = duration::parse(text).ok();
     let age = age.filter(|age| age.is_positive()).ok_or("must be a duration, such as 30m or 1d")?;
     Ok(prost_types::Duration { seconds: age.as_secs(), nanos: age.subsec_nanos() })
 }

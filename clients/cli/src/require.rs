@@ -34,9 +34,10 @@ executed. Never use a key that an agent chose, such as the id of a tool call: by
 the agent could run the operation again on one approval.
 
 Examples:
-  approval-authority require w1 delete_workspace --reason \"unused\" --wait 30s
-  approval-authority require w1 secret_write --context '{\"name\":\"db\"}' --on-behalf-of sam
-  approval-authority require -- \"$WORKSPACE\" delete_workspace && ./delete \"$WORKSPACE\"")]
+  approvalctl require w1 delete_workspace --reason \"unused\" --wait 30s
+  approvalctl require w1 secret_write --context '{\"name\":\"db\"}' \\
+    --on-behalf-of sam
+  approvalctl require -- \"$WORKSPACE\" delete_workspace && ./delete \"$WORKSPACE\"")]
 pub struct Require {
     /// The workspace that the operation acts on.
     workspace: String,

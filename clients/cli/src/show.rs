@@ -13,9 +13,9 @@ use super::{
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approval-authority show payments-staging
-  approval-authority show 2233aabb
-  approval-authority show 0198c0de-0000-7abc-8def-00112233aabb --output json")]
+  approvalctl show payments-staging
+  approvalctl show 2233aabb
+  approvalctl show 0198c0de-0000-7abc-8def-00112233aabb --output json")]
 pub struct Show {
     /// An id, a short id, or a workspace with one open request
     #[arg(value_parser = ApprovalRef::parse)]

@@ -1,5 +1,6 @@
 //! `status`.
 
+use approval_api::display::short_id;
 use approval_api::{
     display,
     escape::{Sentence, Visible, quoted},
@@ -11,7 +12,7 @@ use super::{
     authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
     output::{
-        describe::{Lines, after, short},
+        describe::{Lines, after},
         times,
     },
 };
@@ -22,8 +23,9 @@ The exit code is 0 if the server responds and you have a role in the namespace, 
 something is stopped.
 
 Examples:
-  approval-authority status
-  approval-authority status --server https://approvals.example.com --token-file agent.token")]
+  approvalctl status
+  approvalctl status --server https://approvals.example.com \\
+    --token-file agent.token")]
 pub struct Status {
     #[command(flatten)]
     common: CommonArgs,
@@ -117,8 +119,8 @@ fn pending(count: i32, is_only_requester: bool) -> String {
     match (count, is_only_requester) {
         (0, _) => "nothing".to_owned(),
         (_, true) => format!("{count} of your requests"),
-        (1, false) => "1 request; see `approval-authority pending`".to_owned(),
-        (_, false) => format!("{count} requests; see `approval-authority pending`"),
+        (1, false) => "1 request; see `approvalctl pending`".to_owned(),
+        (_, false) => format!("{count} requests; see `approvalctl pending`"),
     }
 }
 
@@ -126,7 +128,7 @@ fn stopped(stop: &Stop) -> String {
     let what = display::stopped(&stop.workspace_id, &stop.requester);
     let (by, since) = (quoted(&stop.stopped_by), times::moment(stop.stop_time));
     let reason = after(": ", &Sentence(&stop.reason).to_string());
-    let resume = format!("approval-authority resume {}", Visible(short(&stop.id)));
+    let resume = format!("approvalctl resume {}", Visible(short_id(&stop.id)));
     format!("{what}, by {by}, {since}{reason}\nan approver can resume with `{resume}`")
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use approval_api::display::short_id;
 use approval_api::display;
 use approval_client::proto::{
     ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest, StopResponse,
@@ -12,9 +13,8 @@ use super::{
     ask::Reason,
     authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
-    output::{describe::short, print_stderr, times},
+    output::{print_stderr, table::Table, times},
 };
-use crate::table::Table;
 
 /// How long the command keeps retrying a stop.
 const STOP_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,8 +25,9 @@ This blocks all matching operations, including those that need no approval. Thei
 requests and unused approvals expire.
 
 Examples:
-  approval-authority stop --reason \"runaway agent\"
-  approval-authority stop --workspace payments --requester agent-7 --reason \"asks every second\"")]
+  approvalctl stop --reason \"runaway agent\"
+  approvalctl stop --workspace payments --requester agent-7 \\
+    --reason \"asks every second\"")]
 pub struct Stop {
     /// Stop only this workspace and its descendants [default: the whole namespace]
     #[arg(long, value_name = "ID", default_value = "", hide_default_value = true)]
@@ -46,8 +47,8 @@ pub struct Stop {
 Requests and approvals that the stop cancelled are not restored.
 
 Examples:
-  approval-authority resume --reason \"the agent is off\"
-  approval-authority resume 2233aabb --reason \"the agent is off\"")]
+  approvalctl resume --reason \"the agent is off\"
+  approvalctl resume 2233aabb --reason \"the agent is off\"")]
 pub struct Resume {
     /// The stop's id or short id. Optional if only one stop is active
     #[arg(value_name = "STOP", default_value = "", hide_default_value = true)]
@@ -62,7 +63,7 @@ pub struct Resume {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approval-authority stops")]
+  approvalctl stops")]
 pub struct Stops {
     #[command(flatten)]
     common: CommonArgs,
@@ -123,7 +124,7 @@ fn table(stops: &[Stopped]) -> String {
     let mut table = Table::new(["ID", "STOPPED", "SINCE", "BY", "REASON"]);
     for stop in stops {
         table.row([
-            short(&stop.id).to_owned(),
+            short_id(&stop.id).to_owned(),
             display::stopped(&stop.workspace_id, &stop.requester),
             times::date(stop.stop_time),
             stop.stopped_by.clone(),

@@ -10,11 +10,12 @@ use std::{
 
 use approval_store::{postgres::{self, Installation, postgres_search_paths}, StoreConfig, schema::role::create_service_login};
 use anyhow::{Context, Result, anyhow, bail};
+use approval_command::shell;
 use nix::unistd::{User, geteuid};
 use reqwest::Url;
 
 use self::{
-    names::{Approver, passkey_url, quoted},
+    names::{Approver, passkey_url},
     templates::{
         CADDYFILE, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, NTFY_FILE, NewFile,
         OWNER_URL_FILE, POLICY_FILE, Settings,
@@ -160,7 +161,7 @@ fn print_next_steps(url: &PublicUrl, approvers: &[Approver], topic: Option<&Url>
     print_line!("\nStart the server and Caddy:\n\n  approval-authority serve &\n  caddy start");
     print_line!("\nInvite each approver to create a passkey:\n");
     for name in approvers {
-        print_line!("  approval-authority invite {name}");
+        print_line!("  approval-authority passkeys invite {name}");
     }
     if let Some(topic) = topic {
         // Without the token that the URL may hold.
@@ -172,13 +173,13 @@ fn print_next_steps(url: &PublicUrl, approvers: &[Approver], topic: Option<&Url>
     let (server, host) = (url.join(""), host(url));
     for name in approvers {
         let token = dir.join(templates::token_file(&name.agent()));
-        let source = quoted(Path::new(&format!("{user}@{host}:{}", token.display())));
+        let source = shell::quote(&format!("{user}@{host}:{}", token.display()));
         print_line!(
             "
 Connect the coding agent on {name}'s laptop:
 
   mkdir -p {AGENT_TOKEN_DIR} && scp {source} {AGENT_TOKEN_DIR}/agent
-  approval-authority hook install claude --server {server} --workspace {name} --user {name} \\
+  approvalctl hook install claude --server {server} --workspace {name} --user {name} \\
     --token-file {AGENT_TOKEN_DIR}/agent --if '{STARTER_FILTER}'"
         );
     }

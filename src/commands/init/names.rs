@@ -1,6 +1,6 @@
 //! Validates the arguments of `init`. They end up in files and in commands to paste.
 
-use std::{fmt, path::Path};
+use std::fmt;
 
 use reqwest::Url;
 
@@ -76,11 +76,6 @@ pub(super) fn random_topic(server: &str) -> Result<Url, &'static str> {
     }
     url.set_path(&format!("approvals-{}", uuid::Uuid::new_v4().simple()));
     Ok(url)
-}
-
-/// Quotes a path for a shell.
-pub(in crate::commands) fn quoted(path: &Path) -> String {
-    format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

@@ -109,7 +109,7 @@ pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let mut policy = format!(
         r#"# What needs an approval, and who can request, approve and view. docs/policy.md explains every key.
-# After a change, run `approval-authority policy check policy.toml` and send the server a SIGHUP.
+# After a change, run `approvalctl policy check policy.toml` and send the server a SIGHUP.
 version = 1
 
 # An action that is not listed here needs one approval, too.

@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::files;
-use crate::{commands::open_store::open_store, config::{Config, InboxConfig, LimitsConfig}, inbox::{self, auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys}}, notify::Endpoint, ext_authz::Proxy, server::Server, transport::limits::Limits};
+use crate::{commands::open_store::open_store, config::{Config, InboxConfig, LimitsConfig, route_settings}, inbox::{self, auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys}}, notify::Endpoint, ext_authz::Proxy, server::Server, transport::limits::Limits};
 
 mod expiry;
 mod memory_limit;
@@ -166,7 +166,7 @@ async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
     let reflection = config.server.reflection;
     let limits = limits(config)?;
     let on_behalf_of = config.proxy.on_behalf_of.clone();
-    let requests = config.proxy.settings().map_err(|why| anyhow!(why))?;
+    let requests = route_settings(&config.proxy).map_err(|why| anyhow!(why))?;
     let request_id = config.proxy.request_id.clone().map(|header| header.0);
     let proxy =
         Proxy { on_behalf_of, requests, pending_status: config.proxy.pending_status, request_id };

@@ -63,7 +63,7 @@ fn a_policy_that_hides_values_needs_a_key() {
         let config =
             read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
-        missing_settings(&config.proxy, policy.backends())
+        config.proxy.missing_settings(policy.backends())
     };
     let hide = "redact = [\"body:/value\"]\n";
     assert!(missing(hide, "")[0].contains("set proxy.redaction_key_file"));
@@ -75,7 +75,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
         std::fs::write(&file, format!("{key}\n")).expect("written");
-        assert_eq!(proxy.settings().is_ok(), is_long, "{key}");
+        assert_eq!(route_settings(&proxy).is_ok(), is_long, "{key}");
     }
 }
 

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::{
-    CommandOutput, Person, bare,
+    CommandOutput, Person, bare, bare_server,
     hook::{actions, call, hook, refusal, server},
     run,
 };
@@ -221,4 +221,36 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
     assert_eq!(printed["hooks"]["Stop"][0]["hooks"][0]["asyncRewake"], true);
     assert_eq!(home.run(bare(&["hook", "uninstall", "claude"])).await.code, Some(0));
     assert_eq!(fs::read_dir(home.0.path()).expect("readable").count(), 0, "nothing was written");
+}
+
+#[tokio::test]
+async fn hook_that_names_the_server_fails_closed() {
+    let ran = hook(bare_server(&["hook", "--workspace=prod", "--if=rm"]), &call("ls", "1")).await;
+    let reason = refusal(&ran);
+    assert!(reason.contains("not executed") && reason.contains("`approvalctl hook install`"));
+
+    // Any other exit code would block or resume the agent.
+    for command in ["report", "wake"] {
+        let ran = hook(bare_server(&["hook", command, "claude"]), "{}").await;
+        assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""), "{ran:?}");
+    }
+    let ran = run(bare_server(&["hook", "install", "claude"])).await;
+    assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{ran:?}");
+}
+
+#[tokio::test]
+async fn install_replaces_every_entry_that_names_the_server() {
+    let (_database, server) = server().await;
+    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    home.install(&person, &["claude"]).await;
+    let installed = home.read(CLAUDE_FILE);
+    let ctl = crate::program::ctl().canonicalize().expect("a path").display().to_string();
+    for old in ["/usr/bin/approval-authority", "'/opt/my tools/approval-authority'"] {
+        let settings = installed.replace(&ctl, old);
+        assert_eq!(settings.matches(old).count(), 4, "{settings}");
+        home.write(CLAUDE_FILE, &settings);
+        let ran = home.install(&person, &["claude"]).await;
+        assert!(ran.out.starts_with("Replaced the existing hook"), "{ran:?}");
+        assert_eq!(home.read(CLAUDE_FILE), installed);
+    }
 }

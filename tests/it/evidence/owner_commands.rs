@@ -87,7 +87,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     assert!(String::from_utf8_lossy(&unknown.stderr).contains(&stopped), "{unknown:?}");
     is_stopped(backend.ask(call.clone()).await);
 
-    let lifted = force(approval_cli::output::describe::short(&stopped)).await;
+    let lifted = force(approval_api::display::short_id(&stopped)).await;
     assert!(lifted.status.success(), "{lifted:?}");
     let remaining: Vec<String> = stops(&alice).await.into_iter().map(|stop| stop.id).collect();
     assert_eq!(remaining, [other]);

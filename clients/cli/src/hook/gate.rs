@@ -25,7 +25,8 @@ use super::{
 use crate::{
     authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
-    system_user,
+    environment::system_user,
+    runtime::on_this_thread,
 };
 
 /// The agents' names for the event before a tool. After it, a request would waste an approval.
@@ -66,9 +67,11 @@ pub(super) enum Verdict {
 }
 
 impl GateArgs {
-    pub(super) async fn run(self, connection: ConnectionArgs) -> Result<Verdict, CommandFailure> {
+    /// Most calls need no approval, so the runtime and the connection start only after that is
+    /// known.
+    pub(super) fn run(self, connection: ConnectionArgs) -> Result<Verdict, CommandFailure> {
         let (deadline, parent) = (Instant::now() + self.wait, parent_id());
-        let event: ToolEvent = payload::read().await?;
+        let event: ToolEvent = payload::read()?;
         if !EVENTS.contains(&event.name.as_str()) {
             return Err(payload::invalid(format!("{:?} is not a pre-tool event", event.name)));
         }
@@ -76,6 +79,17 @@ impl GateArgs {
         if !self.selects(&call) {
             return Ok(Verdict::Allow);
         }
+        on_this_thread(self.ask(connection, event, call, deadline, parent))
+    }
+
+    async fn ask(
+        self,
+        connection: ConnectionArgs,
+        event: ToolEvent,
+        call: ToolCall,
+        deadline: Instant,
+        parent: u32,
+    ) -> Result<Verdict, CommandFailure> {
         let session = Session::new(event.session_id.as_deref());
         // An earlier identical call may have ended without an event. Do not attribute this call's
         // result to it.

@@ -14,6 +14,7 @@ use approval_client::{
     Held, Outcome,
     proto::{DecideRequest, Decision, UnlistedActions},
 };
+use approval_command::{Program, shell};
 use clap::Args;
 use serde_json::json;
 use uuid::Uuid;
@@ -31,7 +32,7 @@ use crate::{
     output::{paged, plain, print_stderr},
 };
 
-const BINARY_NAME: &str = "approval-authority";
+const BINARY_NAME: &str = Program::Ctl.name();
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -39,8 +40,10 @@ Checks the server, the token and the policy first. Replaces a previously install
 keeps the rest of the file.
 
 Examples:
-  approval-authority hook install claude --server https://approvals.example.com --token-file agent.token --workspace prod
-  approval-authority hook install codex --token-file agent.token --workspace prod --if 'terraform|git push' --print")]
+  approvalctl hook install claude --server https://approvals.example.com \\
+    --token-file agent.token --workspace prod
+  approvalctl hook install codex --token-file agent.token --workspace prod \\
+    --if 'terraform|git push' --print")]
 pub(super) struct Install {
     /// The coding agent.
     agent: Agent,
@@ -58,7 +61,7 @@ pub(super) struct Install {
 }
 
 #[derive(Args)]
-#[command(after_help = "Examples:\n  approval-authority hook uninstall claude")]
+#[command(after_help = "Examples:\n  approvalctl hook uninstall claude")]
 pub(super) struct Uninstall {
     /// The coding agent.
     agent: Agent,
@@ -89,7 +92,7 @@ impl Install {
         }
         let (binary, connection) = (binary()?, self.connection.to_arguments()?);
         let line = |subcommand: &str, options: &[String], wait: Duration| {
-            let words = connection.iter().chain(options).map(|word| shell_quote(word));
+            let words = connection.iter().chain(options).map(|word| shell::quote(word));
             let words = words.collect::<Vec<_>>().join(" ");
             HookLine { command: format!("{binary} {subcommand} {words}"), wait }
         };
@@ -120,7 +123,7 @@ async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFail
     let mut actions = vec![(
         RUN_COMMAND,
         "{command}",
-        json!({ "tool": "Bash", "cwd": "/", "command": "approval-authority hook install" }),
+        json!({ "tool": "Bash", "cwd": "/", "command": "approvalctl hook install" }),
     )];
     if gate.tools.is_some() {
         actions.push((USE_TOOL, "{tool}", json!({ "tool": BINARY_NAME, "cwd": "/", "input": {} })));
@@ -210,7 +213,8 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
     replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-/// Whether a command runs `hook` of this binary, or of another copy of it.
+/// Whether a command runs `hook` of this binary, of another copy of it, or of the server's binary,
+/// which refuses every call.
 fn runs_hook(command: &str, binary: &str) -> bool {
     let Some((first, _)) = command.split_once(" hook ") else { return false };
     let path = match first.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
@@ -218,7 +222,8 @@ fn runs_hook(command: &str, binary: &str) -> bool {
         None if first.contains(' ') => return false,
         None => first,
     };
-    first == binary || path.rsplit('/').next().is_some_and(|name| name.starts_with(BINARY_NAME))
+    let name = path.rsplit('/').next().unwrap_or(path);
+    first == binary || [Program::Ctl, Program::Server].iter().any(|ours| name.starts_with(ours.name()))
 }
 
 /// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.
@@ -229,15 +234,5 @@ fn binary() -> io::Result<String> {
     let link =
         links.find(|link| link.is_absolute() && link.canonicalize().is_ok_and(|to| to == real));
     let path = link.unwrap_or(real).into_os_string().into_string();
-    Ok(shell_quote(&path.map_err(|_| io::Error::other("the binary's path is not UTF-8"))?))
-}
-
-/// Quotes a word for `sh`. Gemini CLI 0.72.0 and Qwen Code 0.24.4 expand `$HOME` in their settings
-/// even between single quotes, so the quotes are closed and reopened after each `$`.
-fn shell_quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-:@=".contains(c);
-    if !word.is_empty() && word.chars().all(is_plain) {
-        return word.to_owned();
-    }
-    format!("'{}'", word.replace('\'', r"'\''").replace('$', "$''"))
+    Ok(shell::quote(&path.map_err(|_| io::Error::other("the binary's path is not UTF-8"))?))
 }

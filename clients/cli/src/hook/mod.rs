@@ -4,20 +4,16 @@
 //! of a turn. They share a `session` on disk. Only the gate decides anything, so it turns
 //! every failure into a refusal, while the other two ignore theirs.
 
-use std::{
-    ffi::OsString,
-    io::{self, IsTerminal, Write},
-    panic,
-    process::{self, ExitCode},
-};
+use std::{ffi::OsString, panic, process};
 
-use clap::{Args, Subcommand, error::ErrorKind};
-use serde_json::json;
+use approval_command::hook::print_refusal;
+use clap::{Parser, Subcommand, error::ErrorKind};
 
 use super::{
     authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
     output::print_stderr,
+    runtime::on_this_thread,
 };
 
 mod agent;
@@ -34,7 +30,7 @@ mod wake;
 /// The only exit code with which every coding agent skips the call.
 const BLOCKING_EXIT: Exit = Exit::Usage;
 
-#[derive(Args)]
+#[derive(Parser)]
 #[command(
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
@@ -45,8 +41,10 @@ on stdin. The exit code is 0 only if the call may run. Otherwise it is 2, and th
 shown to the model. Give the agent a requester's token, and keep approvers' tokens away from it.
 
 Examples:
-  approval-authority hook install claude --server https://approvals.example.com --token-file agent.token --workspace prod
-  approval-authority hook --workspace prod --if 'kubectl\\b.*\\bdelete|terraform\\b.*\\b(apply|destroy)'"
+  approvalctl hook install claude --server https://approvals.example.com \\
+    --token-file agent.token --workspace prod
+  approvalctl hook --workspace prod \\
+    --if 'kubectl\\b.*\\bdelete|terraform\\b.*\\b(apply|destroy)'"
 )]
 pub struct Hook {
     #[command(subcommand)]
@@ -70,44 +68,44 @@ enum HookCommand {
 }
 
 impl Hook {
-    /// Sets the exit code of a panic, and returns the one for a failure to start.
-    pub(super) fn prepare(&self) -> ExitCode {
+    pub(super) fn run(self) -> Result<(), CommandFailure> {
         match self.command {
-            None => {
-                // With Rust's default panic exit code, agents would run the call.
-                panic::set_hook(Box::new(|panic| {
-                    refuse(&not_executed(panic));
-                    process::exit(BLOCKING_EXIT as i32)
-                }));
-                BLOCKING_EXIT.code()
+            Some(HookCommand::Install(install)) => on_this_thread(install.run()),
+            Some(HookCommand::Uninstall(uninstall)) => uninstall.run(),
+            Some(HookCommand::Report(report)) => {
+                ignore_panics();
+                report.run().or_else(ignore)
             }
-            Some(HookCommand::Report(_) | HookCommand::Wake(_)) => {
-                panic::set_hook(Box::new(|panic| {
-                    print_stderr(&format!("approval-authority: {panic}"));
-                    process::exit(0)
-                }));
-                ExitCode::SUCCESS
+            Some(HookCommand::Wake(wake)) => {
+                ignore_panics();
+                wake.run()
             }
-            Some(HookCommand::Install(_) | HookCommand::Uninstall(_)) => Exit::Failure.code(),
+            None => run_gate(self.gate, self.connection),
         }
     }
+}
 
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let refusal = match (self.command, self.gate) {
-            (Some(HookCommand::Install(install)), _) => return install.run().await,
-            (Some(HookCommand::Uninstall(uninstall)), _) => return uninstall.run(),
-            (Some(HookCommand::Report(report)), _) => return report.run().await.or_else(ignore),
-            (Some(HookCommand::Wake(wake)), _) => return wake.run().await,
-            (None, None) => not_executed("--workspace is required"),
-            (None, Some(gate)) => match gate.run(self.connection).await {
-                Ok(gate::Verdict::Allow) => return Ok(()),
-                Ok(gate::Verdict::Refuse(reason)) => reason,
-                Err(failure) => not_executed(failure.message()),
-            },
-        };
-        refuse(&refusal);
-        Err(CommandFailure::already_reported(BLOCKING_EXIT))
-    }
+fn run_gate(gate: Option<gate::GateArgs>, connection: ConnectionArgs) -> Result<(), CommandFailure> {
+    // With Rust's default panic exit code, agents would run the call.
+    panic::set_hook(Box::new(|panic| {
+        refuse(&not_executed(panic));
+        process::exit(BLOCKING_EXIT as i32)
+    }));
+    refuse(&match gate.map(|gate| gate.run(connection)) {
+        Some(Ok(gate::Verdict::Allow)) => return Ok(()),
+        Some(Ok(gate::Verdict::Refuse(reason))) => reason,
+        Some(Err(failure)) => not_executed(failure.message()),
+        None => not_executed("--workspace is required"),
+    });
+    Err(CommandFailure::already_reported(BLOCKING_EXIT))
+}
+
+/// Makes a panic of `report` or `wake` exit with 0, so that it does not affect the agent.
+fn ignore_panics() {
+    panic::set_hook(Box::new(|panic| {
+        print_stderr(&format!("approvalctl: {panic}"));
+        process::exit(0)
+    }));
 }
 
 /// Exits if the invalid command line is one that an agent runs, because agents give exit codes
@@ -136,24 +134,11 @@ pub fn exit_if_run_by_agent(arguments: &[OsString], error: &clap::Error) {
 }
 
 fn not_executed(why: impl std::fmt::Display) -> String {
-    format!("approval-authority: not executed: {why}")
+    format!("approvalctl: not executed: {why}")
 }
 
-/// Prints a refusal in the formats of all agents at once. It must not have `hookSpecificOutput`,
-/// because Copilot CLI 1.0.102 then drops the reason.
 fn refuse(reason: &str) {
-    let refusal = json!({
-        "decision": "block",
-        "reason": reason,
-        "permissionDecision": "deny",
-        "permissionDecisionReason": reason,
-        "cancel": true,
-        "errorMessage": reason,
-    });
-    // If the streams are closed, the exit code still refuses the call.
-    if !io::stdout().is_terminal() {
-        let _ = writeln!(io::stdout(), "{refusal}");
-    }
+    print_refusal(reason);
     print_stderr(reason);
 }
 

@@ -1,11 +1,10 @@
 //! The JSON that a coding agent writes to a hook's stdin.
 
-use std::io;
+use std::{io, sync::mpsc, thread};
 
 use approval_api::{escape::is_blank, json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
-use tokio::{task::spawn_blocking, time::timeout};
 
 use crate::{
     authority::CALL_TIMEOUT,
@@ -31,10 +30,11 @@ const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
 const MAX_REASON_CHARS: usize = 2_000;
 
 /// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
-pub(super) async fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
-    let input = timeout(CALL_TIMEOUT, spawn_blocking(|| io::read_to_string(io::stdin()))).await;
-    let input = input.map_err(|_| invalid("stdin was not closed in time"))?;
-    let input = input.map_err(invalid)?.map_err(invalid)?;
+pub(super) fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
+    let (sender, receiver) = mpsc::channel();
+    thread::Builder::new().spawn(move || sender.send(io::read_to_string(io::stdin())))?;
+    let input = receiver.recv_timeout(CALL_TIMEOUT);
+    let input = input.map_err(|_| invalid("stdin was not closed in time"))?.map_err(invalid)?;
     let input = input.strip_prefix('\u{feff}').unwrap_or(&input);
     json::parse(input.as_bytes()).and_then(serde_json::from_value).map_err(invalid)
 }

@@ -9,11 +9,11 @@ use super::{
     payload::{self, ToolCall, ToolEvent},
     session::Session,
 };
-use crate::{authority::ConnectionArgs, exit::CommandFailure};
+use crate::{authority::ConnectionArgs, exit::CommandFailure, runtime::on_this_thread};
 
 #[derive(Args)]
 #[command(
-    after_help = "Examples:\n  approval-authority hook report claude --token-file agent.token"
+    after_help = "Examples:\n  approvalctl hook report claude --token-file agent.token"
 )]
 pub(super) struct Report {
     /// The agent that runs the hook.
@@ -23,8 +23,8 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let event: ToolEvent = payload::read().await?;
+    pub(super) fn run(self) -> Result<(), CommandFailure> {
+        let event: ToolEvent = payload::read()?;
         let call = event.call()?;
         let Some(running) = Session::new(event.session_id.as_deref()).take_running(&call) else {
             return Ok(());
@@ -34,10 +34,14 @@ impl Report {
             message::add_to_context(&event.name, &running.comments);
         }
         let Some(result) = stated_result(self.agent, &event, &call) else { return Ok(()) };
+        on_this_thread(self.send(running.approval_id, result))
+    }
+
+    async fn send(self, approval_id: String, result: proto::OperationResult) -> Result<(), CommandFailure> {
         let authority = self.connection.open().await?;
         let request = ReportResultRequest {
             namespace: authority.namespace.clone(),
-            approval_id: running.approval_id,
+            approval_id,
             result: result.into(),
             // The output could hold secrets.
             detail: String::new(),

@@ -17,10 +17,11 @@ use crate::{
     authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
     output::{plain, print_stderr},
+    runtime::on_this_thread,
 };
 
 #[derive(Args)]
-#[command(after_help = "Examples:\n  approval-authority hook wake claude --token-file agent.token")]
+#[command(after_help = "Examples:\n  approvalctl hook wake claude --token-file agent.token")]
 pub(super) struct Wake {
     /// The agent that runs the hook: claude or codex.
     #[arg(hide_possible_values = true)]
@@ -39,9 +40,9 @@ struct StopEvent {
 
 impl Wake {
     /// Fails only in order to wake Claude Code, which is woken by an exit code.
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(super) fn run(self) -> Result<(), CommandFailure> {
         let agent = self.agent;
-        match self.wait_for_decisions().await {
+        match on_this_thread(self.wait_for_decisions()) {
             Err(failure) => ignore(failure),
             Ok(None) => Ok(()),
             Ok(Some(text)) if agent == Agent::Claude => {
@@ -57,7 +58,7 @@ impl Wake {
 
     /// Returns the message for the model as soon as any request is decided.
     async fn wait_for_decisions(self) -> Result<Option<String>, CommandFailure> {
-        let StopEvent { session_id } = payload::read().await?;
+        let StopEvent { session_id } = payload::read()?;
         let session = Session::new(Some(&session_id));
         if self.agent == Agent::Codex {
             // Codex 0.177.3 returns control to the model after a call has waited for 30 s. If the

@@ -36,8 +36,8 @@ const TOKEN_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 Other commands use this login until it expires, unless you pass another credential.
 
 Examples:
-  approval-authority login https://approvals.example.com
-  approval-authority login --again")]
+  approvalctl login https://approvals.example.com
+  approvalctl login --again")]
 pub struct Login {
     /// The URL of the inbox page [default: the URL of your last login]
     #[arg(value_name = "URL", value_parser = InboxOrigin::parse)]
@@ -50,7 +50,7 @@ pub struct Login {
 impl Login {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let Some(page) = self.url.or_else(stored::page) else {
-            let why = "the URL of the inbox page is required: `approval-authority login URL`";
+            let why = "the URL of the inbox page is required: `approvalctl login URL`";
             return Err(CommandFailure::new(Exit::Usage, why));
         };
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -85,7 +85,7 @@ impl Login {
 This deletes the token on this computer. A copy of it stays valid until it expires, and your browser stays signed in.
 
 Examples:
-  approval-authority logout")]
+  approvalctl logout")]
 pub struct Logout {}
 
 pub(super) fn log_out() -> Result<(), CommandFailure> {
@@ -101,8 +101,7 @@ pub(super) fn log_out() -> Result<(), CommandFailure> {
 /// manually.
 fn open_in_browser(url: &str) {
     if environment::has_display() {
-        let program = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
-        let mut command = Command::new(program);
+        let mut command = Command::new(environment::URL_OPENER);
         command.arg(url).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         // Ctrl-C in this terminal does not close the browser.
         let _ = std::os::unix::process::CommandExt::process_group(&mut command, 0).spawn();

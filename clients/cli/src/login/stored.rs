@@ -8,6 +8,7 @@ use std::{
     path::PathBuf,
 };
 
+use approval_command::files::write_private;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -16,7 +17,6 @@ use super::page::InboxOrigin;
 use crate::{
     environment::state_dir,
     exit::{CommandFailure, Exit},
-    private_file,
 };
 
 const TOKEN_FILE: &str = "token";
@@ -33,8 +33,8 @@ pub(super) fn page() -> Option<InboxOrigin> {
 pub(super) fn write(page: &InboxOrigin, token: &str) -> io::Result<()> {
     let directory = state_dir().ok_or_else(|| io::Error::other("HOME is not set"))?;
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-    private_file::write(&directory.join(ORIGIN_FILE), &page.to_string())?;
-    private_file::write(&directory.join(TOKEN_FILE), token)
+    write_private(&directory.join(ORIGIN_FILE), &page.to_string())?;
+    write_private(&directory.join(TOKEN_FILE), token)
 }
 
 /// Deletes the token, and returns whether there was one. The page stays, for the next `login`.
@@ -56,12 +56,12 @@ pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
         Some((file, token))
     });
     let Some((file, token)) = stored else {
-        let why = "you are not logged in: run `approval-authority login URL`, or set --token-file";
+        let why = "you are not logged in: run `approvalctl login URL`, or set --token-file";
         return Err(CommandFailure::new(Exit::Credential, why));
     };
     if expire_time(&token).is_some_and(|time| time.seconds <= Timestamp::now().as_second()) {
         let url = page().map_or_else(|| "URL".to_owned(), |page| page.to_string());
-        let why = format!("your login has expired: run `approval-authority login {url}`");
+        let why = format!("your login has expired: run `approvalctl login {url}`");
         return Err(CommandFailure::new(Exit::Credential, why));
     }
     Ok(file)

@@ -7,16 +7,15 @@ use approval_api::{
     names::{OnBehalfOf, Text},
     proto::{self, CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
 };
-use approval_cli::authority::Authority;
-use approval_client::Error;
+use approval_client::{Error, proto::tool_call_service_client::ToolCallServiceClient};
 use approval_core::approval::gate::Consumes;
 use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::log;
 use crate::{
-    commands::check_call::{ConsumedApproval, with_namespace},
-    proto::tool_call_service_client::ToolCallServiceClient,
+    authority::Authority,
+    check_call::{ConsumedApproval, with_namespace},
 };
 
 /// A line that needs a check must be shorter. The authority accepts requests of 512 KiB.

@@ -20,7 +20,6 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use approval_api::names::OnBehalfOf;
-use approval_cli::{authority::ConnectionArgs, exit::exit_code, system_user};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -35,6 +34,7 @@ use tokio::{
 use tonic::codegen::Bytes;
 
 use self::{check::Checker, session::Session};
+use crate::{authority::ConnectionArgs, environment::system_user, exit::exit_code, runtime::on_this_thread};
 
 mod backlog;
 mod check;
@@ -62,7 +62,8 @@ Put this command in front of the server's command in your MCP client's settings.
 token from `login`. It exits with the server's exit code.
 
 Examples:
-  approval-authority mcp --token-file agent.token -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
+  approvalctl mcp --token-file agent.token \\
+    -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
 pub(super) struct McpArgs {
     /// The person that the client acts for [default: the system user]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| OnBehalfOf::parse(name))]
@@ -71,7 +72,7 @@ pub(super) struct McpArgs {
     #[arg(long, value_name = "NAME")]
     backend: Option<String>,
     /// How long a held call waits for a decision. The client's own timeout must be 15 s longer.
-    #[arg(long, value_name = "DURATION", value_parser = approval_cli::wait::up_to_a_day, default_value = "45s")]
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "45s")]
     wait: Duration,
     /// The server's command and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
@@ -83,11 +84,7 @@ pub(super) struct McpArgs {
 pub(super) fn main(arguments: McpArgs) -> Result<ExitCode> {
     // `Session` relies on the single thread: no cancellation can occur between its last check of a
     // call and forwarding it.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let exit = runtime.block_on(run(arguments));
-    // A thread may still be reading stdin.
-    runtime.shutdown_background();
-    exit
+    on_this_thread(run(arguments))
 }
 
 async fn run(arguments: McpArgs) -> Result<ExitCode> {
@@ -171,5 +168,5 @@ async fn supervise(server: &mut Child, session: &Session) -> io::Result<ExitStat
 
 /// Writes to stderr, which clients keep as the server's log.
 fn log(message: std::fmt::Arguments<'_>) {
-    let _ = writeln!(io::stderr(), "approval-authority: {message}");
+    let _ = writeln!(io::stderr(), "approvalctl: {message}");
 }

@@ -123,10 +123,10 @@ impl<'a> Search<'a> {
 
 #[cfg(test)]
 mod tests {
+    use approval_api::ext_authz::MAX_WARNING_CHARS;
     use serde_json::{json, value::to_raw_value};
 
     use super::*;
-    use crate::proxy::tool_calls::MAX_WARNING_CHARS;
 
     fn warning(tool: &str, arguments: &Value) -> String {
         let edit = json!({ "properties": { "oldText": {}, "then": { "$ref": "#/$defs/Edit" } } });

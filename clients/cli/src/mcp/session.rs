@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{names::Text, proto};
+use approval_api::{ext_authz::tool_error, names::Text, proto};
 use approval_core::approval::gate::Consumes;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
@@ -24,8 +24,7 @@ use super::{
     schemas::Schemas,
     server_output::Response,
 };
-use crate::commands::check_call::ConsumedApproval;
-use crate::proxy::response::tool_error;
+use crate::check_call::ConsumedApproval;
 
 /// The longest wait of one check. A longer wait takes several checks.
 const MAX_CHECK_WAIT: Duration = Duration::from_secs(30);

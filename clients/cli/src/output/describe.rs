@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use approval_api::display::short_id;
 use approval_api::{
     digest::{Context, RequestHash},
     display::{self, Line, comparison::Comparison, requester},
@@ -18,10 +19,6 @@ use super::{
     wrap::INDENT,
 };
 use crate::exit::{CommandFailure, Exit};
-
-/// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
-/// probability of 1 in 10,000.
-pub(crate) const SHORT_ID_DIGITS: usize = 8;
 
 /// The length of a reason in a list: two lines.
 const MAX_REASON_CHARS: usize = 130;
@@ -112,12 +109,6 @@ pub(crate) fn after(separator: &str, text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("{separator}{text}") }
 }
 
-/// An approval's short id: its random suffix. Ids begin with a timestamp, so those from the same
-/// minute look alike.
-pub fn short(id: &str) -> &str {
-    id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
-}
-
 /// The operation in the policy's words.
 pub fn title(approval: &Approval) -> Sentence<'_> {
     Sentence(&approval.title)
@@ -134,7 +125,7 @@ fn severity(approval: &Approval) -> &'static str {
 
 /// An operation after its approval's short id.
 pub(crate) fn operation(approval: &Approval) -> String {
-    format!("{}  {}{}", short(&approval.id), severity(approval), title(approval))
+    format!("{}  {}{}", short_id(&approval.id), severity(approval), title(approval))
 }
 
 /// The confirmation prompt for an approval. It repeats the important values, since the text above

@@ -14,6 +14,7 @@ pub mod describe;
 pub(super) mod groups;
 pub(super) mod json;
 pub(super) mod page;
+pub(super) mod table;
 pub(super) mod times;
 pub(super) mod wrap;
 

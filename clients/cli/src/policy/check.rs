@@ -2,9 +2,9 @@
 
 use std::{fmt, io::Write, path::Path};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Context, Result, ensure};
 use approval_api::names::{Action, Principal};
-use approval_cli::table::Table;
+use approval_command::files;
 use approval_core::policy::{
     Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
     backend::{Backend, Mode},
@@ -14,11 +14,8 @@ use approval_core::policy::{
 };
 use jiff::SignedDuration;
 
-use super::files;
-use crate::{
-    auth::tokens::{self, Tokens},
-    config::{self, RequestsConfig},
-};
+use super::config::Config;
+use crate::output::table::Table;
 
 /// The placeholder for an empty cell.
 const EMPTY_CELL: &str = "-";
@@ -26,25 +23,18 @@ const EMPTY_CELL: &str = "-";
 /// Checks the file, or the policy that the configuration names. With a configuration, also checks
 /// that it matches the policy.
 pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
-    let config = config.map(RequestsConfig::load).transpose().map_err(|why| anyhow!(why))?;
-    let configured = config.as_ref().and_then(|config| config.policy.file.as_deref());
+    let config = config.map(Config::load).transpose()?;
+    let configured = config.as_ref().and_then(|config| config.policy.as_deref());
     let file = file.or(configured).context("the configuration does not set policy.file")?;
-    let (text, policy) = files::read(file, |text| Ok((text.to_owned(), file::parse(text)?)))?;
-    if let Some(RequestsConfig { proxy, .. }) = &config {
-        let missing = config::missing_settings(proxy, policy.backends());
+    let (text, policy) =
+        files::read(file, |text| file::parse(text).map(|policy| (text.to_owned(), policy)))?;
+    if let Some(config) = &config {
+        let missing = config.proxy.missing_settings(policy.backends());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));
     }
     let mut printed = describe(&policy);
-    let tokens = config.as_ref().map(|config| {
-        config
-            .tokens()
-            .map_or_else(|| Ok(Tokens::default()), |file| files::read(file, Tokens::parse))
-    });
-    let is_empty = |group: &Principal| {
-        let tokens = tokens.as_ref().and_then(|tokens| tokens.as_ref().ok());
-        group.authenticator() == tokens::AUTHENTICATOR
-            && tokens.is_some_and(|tokens| !tokens.has_group(group))
-    };
+    let tokens = config.as_ref().map(Config::token_groups);
+    let is_empty = |group: &Principal| matches!(&tokens, Some(Ok(groups)) if groups.lacks(group));
     let warnings = file::warnings(&text, &policy, is_empty).into_iter();
     let warnings = warnings.map(|warning| format!("{}: {warning}", file.display()));
     let unread = tokens.as_ref().and_then(|tokens| tokens.as_ref().err());

@@ -1,19 +1,15 @@
 //! `policy compare`: applies another policy to the recorded requests.
 
-use std::{fmt::Write, path::PathBuf};
+use std::{fmt::Write, path::PathBuf, time::SystemTime};
 
+use approval_api::display::short_id;
 use approval_api::{
     display::record::Record,
     escape::Sentence,
     names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
-use approval_cli::{
-    authority::ConnectionArgs,
-    exit::{CommandFailure, Exit},
-    output::{describe::short, paged},
-    table::Table,
-};
+use approval_command::files;
 use approval_core::{
     approval::{Operation, budget::Usage},
     parse::duration,
@@ -22,16 +18,19 @@ use approval_core::{
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
-use super::files;
-use crate::proto::convert;
+use crate::{
+    authority::ConnectionArgs,
+    exit::{CommandFailure, Exit},
+    output::{paged, table::Table},
+};
 
 #[derive(Args)]
 #[command(after_help = "\
 Approvals and budget uses are compared. Other operations are not recorded.
 
 Examples:
-  approval-authority policy compare new.toml --since 7d")]
-pub(super) struct Compare {
+  approvalctl policy compare new.toml --since 7d")]
+pub(crate) struct Compare {
     /// The new policy file.
     file: PathBuf,
     /// How far to look back, such as 7d.
@@ -48,7 +47,7 @@ impl Compare {
         let authority = self.connection.open().await?;
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {
-            start_time: Some(convert::timestamp(oldest.max(Timestamp::UNIX_EPOCH))),
+            start_time: Some(SystemTime::from(oldest.max(Timestamp::UNIX_EPOCH)).into()),
             budget_uses: BudgetUses::Included.into(),
             ..Default::default()
         };
@@ -65,7 +64,7 @@ impl Compare {
                 let now = recorded.under(&policy);
                 if recorded.treatment != now {
                     different += 1;
-                    let (id, title) = (short(record.id()), Sentence(recorded.title));
+                    let (id, title) = (short_id(record.id()), Sentence(recorded.title));
                     table.row([id.to_owned(), title.to_string(), recorded.treatment, now]);
                 }
             }

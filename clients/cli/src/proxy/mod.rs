@@ -55,7 +55,8 @@ never uses the token from `login`. Make sure that clients cannot reach the backe
 give the backend's credential only to the proxy, with --backend-headers.
 
 Examples:
-  approvalctl proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 --token-file backend.token")]
+  approvalctl proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 \\
+    --token-file backend.token")]
 pub struct ProxyArgs {
     /// The policy's backend whose routes apply [default: the top-level routes]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]

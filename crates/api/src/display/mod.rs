@@ -26,8 +26,18 @@ mod tree;
 /// Maximum number of open approvals that are counted for a stop.
 pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
 
+/// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
+/// probability of 1 in 10,000.
+pub const SHORT_ID_DIGITS: usize = 8;
+
 /// Stands for a context that was erased.
 pub const ERASED: &str = "erased";
+
+/// An approval's short id: its random suffix. Ids begin with a timestamp, so those from the same
+/// minute look alike.
+pub fn short_id(id: &str) -> &str {
+    id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
+}
 
 /// Stands for a requester whose name was erased.
 pub const ERASED_REQUESTER: &str = "someone (erased)";

@@ -22,6 +22,7 @@ pub mod draft;
 pub mod file;
 pub mod lint;
 mod money;
+pub mod proxy_config;
 mod required;
 pub mod routes;
 mod series;

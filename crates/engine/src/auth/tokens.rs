@@ -98,11 +98,6 @@ impl Tokens {
         self.by_hash.values().any(|identity| identity.principal == *principal)
     }
 
-    /// Whether any token is in a group.
-    pub fn has_group(&self, group: &Principal) -> bool {
-        self.by_hash.values().any(|identity| identity.groups.contains(group))
-    }
-
     /// The holders of tokens that expire, and when.
     pub fn expiry_times(&self) -> impl Iterator<Item = (&Principal, Timestamp)> {
         let identities = self.by_hash.values();

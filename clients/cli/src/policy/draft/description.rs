@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::escape::Sentence;
-use reqwest::{Url, header};
+use reqwest::{Client, Url, header, redirect};
 use serde_json::Value;
 use tokio::{fs::File, io::AsyncReadExt};
 
 use super::MAX_INPUT_BYTES;
-use crate::auth::http_client;
 
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -41,7 +40,14 @@ async fn read(path: &str) -> Result<Vec<u8>> {
 
 /// Stops after the first chunk beyond the limit.
 async fn download(url: Url) -> Result<Vec<u8>> {
-    let request = http_client::new(&url)?.get(url).timeout(DOWNLOAD_TIMEOUT);
+    let mut client = Client::builder()
+        .redirect(redirect::Policy::none())
+        .user_agent(concat!("approvalctl/", env!("CARGO_PKG_VERSION")));
+    if url.scheme() == "http" {
+        // The URL is usually local, and root certificates may not be installed.
+        client = client.no_proxy().tls_certs_only([]);
+    }
+    let request = client.build()?.get(url).timeout(DOWNLOAD_TIMEOUT);
     let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
     let status = response.status();
     if status.is_redirection() && response.headers().contains_key(header::LOCATION) {

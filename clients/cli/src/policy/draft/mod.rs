@@ -25,10 +25,12 @@ const MAX_PRINTED_WARNINGS: usize = 10;
 The draft allows reads, holds every write, and starts in observe mode. Review it before you enforce it.
 
 Examples:
-  approval-authority policy draft --backend gitea --openapi http://127.0.0.1:3000/swagger.v1.json >> policy.toml
-  approval-authority policy draft --backend git --mcp -- uvx mcp-server-git >> policy.toml"
+  approvalctl policy draft --backend gitea \\
+    --openapi http://127.0.0.1:3000/swagger.v1.json >> policy.toml
+  approvalctl policy draft --backend git --mcp -- uvx mcp-server-git \\
+    >> policy.toml"
 )]
-pub(super) struct DraftArgs {
+pub(crate) struct DraftArgs {
     /// The backend's name. It is also the workspace, and starts the name of each action.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]
     backend: BackendName,

@@ -12,7 +12,7 @@ use tokio::{
 };
 
 use super::MAX_INPUT_BYTES;
-use crate::commands::mcp;
+use crate::mcp;
 
 /// Covers the whole exchange. `npx` and `uvx` may have to download the server first.
 const LIST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -69,7 +69,7 @@ impl Client {
 
     /// Returns the parameters that each later request needs.
     async fn initialize(&mut self) -> Result<Value> {
-        let client = json!({"name": env!("CARGO_PKG_NAME"), "version": env!("CARGO_PKG_VERSION")});
+        let client = json!({"name": "approvalctl", "version": env!("CARGO_PKG_VERSION")});
         let params =
             json!({"protocolVersion": HANDSHAKE_VERSION, "capabilities": {}, "clientInfo": client});
         if self.request("initialize", &params).await?.get("result").is_none() {

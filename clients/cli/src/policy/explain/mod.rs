@@ -1,14 +1,14 @@
-//! `explain`: prints what happens to an HTTP request behind a proxy, or to an operation, without a
-//! server.
+//! `policy explain`: prints what happens to an HTTP request behind a proxy, or to an operation.
 
 use std::{
     collections::HashMap,
     fmt::Write,
-    path::{Path, PathBuf},
+    path::PathBuf,
 };
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Principal};
+use approval_command::files;
 use approval_core::policy::{
     Policy, Requirement,
     file::{self, BUILT_IN},
@@ -17,15 +17,17 @@ use approval_core::policy::{
 use aws_lc_rs::hmac;
 use serde_json::Value;
 
-use super::{
-    dev::DEV_CONFIG_FILE, explain_budgets::Budgets, explain_operation, files,
-    init::templates::CONFIG_FILE,
-};
-use crate::config::RequestsConfig;
+use super::config::Config;
+use crate::output::plain;
 
-/// Arguments of `explain`.
+mod budgets;
+mod operation;
+
+/// The configuration files that `approval-authority init` and `dev` write, in order of preference.
+const CONFIG_FILES: [&str; 2] = ["approval-authority.toml", "dev.toml"];
+
 #[derive(clap::Args)]
-pub(super) struct ExplainArgs {
+pub(crate) struct ExplainArgs {
     /// The method, such as DELETE.
     #[arg(required_unless_present = "action")]
     method: Option<String>,
@@ -41,15 +43,15 @@ pub(super) struct ExplainArgs {
     /// The body, or @FILE to read it from a file.
     #[arg(long, default_value = "", hide_default_value = true)]
     body: String,
-    /// The configuration file. Without --principal, only policy.file, mcp and proxy matter
-    /// [default: approval-authority.toml, or dev.toml in the directory of dev]
-    #[arg(long)]
+    /// The policy file [default: policy.file from the configuration]
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+    /// The configuration file. Only policy.file and [proxy] matter [default:
+    /// approval-authority.toml or dev.toml in this directory]
+    #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The caller, such as tokens:backend. Its remaining budgets are read from the database.
-    #[arg(long, value_name = "NAME", value_parser = |name: &str| Principal::parse(name))]
-    principal: Option<Principal>,
     #[command(flatten)]
-    operation: explain_operation::OperationArgs,
+    operation: operation::OperationArgs,
 }
 
 fn header(text: &str) -> Result<(String, String), String> {
@@ -57,20 +59,23 @@ fn header(text: &str) -> Result<(String, String), String> {
     Ok((name.trim().to_ascii_lowercase(), value.trim().to_owned()))
 }
 
-pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
-    let config_file = arguments.config.unwrap_or_else(|| {
-        let is_dev = Path::new(DEV_CONFIG_FILE).exists() && !Path::new(CONFIG_FILE).exists();
-        if is_dev { DEV_CONFIG_FILE } else { CONFIG_FILE }.into()
-    });
-    let config = RequestsConfig::load(&config_file).map_err(|why| anyhow!(why))?;
-    let policy = match config.policy.file {
+pub(super) fn run(arguments: ExplainArgs) -> Result<()> {
+    Ok(plain(&(explain(arguments)? + "\n"))?)
+}
+
+fn explain(arguments: ExplainArgs) -> Result<String> {
+    let found = || CONFIG_FILES.into_iter().map(PathBuf::from).find(|file| file.exists());
+    let config = match arguments.config.or_else(found) {
+        Some(file) => Config::load(&file)?,
+        None if arguments.policy.is_some() => Config::default(),
+        None => bail!("this directory has no {}: pass --policy or --config", CONFIG_FILES[0]),
+    };
+    let policy = match arguments.policy.or(config.policy) {
         Some(file) => files::read(&file, file::parse)?,
         None => file::parse(BUILT_IN).map_err(|_| anyhow!("the built-in policy is invalid"))?,
     };
-    let budgets = Budgets::of(arguments.principal, &config_file)?;
-    if let Some(explanation) = arguments.operation.explanation(&policy, &budgets).await? {
-        print_line!("{explanation}");
-        return Ok(());
+    if let Some(explanation) = arguments.operation.explanation(&policy)? {
+        return Ok(explanation);
     }
     let (method, path) = (arguments.method.unwrap_or_default(), arguments.path.unwrap_or_default());
     let body = match arguments.body.strip_prefix('@') {
@@ -96,8 +101,8 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
         ..HttpRequest::default()
     };
     if policy.backends().is_empty() {
-        print_line!("refuse: the policy has no routes or tools, so proxy checks are disabled");
-        return Ok(());
+        let why = "the policy has no routes or tools, so proxy checks are disabled";
+        return Ok(format!("refuse: {why}"));
     }
     let backend = policy.backends().get(arguments.backend.as_deref()).map_err(|why| {
         let names = policy.backends().iter().filter_map(|backend| backend.name.as_ref());
@@ -109,23 +114,22 @@ pub(super) async fn run(arguments: ExplainArgs) -> Result<()> {
     // Only the server can read the key, and each hidden value looks the same without it.
     let redaction_key = config.proxy.redaction_key_file.as_ref();
     let redaction_key = redaction_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
-    let settings = config.proxy.settings_with_key(redaction_key);
-    let decision = backend.decide(&request, &settings);
+    let decision = backend.decide(&request, &config.proxy.settings(redaction_key));
+    let mut text = describe(&policy, &decision.treatment)?;
     if decision.is_waived {
-        print_line!("pass: the backend is only observed. If it were enforced:");
+        text.insert_str(0, "pass: the backend is only observed. If it were enforced:\n");
     }
-    print_line!("{}", describe(&policy, &decision.treatment, &budgets).await?);
     if request.header("upgrade").is_some() {
         let verb = if decision.may_upgrade { "may" } else { "may not" };
-        print_line!("It {verb} open a WebSocket.");
+        text += &format!("\nIt {verb} open a WebSocket.");
     }
-    Ok(())
+    Ok(text)
 }
 
-async fn describe(policy: &Policy, gating: &Treatment, budgets: &Budgets) -> Result<String> {
+fn describe(policy: &Policy, gating: &Treatment) -> Result<String> {
     Ok(match gating {
         Treatment::Ungated => "allow: the request needs no approval".to_owned(),
-        Treatment::Gated(gated) => describe_gated(policy, gated, budgets).await?,
+        Treatment::Gated(gated) => describe_gated(policy, gated)?,
         Treatment::Refused(refusal) => {
             let (code, why) = match refusal {
                 Refusal::Invalid(why) => (400, why),
@@ -137,30 +141,20 @@ async fn describe(policy: &Policy, gating: &Treatment, budgets: &Budgets) -> Res
     })
 }
 
-async fn describe_gated(
+fn describe_gated(
     policy: &Policy,
     gated: &GatedRequest,
-    budgets: &Budgets,
 ) -> Result<String> {
     let GatedRequest { namespace, workspace_id, action, context, idempotent, .. } = gated;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
-    let operation = gated.operation(nobody, explain_operation::example_person(policy));
+    let operation = gated.operation(nobody, operation::example_person(policy));
     let path = [workspace_id.clone()];
-    let case_explanation = explain_operation::amounts(policy, &operation)
-        + &explain_operation::case_explanation(policy, &operation, &path, &gated.unnamed);
+    let case_explanation = operation::amounts(policy, &operation)
+        + &operation::case_explanation(policy, &operation, &path, &gated.unnamed);
     let mut text = match policy.gating(&operation, &gated.reason, Some(&path)) {
         Ok(Requirement::Approval(terms)) => {
-            budgets
-                .explain(
-                    policy,
-                    namespace,
-                    &operation,
-                    &terms.charges,
-                    &what,
-                    "until it is approved",
-                )
-                .await?
+            budgets::explain(policy, &operation, &terms.charges, &what, "until it is approved")
         }
         Ok(Requirement::Exempt | Requirement::Nothing) => {
             return Ok(format!("allow: {what} needs no approval{case_explanation}"));

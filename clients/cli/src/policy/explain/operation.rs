@@ -1,5 +1,4 @@
-//! `explain --action`: prints the terms of an operation, who can approve it, and why, without a
-//! server.
+//! `policy explain --action`: prints the terms of an operation, who can approve it, and why.
 
 use std::collections::BTreeSet;
 
@@ -19,7 +18,7 @@ use approval_core::{
 };
 use serde_json::Value;
 
-use super::explain_budgets::Budgets;
+use super::budgets;
 
 /// The operation on the command line.
 #[derive(clap::Args)]
@@ -44,10 +43,9 @@ pub(super) struct OperationArgs {
 
 impl OperationArgs {
     /// The explanation, if the command line names an operation.
-    pub(super) async fn explanation(
+    pub(super) fn explanation(
         self,
         policy: &Policy,
-        budgets: &Budgets,
     ) -> Result<Option<String>> {
         let (Some(action), Some(workspace_id)) = (self.action, self.workspace) else {
             return Ok(None);
@@ -60,17 +58,16 @@ impl OperationArgs {
         let operation =
             Operation::new(workspace_id.clone(), action, context, nobody, example_person(policy));
         let path = [vec![workspace_id], self.above].concat();
-        Ok(Some(explain(policy, &self.namespace, &operation, &path, budgets).await?))
+        Ok(Some(explain(policy, &self.namespace, &operation, &path)))
     }
 }
 
-async fn explain(
+fn explain(
     policy: &Policy,
     namespace: &Namespace,
     operation: &Operation,
     path: &[WorkspaceId],
-    budgets: &Budgets,
-) -> Result<String> {
+) -> String {
     let Operation { action, workspace_id, .. } = operation;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     // Whether there is a reason does not matter here.
@@ -79,23 +76,21 @@ async fn explain(
         Ok(Requirement::Approval(terms)) => {
             let hold =
                 format!("until {}\n{}", people(&terms), approvers(policy, namespace, action, path));
-            budgets.explain(policy, namespace, operation, &terms.charges, &what, &hold).await?
+            budgets::explain(policy, operation, &terms.charges, &what, &hold)
         }
         Ok(Requirement::Exempt) => format!("allow: {what} needs no approval"),
         Ok(Requirement::Nothing) => {
-            return Ok(format!(
-                "allow: {what} needs no approval, because the policy does not list it"
-            ));
+            return format!("allow: {what} needs no approval, because the policy does not list it");
         }
         Err(Error::ActionUnknown) => {
-            return Ok(format!("refuse: {what}, because the policy does not list the action"));
+            return format!("refuse: {what}, because the policy does not list the action");
         }
-        Err(error) => return Ok(format!("refuse: {what}. {}", Sentence(&error.to_string()))),
+        Err(error) => return format!("refuse: {what}. {}", Sentence(&error.to_string())),
     };
     if path.len() == 1 && policy.reads_path(action) {
         text.push_str("\nassuming the workspace has no ancestors: list them with --below");
     }
-    Ok(text + &amounts(policy, operation) + &case_explanation(policy, operation, path, &[]))
+    text + &amounts(policy, operation) + &case_explanation(policy, operation, path, &[])
 }
 
 /// A line for each amount of money, so that the policy's author can check its scale.

@@ -1,4 +1,4 @@
-//! `pending` and `list`.
+//! `pending` and `history list`.
 
 use std::{
     io::{self, IsTerminal},
@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::display::short_id;
 use approval_api::{
     display::{
         self,
@@ -20,13 +21,13 @@ use approval_client::proto::{
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
-use super::{
+use crate::{
     authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
     exit::{CommandFailure, Exit},
-    export,
+    history::export,
     output::{
         Output, TITLE, colour,
-        describe::{abbreviate, heading, notices, short, shorten, statement},
+        describe::{abbreviate, heading, notices, shorten, statement},
         groups, print_stderr, times,
         wrap::INDENT,
     },
@@ -34,7 +35,7 @@ use super::{
 
 /// Filters by workspace.
 #[derive(Args)]
-pub(super) struct WorkspaceFilter {
+pub(crate) struct WorkspaceFilter {
     /// Only this workspace; can be repeated.
     #[arg(long = "workspace", value_name = "ID")]
     workspaces: Vec<String>,
@@ -56,9 +57,9 @@ struct Filter {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approval-authority pending
-  approval-authority pending --workspace acme --descendants
-  approval-authority pending --output json | jq -r '.approvals[].id'")]
+  approvalctl pending
+  approvalctl pending --workspace acme --descendants
+  approvalctl pending --output json | jq -r '.approvals[].id'")]
 pub struct Pending {
     #[command(flatten)]
     filter: Filter,
@@ -69,11 +70,12 @@ pub struct Pending {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approval-authority list
-  approval-authority list --state denied --state revoked --limit 20
-  approval-authority list --person alice
-  approval-authority list --action delete_workspace --output json
-  approval-authority list --since 2026-10-01 --until 2027-01-01 --output csv > q4.csv")]
+  approvalctl history list
+  approvalctl history list --state denied --state revoked --limit 20
+  approvalctl history list --person alice
+  approvalctl history list --action delete_workspace --output json
+  approvalctl history list --since 2026-10-01 --until 2027-01-01 --output csv \\
+    > q4.csv")]
 pub struct List {
     #[command(flatten)]
     filter: Filter,
@@ -158,7 +160,7 @@ fn budget_uses(states: &[State]) -> BudgetUses {
 }
 
 impl WorkspaceFilter {
-    pub(super) fn workspaces(self) -> (Vec<String>, bool) {
+    pub(crate) fn workspaces(self) -> (Vec<String>, bool) {
         (self.workspaces, self.descendants)
     }
 }
@@ -177,7 +179,7 @@ impl Filter {
 }
 
 impl Pending {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let is_abridged = self.filter.actions.is_empty();
@@ -198,7 +200,7 @@ impl Pending {
 }
 
 impl List {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         if self.since.zip(self.until).is_some_and(|(since, until)| until <= since) {
             let why = "--until is exclusive, so it must be after --since";
             return Err(CommandFailure::new(Exit::Usage, why));
@@ -304,5 +306,5 @@ fn budget_use(used: &BudgetUse) -> Vec<String> {
 fn entry(id: &str, mut parts: Vec<String>) -> String {
     let between = if io::stdout().is_terminal() { format!("\n{INDENT}") } else { "  ".to_owned() };
     parts.retain(|part| !part.is_empty());
-    format!("{:width$}{}\n", short(id), parts.join(&between), width = INDENT.len())
+    format!("{:width$}{}\n", short_id(id), parts.join(&between), width = INDENT.len())
 }

@@ -1,4 +1,4 @@
-//! `stats`.
+//! `history stats`.
 
 use approval_api::{
     display::{
@@ -11,9 +11,8 @@ use approval_client::proto::{self, GetStatsRequest, GetStatsResponse};
 use clap::Args;
 use jiff::Timestamp;
 
-use super::{
-    authority::CommonArgs, exit::CommandFailure, list::WorkspaceFilter, output::print_stderr,
-    table::Table,
+use crate::{
+    authority::CommonArgs, exit::CommandFailure, history::list::WorkspaceFilter, output::{print_stderr, table::Table},
 };
 
 #[derive(Args)]
@@ -21,9 +20,9 @@ use super::{
 A request counts on the UTC day on which it was made. The JSON output also has the figures of each day.
 
 Examples:
-  approval-authority stats
-  approval-authority stats --since 2026-10-01 --until 2027-01-01
-  approval-authority stats --workspace acme --descendants --output json")]
+  approvalctl history stats
+  approvalctl history stats --since 2026-10-01 --until 2027-01-01
+  approvalctl history stats --workspace acme --descendants --output json")]
 pub struct Stats {
     /// The start of the period: a UTC date, or a time with an offset [default: 30 days before its
     /// end]
@@ -39,7 +38,7 @@ pub struct Stats {
 }
 
 impl Stats {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();

@@ -1,17 +1,17 @@
-//! `list --output csv`: writes each page as it arrives, so memory does not grow with the export.
+//! `history list --output csv`: writes each page as it arrives, so memory does not grow with the export.
 
 use std::io::{self, IsTerminal, Write};
 
 use approval_api::display::{
-    export,
+    history::export,
     record::{Record, retention_warning},
 };
 use approval_client::proto::ListApprovalsRequest;
 
-use super::{authority::Authority, exit::CommandFailure, output::print_stderr};
+use crate::{authority::Authority, exit::CommandFailure, output::print_stderr};
 
 /// Writes at most `limit` rows to stdout. Progress and warnings go to stderr.
-pub(super) async fn run(
+pub(crate) async fn run(
     authority: &Authority,
     mut request: ListApprovalsRequest,
     limit: usize,

@@ -1,4 +1,4 @@
-//! `watch`: shows events as they happen.
+//! `history watch`: shows events as they happen.
 
 use std::io;
 
@@ -16,10 +16,10 @@ use approval_client::{
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
-use super::{
+use crate::{
     authority::CommonArgs,
     exit::{CommandFailure, Exit},
-    list::WorkspaceFilter,
+    history::list::WorkspaceFilter,
     output::{
         self, LABEL, Output, colour,
         describe::{abbreviate, operation},
@@ -35,9 +35,9 @@ off. If that happens while it lists the pending approvals, it lists them again. 
 json, each message is one line, whose \"cursor\" you can pass to --after.
 
 Examples:
-  approval-authority watch
-  approval-authority watch --workspace acme --descendants --from now
-  approval-authority watch --from oldest --output json | jq -c .event")]
+  approvalctl history watch
+  approvalctl history watch --workspace acme --descendants --from now
+  approvalctl history watch --from oldest --output json | jq -c .event")]
 pub struct Watch {
     /// Where to start.
     #[arg(long, value_enum, default_value_t, conflicts_with = "after")]
@@ -63,7 +63,7 @@ enum StartFrom {
 }
 
 impl Watch {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(crate) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();

@@ -1,0 +1,11 @@
+//! What the command lines of `approval-authority` and `approvalctl` share, so that neither program
+//! depends on the other.
+
+pub mod files;
+pub mod generate;
+pub mod help;
+pub mod hook;
+mod program;
+pub mod shell;
+
+pub use self::program::Program;
