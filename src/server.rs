@@ -2,9 +2,18 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::{admin::Readiness, connections::MAX_UNAUTHENTICATED_CALLS, listener::{Listener, Tls}};
+use approval_engine::{
+    auth::Access,
+    background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic},
+    executor::Executor,
+    feed::Feed,
+};
+use approval_runtime::{
+    admin::Readiness,
+    connections::MAX_UNAUTHENTICATED_CALLS,
+    listener::{Listener, Tls},
+};
 use approval_store::Store;
-use approval_engine::{auth::Access, background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic}, executor::Executor, feed::Feed};
 use jiff::SignedDuration;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -12,9 +21,30 @@ use tonic::service::Routes;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
 
-use super::{inbox, notify::{Endpoint, Notifier}};
+use super::{
+    inbox,
+    notify::{Endpoint, Notifier},
+};
 use crate::ext_authz::{AuthorizationService, Proxy, forward_auth};
-use crate::{proto::{DESCRIPTORS, approval_service_server::ApprovalServiceServer, envoy::authorization_server::AuthorizationServer, tool_call_service_server::ToolCallServiceServer, workspace_service_server::WorkspaceServiceServer}, rpc::{ApprovalService, workspaces::WorkspaceService}, transport::{auth_layer::AuthLayer, bodies::MAX_REQUEST_BYTES, connect::ConnectLayer, grpc_server, health::Health, limits::{CallLimits, Limits}, metrics::MetricsService, unauthenticated::{self, UnauthenticatedService}}};
+use crate::{
+    proto::{
+        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
+        envoy::authorization_server::AuthorizationServer,
+        tool_call_service_server::ToolCallServiceServer,
+        workspace_service_server::WorkspaceServiceServer,
+    },
+    rpc::{ApprovalService, workspaces::WorkspaceService},
+    transport::{
+        auth_layer::AuthLayer,
+        bodies::MAX_REQUEST_BYTES,
+        connect::ConnectLayer,
+        grpc_server,
+        health::Health,
+        limits::{CallLimits, Limits},
+        metrics::MetricsService,
+        unauthenticated::{self, UnauthenticatedService},
+    },
+};
 
 /// Memory of a call to the health service.
 const HEALTH_CALL_BYTES: usize = 16 * 1024;

@@ -10,21 +10,39 @@ use std::{
     time::Duration,
 };
 
-use approval_engine::auth::PASSKEYS;
-use approval_runtime::process::stop_signal;
-use approval_store::postgres::IfMissing;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::names::Principal;
 use approval_command::{Program, files::write_private, shell};
 use approval_core::policy::file::BUILT_IN;
+use approval_engine::auth::PASSKEYS;
+use approval_runtime::process::stop_signal;
+use approval_store::postgres::IfMissing;
 use nix::unistd::geteuid;
 use tokio::{
     net::TcpListener,
     signal::unix::{SignalKind, signal},
 };
 
-use super::{init::{STARTER_FILTER, names::{Approver, passkey_url}, templates::{self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE, Settings, TOKENS_FILE}}, open_store::OwnerStore, passkeys::print_invitation, serve::{serve, start_database, with_database}};
-use crate::{config::{self, Config, PublicUrl, default_data_dir}, inbox::{self, auth::login::{LoginMethod, OneTimeLink}}};
+use super::{
+    init::{
+        STARTER_FILTER,
+        names::{Approver, passkey_url},
+        templates::{
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE,
+            Settings, TOKENS_FILE,
+        },
+    },
+    open_store::OwnerStore,
+    passkeys::print_invitation,
+    serve::{serve, start_database, with_database},
+};
+use crate::{
+    config::{self, Config, PublicUrl, default_data_dir},
+    inbox::{
+        self,
+        auth::login::{LoginMethod, OneTimeLink},
+    },
+};
 
 /// Rewritten at each start. Its name distinguishes a `dev` directory from an `init` one.
 const DEV_CONFIG_FILE: &str = "dev.toml";
@@ -159,8 +177,7 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 
 /// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
 fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> Result<Config> {
-    let write =
-        |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
+    let write = |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
     let is_missing = |name: &str| !dir.join(name).exists();
     let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
     let approvers = approvers.into_iter().collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;

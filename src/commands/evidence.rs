@@ -7,7 +7,6 @@ use std::{
     process::ExitCode,
 };
 
-use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Namespace};
 use approval_command::files::write_private;
@@ -18,9 +17,13 @@ use approval_core::evidence::{
     origin,
     receipt::Receipt,
 };
+use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use uuid::Uuid;
 
-use crate::{commands::open_store::{open_as_owner, open_store}, config::Config};
+use crate::{
+    commands::open_store::{open_as_owner, open_store},
+    config::Config,
+};
 
 /// Arguments of `receipt`.
 #[derive(clap::Args)]

@@ -5,14 +5,21 @@ use std::{
     sync::Arc,
 };
 
-use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
-use approval_engine::auth::{Access, commit_rights::Commits, jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys}, jwt::Issuer, mtls, tokens::Tokens};
 use anyhow::Result;
 use approval_command::files::{FileErrors, read};
 use approval_core::policy::{
     Policy, UnlistedActions,
     file::{self, BUILT_IN},
 };
+use approval_engine::auth::{
+    Access,
+    commit_rights::Commits,
+    jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys},
+    jwt::Issuer,
+    mtls,
+    tokens::Tokens,
+};
+use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
 use tokio::{
     signal::unix::{SignalKind, signal},

@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use approval_engine::auth::http_client;
 use anyhow::{Context, Result, anyhow, bail};
+use approval_engine::auth::http_client;
 use reqwest::{StatusCode, Url};
 
 use crate::config::Config;

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, path::PathBuf};
 
-use approval_store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState};
-use approval_engine::{background::checkpoint_file, executor::Executor};
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::names::Namespace;
 use approval_command::files;
 use approval_core::policy::{Selector, file};
+use approval_engine::{background::checkpoint_file, executor::Executor};
+use approval_store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState};
 
 use super::owner_stops;
 use crate::{commands::open_store::open_as_owner, config::Config};

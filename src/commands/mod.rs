@@ -1,10 +1,20 @@
 //! The commands of `approval-authority`: those that need the database, or the server's
 //! configuration and keys.
 
-use std::{ffi::OsString, io::{self, Write}, path::PathBuf, process::ExitCode};
+use std::{
+    ffi::OsString,
+    io::{self, Write},
+    path::PathBuf,
+    process::ExitCode,
+};
 
 use approval_api::names::Namespace;
-use approval_command::{Program, files::FileErrors, generate::{Completions, Man}, help, hook};
+use approval_command::{
+    Program,
+    files::FileErrors,
+    generate::{Completions, Man},
+    help, hook,
+};
 use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::runtime::Runtime;
@@ -277,9 +287,7 @@ fn redirect(arguments: &[OsString]) -> Option<ExitCode> {
     let words: Vec<&str> = arguments.iter().map_while(|word| word.to_str()).collect();
     let (message, code) = match words[..] {
         ["hook", "report" | "wake", ..] => (pointer, 0),
-        ["hook", "install" | "uninstall" | "-h" | "--help", ..] => {
-            (pointer, USAGE_EXIT_CODE)
-        }
+        ["hook", "install" | "uninstall" | "-h" | "--help", ..] => (pointer, USAGE_EXIT_CODE),
         ["hook", ..] => {
             let reason = "approval-authority: not executed: this hook names the wrong program; ask \
                 the user to run `approvalctl hook install`";

@@ -2,11 +2,15 @@
 
 use std::path::Path;
 
-use approval_store::{Store, log::Position};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_api::names::Namespace;
+use approval_store::{Store, log::Position};
 
-use crate::{commands::open_store::open_store, config::{Config, EndpointKind, NotifyConfig}, notify::Endpoint};
+use crate::{
+    commands::open_store::open_store,
+    config::{Config, EndpointKind, NotifyConfig},
+    notify::Endpoint,
+};
 
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;

@@ -1,8 +1,11 @@
 //! Opens the database that a configuration names.
 
-use approval_store::{postgres::{IfMissing, PrivateDatabase}, Store, StoreConfig};
 use anyhow::Result;
 use approval_core::error::Error;
+use approval_store::{
+    Store, StoreConfig,
+    postgres::{IfMissing, PrivateDatabase},
+};
 
 use crate::config::Config;
 

@@ -2,14 +2,15 @@
 
 use std::path::PathBuf;
 
-use approval_store::{Store, schema::role::LogPrivileges};
 use anyhow::{Error, Result, anyhow, bail};
-use approval_api::{display::short_id, 
+use approval_api::{
     display,
+    display::short_id,
     escape::{Visible, quoted},
     names::{Namespace, Principal, Text},
 };
 use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere};
+use approval_store::{Store, schema::role::LogPrivileges};
 use jiff::Timestamp;
 use uuid::Uuid;
 

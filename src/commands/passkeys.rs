@@ -7,18 +7,24 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_store::{Store, StoreError, passkeys::{PasskeyRecord, PasskeyState}};
-use approval_engine::auth::PASSKEYS;
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{escape::quoted, names::Principal};
 use approval_command::files;
 use approval_core::policy::file;
+use approval_engine::auth::PASSKEYS;
+use approval_store::{
+    Store, StoreError,
+    passkeys::{PasskeyRecord, PasskeyState},
+};
 use jiff::Timestamp;
 use qrcode::{EcLevel, QrCode, render::unicode::Dense1x2};
 use uuid::Uuid;
 
 use super::open_store::{OwnerStore, open_as_owner};
-use crate::{config::{Config, PublicUrl}, inbox::auth::passkeys};
+use crate::{
+    config::{Config, PublicUrl},
+    inbox::auth::passkeys,
+};
 
 /// Arguments of `passkeys invite`.
 #[derive(clap::Args)]

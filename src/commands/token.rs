@@ -2,9 +2,8 @@
 
 use std::io::{self, IsTerminal};
 
-use approval_engine::auth::tokens;
 use anyhow::{Result, anyhow, bail};
-
+use approval_engine::auth::tokens;
 
 pub(super) fn new(subject: &str, groups: &[String]) -> Result<()> {
     for name in [subject].into_iter().chain(groups.iter().map(String::as_str)) {

@@ -5,7 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_store::postgres::{PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url};
+use approval_store::postgres::{
+    PRIVATE_DATABASE, PRIVATE_OWNER, PRIVATE_SERVICE_LOGIN, socket_url,
+};
 use serde::Deserialize;
 use toml::{Table, Value};
 

@@ -13,8 +13,12 @@ use serde::Deserialize;
 const MAX_NAME_CHARS: usize = 63;
 
 /// The names of other authenticators.
-const RESERVED_NAMES: [&str; 4] =
-    ["tokens", "mtls", approval_engine::auth::PASSKEYS, approval_core::approval::stop::OWNER_AUTHENTICATOR];
+const RESERVED_NAMES: [&str; 4] = [
+    "tokens",
+    "mtls",
+    approval_engine::auth::PASSKEYS,
+    approval_core::approval::stop::OWNER_AUTHENTICATOR,
+];
 
 /// `[auth.jwt.NAME]`
 #[derive(Clone, Debug, Deserialize)]

@@ -3,7 +3,6 @@
 use approval_engine::auth::mtls::SubjectKind;
 use serde::Deserialize;
 
-
 /// `[auth.mtls]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -2,15 +2,21 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
-use approval_api::{names::Namespace, proto::Outcome, ext_authz::Flag};
+use approval_api::{ext_authz::Flag, names::Namespace, proto::Outcome};
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
     policy::routes::Wait,
 };
+use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
 
-use super::{AuthorizationService, observe::{CountOnDrop, gate_outcome}, other_headers::other_headers, response::{self, Hints, Pass, Rejection}, wait::{self, Waiting}};
+use super::{
+    AuthorizationService,
+    observe::{CountOnDrop, gate_outcome},
+    other_headers::other_headers,
+    response::{self, Hints, Pass, Rejection},
+    wait::{self, Waiting},
+};
 use crate::{rpc::require::ParsedRequire, transport::limits::CallSlot};
 
 /// A request that needs the gate's permission.

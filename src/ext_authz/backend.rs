@@ -1,7 +1,10 @@
 //! Which backend a proxy may use.
 
+use approval_core::policy::{
+    backend::{Backend, extensions::Extensions},
+    routes::Refusal,
+};
 use approval_engine::auth::Caller;
-use approval_core::policy::{backend::{Backend, extensions::Extensions}, routes::Refusal};
 
 use super::user::NO_USER_SOURCE;
 use crate::config::UserSource;

@@ -6,16 +6,31 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use approval_runtime::listener::Peer;
+use approval_core::{
+    error::Error,
+    policy::{backend::extensions::Extensions, routes::BodySent},
+};
 use approval_engine::auth::permissions::Rpc;
-use approval_core::{error::Error, policy::{routes::BodySent, backend::extensions::Extensions}};
+use approval_runtime::listener::Peer;
 use futures_util::future::Either;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};
 use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 use tower::{Service, service_fn};
 
-use super::{AuthorizationService, IDEMPOTENCY_KEY_HEADER, ProxyCheck, response::{Rejection, ResponseFormat}, text};
-use crate::{config::PendingStatus, proto::{DESCRIPTORS, envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse}, grpc_status::to_status}, transport::{auth_layer::AuthLayer, metrics::MetricsService}};
+use super::{
+    AuthorizationService, IDEMPOTENCY_KEY_HEADER, ProxyCheck,
+    response::{Rejection, ResponseFormat},
+    text,
+};
+use crate::{
+    config::PendingStatus,
+    proto::{
+        DESCRIPTORS,
+        envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
+        grpc_status::to_status,
+    },
+    transport::{auth_layer::AuthLayer, metrics::MetricsService},
+};
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.
 const NO_BODY_HEADER: &str = "x-no-body";

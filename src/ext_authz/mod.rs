@@ -14,13 +14,46 @@ use std::{
     time::Duration,
 };
 
-use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
 use approval_api::{digest::sha256_hex, names::IdempotencyKey};
-use approval_core::{approval::{gate::Consumes, stop::Stop}, error::Error, policy::{backend::{Backend, extensions::Extensions}, routes::{BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment, Wait, observe::{Decision, Outcome as Counted}}}};
+use approval_core::{
+    approval::{gate::Consumes, stop::Stop},
+    error::Error,
+    policy::{
+        backend::{Backend, extensions::Extensions},
+        routes::{
+            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
+            Treatment, Wait,
+            observe::{Decision, Outcome as Counted},
+        },
+    },
+};
+use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-use self::{ask::Ask, observe::Observed, response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER}, tool_calls::StdioCheck, backend::named_backend, user::user, wait::{Waiters, Waiting}};
-use crate::{config::{PendingStatus, ProxyConfig, UserSource}, proto::{envoy::{self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server}, grpc_status::to_status}, rpc::{ApprovalService, require::ParsedRequire}, transport::{auth_layer::{self, AuthenticatedCall}, limits::Limits, timeout_header}};
+use self::{
+    ask::Ask,
+    backend::named_backend,
+    observe::Observed,
+    response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
+    tool_calls::StdioCheck,
+    user::user,
+    wait::{Waiters, Waiting},
+};
+use crate::{
+    config::{PendingStatus, ProxyConfig, UserSource},
+    proto::{
+        envoy::{
+            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
+        },
+        grpc_status::to_status,
+    },
+    rpc::{ApprovalService, require::ParsedRequire},
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
+        limits::Limits,
+        timeout_header,
+    },
+};
 
 mod ask;
 mod backend;

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use approval_engine::{auth::Caller, background::traffic::{CheckedRequest, Traffic}};
 use approval_api::{
     names::WorkspaceId,
     proto::{self, RequireApprovalResponse},
@@ -19,6 +18,10 @@ use approval_core::{
             observe::{Outcome, RefusalRule},
         },
     },
+};
+use approval_engine::{
+    auth::Caller,
+    background::traffic::{CheckedRequest, Traffic},
 };
 
 use super::{

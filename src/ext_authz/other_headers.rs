@@ -1,14 +1,16 @@
 //! Finds out whether a held request differs from an open approval in its headers only. Otherwise
 //! its sender could not tell why an approval does not match.
 
-use approval_store::{Store, approvals::listing::{Filter, Selection}};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Operation, State},
     policy::routes::REQUEST_FIELD,
 };
+use approval_store::{
+    Store,
+    approvals::listing::{Filter, Selection},
+};
 use serde_json::{Map, Value};
-
 
 /// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;

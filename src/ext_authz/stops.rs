@@ -1,11 +1,11 @@
 //! The stops for requests that pass without the gate.
 
-use approval_engine::{auth::Caller, background::stops::StopSubject};
 use approval_api::names::OnBehalfOf;
 use approval_core::{
     approval::stop::Stop,
     policy::{backend::Backend, routes::HttpRequest},
 };
+use approval_engine::{auth::Caller, background::stops::StopSubject};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
 

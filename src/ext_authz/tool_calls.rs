@@ -2,8 +2,16 @@
 
 use std::time::Duration;
 
-use approval_api::{names::{OnBehalfOf, Text}, proto::{CheckToolCallRequest, CheckToolCallResponse}, ext_authz::MAX_WARNING_CHARS};
-use approval_core::{approval::gate::Consumes, error::Error, policy::{routes::BodySent, backend::extensions::Extensions}};
+use approval_api::{
+    ext_authz::MAX_WARNING_CHARS,
+    names::{OnBehalfOf, Text},
+    proto::{CheckToolCallRequest, CheckToolCallResponse},
+};
+use approval_core::{
+    approval::gate::Consumes,
+    error::Error,
+    policy::{backend::extensions::Extensions, routes::BodySent},
+};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 

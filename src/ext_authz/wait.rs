@@ -2,21 +2,27 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::telemetry::metrics::METRICS;
-use approval_engine::auth::Caller;
-use approval_api::{proto::{Outcome, RequireApprovalResponse}, ext_authz::RejectionKind};
+use approval_api::{
+    ext_authz::RejectionKind,
+    proto::{Outcome, RequireApprovalResponse},
+};
 use approval_core::{
     approval::{State, gate::Consumes},
     error::Error,
     policy::routes::Wait,
 };
+use approval_engine::auth::Caller;
+use approval_runtime::telemetry::metrics::METRICS;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
 };
 
 use super::response::{self, Rejection};
-use crate::{rpc::{ApprovalService, require::ParsedRequire}, transport::limits::{CallSlot, Limits}};
+use crate::{
+    rpc::{ApprovalService, require::ParsedRequire},
+    transport::limits::{CallSlot, Limits},
+};
 
 /// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
 const CALLS_PER_WAITER: usize = 10;

@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
-use approval_store::approvals::listing::Page;
-use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_api::{display, names::WorkspaceId};
 use approval_core::{
     approval::{Approval, State},
     error::Error,
 };
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
+use approval_store::approvals::listing::Page;
 use uuid::Uuid;
 
 use super::{

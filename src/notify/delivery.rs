@@ -2,8 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use approval_engine::auth::http_client;
 use anyhow::{Context, Result, bail};
+use approval_engine::auth::http_client;
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};

@@ -7,11 +7,14 @@ use std::{
     time::Duration,
 };
 
-use approval_store::{endpoints::EndpointLease, log::{Position, events::LoggedEvent}};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{Entry, EventKind, State},
     error::Error,
+};
+use approval_store::{
+    endpoints::EndpointLease,
+    log::{Position, events::LoggedEvent},
 };
 use jiff::Timestamp;
 use tokio::{sync::mpsc, time::Instant};

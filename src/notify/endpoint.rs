@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use approval_store::log::events::LoggedEvent;
 use anyhow::{Context, Result, anyhow};
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
@@ -12,6 +11,7 @@ use approval_core::{
     },
     policy::Selector,
 };
+use approval_store::log::events::LoggedEvent;
 use reqwest::header::HeaderMap;
 
 use super::{
@@ -22,7 +22,10 @@ use super::{
     slack, teams,
     webhook::{Webhook, parse_headers},
 };
-use crate::{config::{EndpointKind, NotifyConfig}, proto};
+use crate::{
+    config::{EndpointKind, NotifyConfig},
+    proto,
+};
 
 /// An endpoint with its secrets.
 #[derive(Debug)]

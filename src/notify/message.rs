@@ -1,7 +1,6 @@
 //! The content of notifications: who wants what, where and why, how much time is left, and where to
 //! decide. Neither a message nor opening its link decides anything.
 
-use approval_store::passkeys::PasskeyRecord;
 use approval_api::{
     digest::Context,
     display::{self, groups},
@@ -13,10 +12,17 @@ use approval_core::{
     approval::{self, Event, EventKind, stop::StopEvent},
     policy::Policy,
 };
+use approval_store::passkeys::PasskeyRecord;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 
 use super::escape::{escape, escape_lines};
-use crate::{config::PublicUrl, proto::{convert, links::{group_page, link, page_of}}};
+use crate::{
+    config::PublicUrl,
+    proto::{
+        convert,
+        links::{group_page, link, page_of},
+    },
+};
 
 /// A request that escalates later than this was not decided by its first approvers.
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
@@ -189,10 +195,8 @@ impl Notice {
         let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
         details.extend(first.details.iter().filter(is_common).cloned());
         if public_url.is_none() {
-            details.push((
-                "More",
-                format!("approvalctl pending --action {}", first.approval.action),
-            ));
+            details
+                .push(("More", format!("approvalctl pending --action {}", first.approval.action)));
         }
         let has_own_warning = |one: &&Self| {
             let mut own = one.details.iter().filter(|detail| !is_common(detail));

@@ -18,9 +18,9 @@
 
 use std::sync::Arc;
 
-use approval_store::Store;
-use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
 use approval_engine::auth::Access;
+use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
+use approval_store::Store;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

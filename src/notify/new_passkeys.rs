@@ -6,8 +6,8 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use approval_store::{StoreError, passkeys::PasskeyRecord};
 use approval_api::proto::{Event, EventType, Passkey, event::Subject};
+use approval_store::{StoreError, passkeys::PasskeyRecord};
 use tokio::time::sleep;
 
 use super::{

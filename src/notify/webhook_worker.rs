@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use approval_store::{endpoints::EndpointLease, log::{Position, events::LoggedEvent}};
 use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error, policy::Policy};
+use approval_store::{
+    endpoints::EndpointLease,
+    log::{Position, events::LoggedEvent},
+};
 use tokio::time::Instant;
 
 use super::{

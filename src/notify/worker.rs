@@ -3,11 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::telemetry::{log_retry, metrics::METRICS, outage::Outage};
-use approval_store::{Store, endpoints::{EndpointLease, LEASE}, log::{Position, changed::ChangedLogs, events::LoggedEvent}};
-use approval_engine::auth::Access;
 use approval_api::names::Namespace;
 use approval_core::{error::Error, policy::Selector};
+use approval_engine::auth::Access;
+use approval_runtime::telemetry::{log_retry, metrics::METRICS, outage::Outage};
+use approval_store::{
+    Store,
+    endpoints::{EndpointLease, LEASE},
+    log::{Position, changed::ChangedLogs, events::LoggedEvent},
+};
 use prometheus::{IntCounter, IntGauge};
 use tokio::{
     sync::watch,

@@ -1,6 +1,5 @@
 //! Converts domain values to protobuf messages.
 
-use approval_store::workspaces::Workspace;
 use approval_api::{
     display::{notices::balance, parameters::Highlights},
     money::Unit,
@@ -22,6 +21,7 @@ use approval_core::{
         title::Title,
     },
 };
+use approval_store::workspaces::Workspace;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 

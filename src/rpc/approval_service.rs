@@ -2,14 +2,17 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use approval_engine::call_state::CallState;
 use approval_api::proto;
 use approval_core::error::Error;
+use approval_engine::call_state::CallState;
 use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
 use super::{ApprovalService, read, require, watch};
-use crate::{proto::{approval_service_server, grpc_status::to_status}, transport::deadline::{OnTimeout, run_unary, run_unary_with}};
+use crate::{
+    proto::{approval_service_server, grpc_status::to_status},
+    transport::deadline::{OnTimeout, run_unary, run_unary_with},
+};
 
 /// A stop or resume should take effect even if its caller cannot wait for it.
 fn keep_trying(_: CallState) -> OnTimeout {

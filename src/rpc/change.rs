@@ -4,7 +4,6 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::{Caller, commit_rights::{CommitRights, ScopeCheck}, permissions::READERS_AND_REQUESTER};
 use approval_api::{
     names::{Namespace, Text},
     proto,
@@ -13,10 +12,18 @@ use approval_core::{
     approval::{Approval, transition::Command},
     error::Error,
 };
+use approval_engine::auth::{
+    Caller,
+    commit_rights::{CommitRights, ScopeCheck},
+    permissions::READERS_AND_REQUESTER,
+};
 use uuid::Uuid;
 
 use super::ApprovalService;
-use crate::{proto::{convert, fields::FieldParser}, rpc::scope::is_in_scope};
+use crate::{
+    proto::{convert, fields::FieldParser},
+    rpc::scope::is_in_scope,
+};
 
 impl ApprovalService {
     pub(super) async fn withdraw(

@@ -2,11 +2,15 @@
 
 use std::sync::Arc;
 
+use approval_api::{
+    digest::RequestHash,
+    names::{Namespace, Text},
+    proto,
+};
+use approval_core::{approval::Decision, error::Error};
 use approval_engine::auth::Caller;
-use approval_api::{digest::RequestHash, names::{Namespace, Text}, proto};
 use jiff::Timestamp;
 use uuid::Uuid;
-use approval_core::{approval::Decision, error::Error};
 
 use super::ApprovalService;
 use crate::proto::fields::FieldParser;

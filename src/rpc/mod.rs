@@ -2,8 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_engine::{
+    auth::Access,
+    background::{stops::Stops, traffic::Traffic},
+    executor::Executor,
+    feed::Feed,
+};
 use approval_store::Store;
-use approval_engine::{auth::Access, background::{stops::Stops, traffic::Traffic}, executor::Executor, feed::Feed};
 use tokio_util::sync::CancellationToken;
 
 use crate::config::PublicUrl;

@@ -2,8 +2,6 @@
 
 use std::{mem, sync::Arc};
 
-use approval_store::{Store, approvals::listing::{BudgetUses, Filter, Page, Selection}, workspaces::is_below};
-use approval_engine::{auth::{Caller, Scope}, feed::cursor::Cursor};
 use approval_api::{
     names::{Action, Namespace, OnBehalfOf, WorkspaceId},
     proto,
@@ -13,12 +11,25 @@ use approval_core::{
     error::Error,
     policy::Policy,
 };
+use approval_engine::{
+    auth::{Caller, Scope},
+    feed::cursor::Cursor,
+};
+use approval_store::{
+    Store,
+    approvals::listing::{BudgetUses, Filter, Page, Selection},
+    workspaces::is_below,
+};
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
 
 use super::ApprovalService;
-use crate::{proto::{convert, fields::FieldParser, page_token::PageTokens}, rpc::scope::{is_in_scope, selection}, transport::auth_layer::{self, AuthenticatedCall}};
+use crate::{
+    proto::{convert, fields::FieldParser, page_token::PageTokens},
+    rpc::scope::{is_in_scope, selection},
+    transport::auth_layer::{self, AuthenticatedCall},
+};
 
 /// The maximum number of actions in a filter. Each is looked up in up to a thousand workspaces.
 const MAX_FILTER_ACTIONS: usize = 50;

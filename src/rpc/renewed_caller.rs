@@ -3,9 +3,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_engine::auth::{Access, Caller, ReadScope};
 use approval_api::names::Namespace;
 use approval_core::error::Error;
+use approval_engine::auth::{Access, Caller, ReadScope};
 use jiff::Timestamp;
 use tokio::{
     sync::watch,

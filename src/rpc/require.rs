@@ -3,9 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::telemetry::metrics::METRICS;
-use approval_store::Store;
-use approval_engine::{auth::Caller, background::stops::StopSubject};
 use approval_api::{
     names::{Action, IdempotencyKey, Namespace, OnBehalfOf, Text, WorkspaceId},
     proto,
@@ -18,6 +15,9 @@ use approval_core::{
     error::Error,
     policy::Requirement,
 };
+use approval_engine::{auth::Caller, background::stops::StopSubject};
+use approval_runtime::telemetry::metrics::METRICS;
+use approval_store::Store;
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -25,7 +25,16 @@ use tonic::Request;
 use uuid::Uuid;
 
 use super::{ApprovalService, wait::WaitingCall};
-use crate::{proto::{convert, fields::FieldParser}, rpc::scope::is_in_scope, transport::{auth_layer::{self, AuthenticatedCall}, deadline::{self, OnTimeout, with_deadline}, limits::CallSlot, timeout_header}};
+use crate::{
+    proto::{convert, fields::FieldParser},
+    rpc::scope::is_in_scope,
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
+        deadline::{self, OnTimeout, with_deadline},
+        limits::CallSlot,
+        timeout_header,
+    },
+};
 
 /// Copies of its context that a waiting call holds: in its request, and in the approval that it
 /// waits for.

@@ -1,10 +1,9 @@
 //! Applies a caller's [`Scope`] to the stored tree of workspaces.
 
-use approval_store::{Store, approvals::listing::Selection};
-use approval_engine::auth::Scope;
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::error::Error;
-
+use approval_engine::auth::Scope;
+use approval_store::{Store, approvals::listing::Selection};
 
 pub(super) fn selection(scope: &Scope) -> Selection {
     match scope {

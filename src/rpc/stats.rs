@@ -2,14 +2,18 @@
 
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
-use approval_store::approvals::stats::Counted;
-use approval_engine::auth::Caller;
-use approval_api::{display::stats::hints, names::{Namespace, WorkspaceId}, proto};
+use approval_api::{
+    display::stats::hints,
+    names::{Namespace, WorkspaceId},
+    proto,
+};
 use approval_core::{
     approval::period::Period,
     error::Error,
     stats::{self, Stats, Tally},
 };
+use approval_engine::auth::Caller;
+use approval_store::approvals::stats::Counted;
 
 use super::{ApprovalService, read::select};
 use crate::proto::{convert::timestamp, fields::FieldParser};
@@ -48,8 +52,7 @@ impl ApprovalService {
         let store = self.store.for_reader(&caller.principal);
         let period = stats::period(period.since, period.until, store.clock().await?)
             .map_err(|why| Error::invalid("start_time", why))?;
-        let selection =
-            select(&store, namespace, &scope, workspaces, include_descendants).await?;
+        let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;
         let counted = store.stats(namespace, &selection, period, COUNT_TIMEOUT).await?;
         caller.check_again()?;
         Ok(response(counted))

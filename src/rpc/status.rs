@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
-use approval_engine::auth::{Caller, ReadScope, Scope, permissions::Rpc};
 use approval_api::{names::Namespace, proto};
 use approval_core::{
     approval::stop::Stop,
     error::Error,
     policy::{Binding, Role, Selector},
 };
+use approval_engine::auth::{Caller, ReadScope, Scope, permissions::Rpc};
+use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
 
 use super::{
     ApprovalService,

@@ -2,7 +2,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_engine::auth::Caller;
 use approval_api::{names::BackendName, proto};
 use approval_core::{
     error::Error,
@@ -12,6 +11,7 @@ use approval_core::{
         routes::observe::{self, ActionCount, Advice, Count, Group, RefusalRule, Report},
     },
 };
+use approval_engine::auth::Caller;
 use jiff::Timestamp;
 
 use super::ApprovalService;

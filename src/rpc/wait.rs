@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use approval_engine::feed::Feed;
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
@@ -11,9 +10,9 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_engine::feed::Feed;
 use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until, timeout};
-
 
 /// How long a call waits for the first reader of its log. Normally this takes one commit.
 const TAIL_READY_TIMEOUT: Duration = Duration::from_secs(1);

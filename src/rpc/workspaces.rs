@@ -2,13 +2,16 @@
 
 use std::mem;
 
-use approval_store::{Store, workspaces::Workspace};
-use approval_engine::auth::{Caller, Scope};
 use approval_api::{escape::Visible, names::WorkspaceId, proto};
 use approval_core::error::Error;
+use approval_engine::auth::{Caller, Scope};
+use approval_store::{Store, workspaces::Workspace};
 use tonic::{Request, Response, Status};
 
-use crate::{proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server}, transport::deadline::run_unary};
+use crate::{
+    proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server},
+    transport::deadline::run_unary,
+};
 
 /// The longest display name, in characters.
 const MAX_DISPLAY_NAME_CHARS: usize = 200;

@@ -12,13 +12,16 @@ use std::{
     task::{Context, Poll},
 };
 
-use approval_engine::auth::{Access, Caller, Credentials, permissions::{grants_for, refusal}};
-use approval_runtime::listener::Peer;
 use approval_api::{
     names::Namespace,
     proto::{NAMESPACE_KEY, Namespaced},
 };
 use approval_core::error::Error;
+use approval_engine::auth::{
+    Access, Caller, Credentials,
+    permissions::{grants_for, refusal},
+};
+use approval_runtime::listener::Peer;
 use jiff::Timestamp;
 use tokio::sync::watch;
 use tonic::{
@@ -29,7 +32,11 @@ use tonic::{
     server::NamedService,
 };
 
-use super::{connect::{Protocol, respond_unauthenticated}, limits::{CallLimits, CallSlot}, timeout_header};
+use super::{
+    connect::{Protocol, respond_unauthenticated},
+    limits::{CallLimits, CallSlot},
+    timeout_header,
+};
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The policy and credentials, and the limits.

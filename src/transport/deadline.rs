@@ -9,10 +9,13 @@ use std::{
     time::Duration,
 };
 
-use approval_runtime::telemetry::{metrics::METRICS, traces::Trace};
-use approval_engine::{auth::Caller, call_state::{CallState, IN_DOUBT_TIMEOUT}};
 use approval_api::{digest::CONTEXT_BYTES, proto::Namespaced};
 use approval_core::error::Error;
+use approval_engine::{
+    auth::Caller,
+    call_state::{CallState, IN_DOUBT_TIMEOUT},
+};
+use approval_runtime::telemetry::{metrics::METRICS, traces::Trace};
 use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{
     runtime::Handle,

@@ -7,7 +7,6 @@ use tonic_health::{
     server::{HealthReporter, health_reporter},
 };
 
-
 /// The whole server, and each service.
 const SERVICE_NAMES: [&str; 3] =
     ["", "approvals.v1.ApprovalService", "approvals.v1.WorkspaceService"];

@@ -10,11 +10,17 @@ use std::{
     time::Duration,
 };
 
-use approval_runtime::{connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall}, telemetry::metrics::METRICS};
 use approval_api::names::Principal;
 use approval_core::error::Error;
+use approval_runtime::{
+    connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
+    telemetry::metrics::METRICS,
+};
 
-use super::{memory::MemoryBudget, write_timeout::{self, UnreadTracker}};
+use super::{
+    memory::MemoryBudget,
+    write_timeout::{self, UnreadTracker},
+};
 
 /// Memory that each call of a principal may use before it is counted.
 const UNCOUNTED_BYTES_PER_CALL: usize = 16 * 1024;

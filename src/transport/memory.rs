@@ -6,9 +6,8 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use approval_runtime::connections::ConnectionHandle;
 use approval_api::names::Principal;
-
+use approval_runtime::connections::ConnectionHandle;
 
 /// The memory of each principal on each of its connections, in bytes.
 #[derive(Debug)]

@@ -18,7 +18,6 @@ use tonic::{
     codegen::{Bytes, Service, http},
 };
 
-
 /// The header or trailer with the status of a call.
 const STATUS_HEADER: &str = "grpc-status";
 

@@ -7,8 +7,8 @@ use std::{
     task::{Context, Poll},
 };
 
-use approval_runtime::{connections::MAX_UNAUTHENTICATED_CALLS, listener::Peer};
 use approval_core::error::Error;
+use approval_runtime::{connections::MAX_UNAUTHENTICATED_CALLS, listener::Peer};
 use tonic::{
     body::Body,
     codegen::{Service, http},

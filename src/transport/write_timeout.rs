@@ -10,7 +10,6 @@ use std::{
 use approval_runtime::connections::ConnectionHandle;
 use tokio::time::{Instant, sleep_until};
 
-
 /// The unread responses of a server. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct UnreadTracker {

@@ -1,7 +1,16 @@
 //! The call to `Check`, and the parts of it that `mcp` shares with `proxy`.
 
-use approval_api::{ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD}, proto::{self, NAMESPACE_KEY, ReportResultRequest}};
-use approval_client::{Error, proto::envoy::{CheckRequest, CheckResponse, DeniedHttpResponse, HeaderValueOption, OkHttpResponse, authorization_client::AuthorizationClient, check_response::HttpResponse}};
+use approval_api::{
+    ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD},
+    proto::{self, NAMESPACE_KEY, ReportResultRequest},
+};
+use approval_client::{
+    Error,
+    proto::envoy::{
+        CheckRequest, CheckResponse, DeniedHttpResponse, HeaderValueOption, OkHttpResponse,
+        authorization_client::AuthorizationClient, check_response::HttpResponse,
+    },
+};
 use prost::Message;
 use prost_types::value::Kind;
 use tonic::{Code, Request, Status, transport::Channel};

@@ -137,8 +137,11 @@ impl Authority {
 fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
         // If the user typed a short id, showing short ids would not disambiguate.
-        let id =
-            if target.digits.len() < SHORT_ID_DIGITS { short_id(&approval.id) } else { &approval.id };
+        let id = if target.digits.len() < SHORT_ID_DIGITS {
+            short_id(&approval.id)
+        } else {
+            &approval.id
+        };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
         let (word, by) = (state.word, requester(approval));
         format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))

@@ -16,7 +16,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind}
 use self::{
     exit::{CommandFailure, Exit, exit_code, report_error},
     output::print_stderr,
-    runtime::{with_worker, on_this_thread},
+    runtime::{on_this_thread, with_worker},
 };
 
 mod approve;

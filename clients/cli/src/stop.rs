@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use approval_api::display::short_id;
 use approval_api::display;
+use approval_api::display::short_id;
 use approval_client::proto::{
     ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest, StopResponse,
 };

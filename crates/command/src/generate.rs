@@ -66,7 +66,9 @@ pub struct Man {
 impl Man {
     /// The `after_help` of this command in `program`.
     pub fn examples(program: Program) -> String {
-        format!("Examples:\n  {program} man | man -l -\n  {program} man --dir ~/.local/share/man/man1")
+        format!(
+            "Examples:\n  {program} man | man -l -\n  {program} man --dir ~/.local/share/man/man1"
+        )
     }
 
     /// Prints or writes the pages for `root`.

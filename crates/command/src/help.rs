@@ -112,7 +112,8 @@ mod tests {
         let root = Command::new("approvalctl")
             .subcommands([Command::new("new").after_help(examples), Command::new("bare")]);
         let problems = problems(Program::Ctl, &root).join("\n");
-        for expected in ["the groups list", "bare has no example", "'--unknown'", "another program"] {
+        for expected in ["the groups list", "bare has no example", "'--unknown'", "another program"]
+        {
             assert!(problems.contains(expected), "{expected}: {problems}");
         }
     }

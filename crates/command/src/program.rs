@@ -38,13 +38,19 @@ impl Program {
         match self {
             Self::Server => &[
                 ("Get started", &["dev", "init", "completions", "man"]),
-                ("Operate", &["serve", "health", "migrate", "backup", "restore", "notify", "force-resume"]),
+                (
+                    "Operate",
+                    &["serve", "health", "migrate", "backup", "restore", "notify", "force-resume"],
+                ),
                 ("Credentials", &["token", "passkeys", "key"]),
                 ("Audit", &["receipt", "audit", "erase"]),
             ],
             Self::Ctl => &[
                 ("Get started", &["login", "logout", "status", "completions", "man"]),
-                ("Decide", &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"]),
+                (
+                    "Decide",
+                    &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"],
+                ),
                 ("Gate", &["require", "hook", "mcp", "proxy", "observed", "policy"]),
                 ("Audit", &["history", "verify"]),
             ],

@@ -8,8 +8,12 @@ use std::{
     process::{Command, Stdio},
 };
 
-use approval_store::{postgres::{Installation, libpq_variables, postgres_search_paths}, client::libpq::LibpqSettings, schema::new_history::MARK_LOADED_DUMP};
 use anyhow::{Context, Result, bail};
+use approval_store::{
+    client::libpq::LibpqSettings,
+    postgres::{Installation, libpq_variables, postgres_search_paths},
+    schema::new_history::MARK_LOADED_DUMP,
+};
 
 use crate::config::DatabaseConfig;
 

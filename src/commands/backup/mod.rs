@@ -6,14 +6,21 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_store::{postgres::{IfMissing, PrivateDatabase}, schema::MigrationState};
 use anyhow::{Context, Result, anyhow, bail};
+use approval_store::{
+    postgres::{IfMissing, PrivateDatabase},
+    schema::MigrationState,
+};
 
 use self::{
     archive::{Archive, SavedFile},
     dump::Programs,
 };
-use super::{init::templates::{CADDYFILE, TOKEN_EXTENSION}, migrate::explain_denied, open_store::OwnerStore};
+use super::{
+    init::templates::{CADDYFILE, TOKEN_EXTENSION},
+    migrate::explain_denied,
+    open_store::OwnerStore,
+};
 use crate::config::Config;
 
 mod archive;

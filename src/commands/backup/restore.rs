@@ -6,8 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_store::postgres::{IfMissing, PrivateDatabase};
 use anyhow::{Context, Result, anyhow, bail};
+use approval_store::postgres::{IfMissing, PrivateDatabase};
 
 use super::{
     archive::{Archive, SavedFile},
@@ -15,7 +15,13 @@ use super::{
     dump::Programs,
     list,
 };
-use crate::{commands::{migrate::{begin_histories, explain_denied, refuse_pooler}, open_store::OwnerStore}, config::{self, Config}};
+use crate::{
+    commands::{
+        migrate::{begin_histories, explain_denied, refuse_pooler},
+        open_store::OwnerStore,
+    },
+    config::{self, Config},
+};
 
 /// Arguments of `restore`.
 #[derive(clap::Args)]

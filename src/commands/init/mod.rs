@@ -8,9 +8,13 @@ use std::{
     path::Path,
 };
 
-use approval_store::{postgres::{self, Installation, postgres_search_paths}, StoreConfig, schema::role::create_service_login};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_command::shell;
+use approval_store::{
+    StoreConfig,
+    postgres::{self, Installation, postgres_search_paths},
+    schema::role::create_service_login,
+};
 use nix::unistd::{User, geteuid};
 use reqwest::Url;
 

@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use approval_engine::auth::tokens;
 use anyhow::{Error, Result};
+use approval_engine::auth::tokens;
 
 use super::names::{Approver, BACKEND, VIEWER};
 use crate::{commands::evidence::random_key, config::PublicUrl};

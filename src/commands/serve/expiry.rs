@@ -6,7 +6,6 @@ use approval_engine::auth::Access;
 use approval_runtime::expiry::{REMINDER_INTERVAL, report};
 use tokio::{sync::watch, time::timeout};
 
-
 /// Tracks the expiry of the current tokens.
 pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
     loop {
@@ -18,4 +17,3 @@ pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
         }
     }
 }
-

@@ -7,14 +7,39 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_store::{postgres::{IfMissing, PrivateDatabase}, Store, StoreError, client::pooler::SessionMode, schema::{SchemaStatus, role::{LogPrivileges, ROLE}}};
 use anyhow::{Context, Result, anyhow, bail};
-use approval_runtime::{process::{open_files, stop_signal}, tls_reload, logs, telemetry::{metrics::METRICS, outage::failing}, admin::{self, Readiness}};
+use approval_runtime::{
+    admin::{self, Readiness},
+    logs,
+    process::{open_files, stop_signal},
+    telemetry::{metrics::METRICS, outage::failing},
+    tls_reload,
+};
+use approval_store::{
+    Store, StoreError,
+    client::pooler::SessionMode,
+    postgres::{IfMissing, PrivateDatabase},
+    schema::{
+        SchemaStatus,
+        role::{LogPrivileges, ROLE},
+    },
+};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::files;
-use crate::{commands::open_store::open_store, config::{Config, InboxConfig, LimitsConfig, route_settings}, inbox::{self, auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys}}, notify::Endpoint, ext_authz::Proxy, server::Server, transport::limits::Limits};
+use crate::{
+    commands::open_store::open_store,
+    config::{Config, InboxConfig, LimitsConfig, route_settings},
+    ext_authz::Proxy,
+    inbox::{
+        self,
+        auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
+    },
+    notify::Endpoint,
+    server::Server,
+    transport::limits::Limits,
+};
 
 mod expiry;
 mod memory_limit;
@@ -26,8 +51,6 @@ use trace_export::TraceExporter;
 
 /// The delay between two attempts to reach the database.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
-
-
 
 /// Connections get 1/N of the process's memory. Requests, unread responses and subscriptions
 /// together get another 1/N. The rest is for the calls, the database and the allocator.

@@ -1,9 +1,9 @@
 //! Starts signing log checkpoints, if `[evidence]` is configured.
 
-use approval_store::Store;
-use approval_engine::background::signer::{Signer, SignerError};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_core::policy::Selector;
+use approval_engine::background::signer::{Signer, SignerError};
+use approval_store::Store;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::DATABASE_RETRY_DELAY;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use approval_runtime::telemetry::{outage::Outage, traces};
 use anyhow::{Context, Result};
+use approval_runtime::telemetry::{outage::Outage, traces};
 use opentelemetry::{KeyValue, trace::TracerProvider};
 use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithTonicConfig};
 use opentelemetry_sdk::{
@@ -14,7 +14,6 @@ use opentelemetry_sdk::{
     trace::{SdkTracerProvider, SpanData},
 };
 use tonic::transport::ClientTlsConfig;
-
 
 /// The longest time that a collector can delay a shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);

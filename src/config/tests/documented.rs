@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-use approval_engine::auth::tokens::Tokens;
 use approval_core::{parse::document::FileError, policy};
+use approval_engine::auth::tokens::Tokens;
 
 use super::*;
 

@@ -6,7 +6,12 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{ext_authz::{APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, tool_error}, proto::{self, Outcome, RequireApprovalResponse}};
+use approval_api::{
+    ext_authz::{
+        APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, tool_error,
+    },
+    proto::{self, Outcome, RequireApprovalResponse},
+};
 use approval_core::{
     approval::{Approval, OperationResult},
     error::Error,

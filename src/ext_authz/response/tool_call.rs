@@ -1,6 +1,9 @@
 //! The response of `CheckToolCall`.
 
-use approval_api::{proto::{CheckToolCallResponse, ToolCallOutcome}, ext_authz::RejectionKind};
+use approval_api::{
+    ext_authz::RejectionKind,
+    proto::{CheckToolCallResponse, ToolCallOutcome},
+};
 use approval_core::error::Error;
 
 use super::{ApprovalSummary, Pass, Rejection};

@@ -9,9 +9,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_store::sessions::{KeyHash, LIFETIME, Session};
-use approval_engine::auth::{Credentials, Identity, permissions::ANYBODY};
 use approval_api::display::letters;
+use approval_engine::auth::{Credentials, Identity, permissions::ANYBODY};
+use approval_store::sessions::{KeyHash, LIFETIME, Session};
 use askama::Template;
 use axum::{
     extract::State,
@@ -26,7 +26,11 @@ use super::{
     passkeys::Passkeys,
     session::{SESSION_COOKIE, database_problem, key_hash, new_key, no_role},
 };
-use crate::inbox::{Inbox, form::{FormFields, PostedForm}, view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render}};
+use crate::inbox::{
+    Inbox,
+    form::{FormFields, PostedForm},
+    view::layout::{Layout, Problem, add_cookies, redirect, redirect_with_cookies, render},
+};
 
 /// The name prefix of the cookies for pending logins. Each login has its own cookie, so that people
 /// can open several links before they log in.

@@ -11,8 +11,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_runtime::telemetry::outage::Outage;
 use approval_engine::auth::{Access, Identity, http_client, jwt::ExpectedLogin};
+use approval_runtime::telemetry::outage::Outage;
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use futures_util::future::BoxFuture;

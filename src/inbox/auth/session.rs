@@ -6,13 +6,16 @@
 
 use std::sync::Arc;
 
-use approval_store::{StoreError, sessions::{KeyHash, Session}};
-use approval_engine::auth::{Caller, Identity, permissions::Rpc};
 use approval_api::{
     names::{Alias, Namespace, Principal},
     proto,
 };
 use approval_core::error::Error;
+use approval_engine::auth::{Caller, Identity, permissions::Rpc};
+use approval_store::{
+    StoreError,
+    sessions::{KeyHash, Session},
+};
 use axum::{
     extract::FromRequestParts,
     http::{HeaderMap, Method, StatusCode, header, request::Parts},
@@ -24,7 +27,20 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use crate::{inbox::{Inbox, form::FormFields, view::{card::MAX_REVIEW_REQUESTS, layout::{ActiveStop, Layout, Problem}}}, proto::{grpc_status, links::{link, page_of}}};
+use crate::{
+    inbox::{
+        Inbox,
+        form::FormFields,
+        view::{
+            card::MAX_REVIEW_REQUESTS,
+            layout::{ActiveStop, Layout, Problem},
+        },
+    },
+    proto::{
+        grpc_status,
+        links::{link, page_of},
+    },
+};
 
 /// A signed-in user, and the namespace that the page shows.
 pub(in crate::inbox) struct CurrentUser {

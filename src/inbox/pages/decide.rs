@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::permissions::Rpc;
-use approval_api::{
-    display,
-    proto,
+use approval_api::{display, proto};
+use approval_core::{
+    approval::{Decision, State as ApprovalState},
+    error::Error,
 };
-use approval_core::{approval::{Decision, State as ApprovalState}, error::Error};
+use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{
     extract::State,
@@ -18,7 +18,25 @@ use futures_util::{FutureExt, StreamExt, stream};
 use uuid::Uuid;
 
 use super::{approval, passkeys, review};
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::{FormFields, PostedForm}, view::{card::{MAX_REVIEW_REQUESTS, summary}, change, layout::{Layout, Problem, redirect, render}, queue::{MAX_GROUP_LINES, Queue}}}, proto::{fields::FieldParser, grpc_status, links::{link, page_of}}, rpc::decide::NewVerdict};
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::CurrentUser,
+        form::{FormFields, PostedForm},
+        view::{
+            card::{MAX_REVIEW_REQUESTS, summary},
+            change,
+            layout::{Layout, Problem, redirect, render},
+            queue::{MAX_GROUP_LINES, Queue},
+        },
+    },
+    proto::{
+        fields::FieldParser,
+        grpc_status,
+        links::{link, page_of},
+    },
+    rpc::decide::NewVerdict,
+};
 
 /// An approval in a form, and the hash of the request that the person was shown.
 struct SelectedApproval {

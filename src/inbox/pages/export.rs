@@ -3,12 +3,12 @@
 
 use std::{io, sync::Arc};
 
-use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::{
     display::{export, record::Record},
     names::Namespace,
 };
 use approval_core::error::Error;
+use approval_engine::auth::{Caller, permissions::Rpc};
 use axum::{
     body::Body,
     extract::State,
@@ -20,7 +20,10 @@ use tokio::sync::OwnedSemaphorePermit;
 use uuid::Uuid;
 
 use super::history;
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem}, rpc::read::{ApprovalQuery, list_response}};
+use crate::{
+    inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem},
+    rpc::read::{ApprovalQuery, list_response},
+};
 
 /// Each download holds a few megabytes while the browser does not read.
 pub(in crate::inbox) const MAX_EXPORTS_PER_PERSON: usize = 2;

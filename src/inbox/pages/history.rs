@@ -2,7 +2,6 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use approval_store::approvals::listing::BudgetUses;
 use approval_api::{
     display::record::retention_warning,
     names::{Action, OnBehalfOf, WorkspaceId},
@@ -12,13 +11,29 @@ use approval_core::{
     error::Error,
     policy::Policy,
 };
+use approval_store::approvals::listing::BudgetUses;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;
 use uuid::Uuid;
 
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, search::{matches, matches_use}, view::{budget_use::BudgetUseRow, buttons::Buttons, card::Card, layout::{Layout, Problem, render}}}, proto::{convert, links::link}, rpc::read::ApprovalQuery};
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::CurrentUser,
+        form::FormFields,
+        search::{matches, matches_use},
+        view::{
+            budget_use::BudgetUseRow,
+            buttons::Buttons,
+            card::Card,
+            layout::{Layout, Problem, render},
+        },
+    },
+    proto::{convert, links::link},
+    rpc::read::ApprovalQuery,
+};
 
 /// Approvals and budget uses on a page.
 const PAGE_SIZE: usize = 50;
@@ -166,7 +181,8 @@ pub(super) fn search_by_state(
         "" => (default_states.to_vec(), BudgetUses::Included),
         BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
         state => {
-            let state = state.parse::<ApprovalState>().map_err(|why| Error::invalid("state", why))?;
+            let state =
+                state.parse::<ApprovalState>().map_err(|why| Error::invalid("state", why))?;
             (vec![state], BudgetUses::Excluded)
         }
     };

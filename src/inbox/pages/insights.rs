@@ -2,18 +2,29 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::permissions::Rpc;
 use approval_api::{
     display::stats::{self, ACTION_HEADINGS, duration, share},
     names::WorkspaceId,
     proto::{DayStats, GetStatsResponse},
 };
 use approval_core::error::Error;
+use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
 
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, view::{chart::{Chart, OUTCOMES, Shape, outcomes}, layout::{Layout, Problem, render}}}, proto::{fields::FieldParser, links::link}};
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::CurrentUser,
+        form::FormFields,
+        view::{
+            chart::{Chart, OUTCOMES, Shape, outcomes},
+            layout::{Layout, Problem, render},
+        },
+    },
+    proto::{fields::FieldParser, links::link},
+};
 
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
@@ -111,11 +122,7 @@ pub(in crate::inbox) async fn page(
 }
 
 /// The start of the UTC day that is `days_later` than the date in a field.
-fn midnight(
-    query: &FormFields,
-    field: &str,
-    days_later: i32,
-) -> Result<Option<Timestamp>, Error> {
+fn midnight(query: &FormFields, field: &str, days_later: i32) -> Result<Option<Timestamp>, Error> {
     let text = query.get(field);
     if text.is_empty() {
         return Ok(None);

@@ -5,9 +5,9 @@
 
 use std::sync::Arc;
 
-use approval_store::sessions::LIFETIME;
-use approval_engine::auth::{Caller, Identity};
 use approval_api::names::Principal;
+use approval_engine::auth::{Caller, Identity};
+use approval_store::sessions::LIFETIME;
 use askama::Template;
 use axum::{
     extract::{Path, State},
@@ -16,7 +16,16 @@ use axum::{
 };
 use jiff::Timestamp;
 
-use crate::inbox::{Inbox, auth::{login::local_path, passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation}, session::{CurrentUser, database_problem, login_again_path}}, form::{FormFields, PostedForm}, view::layout::{Layout, Problem, render}};
+use crate::inbox::{
+    Inbox,
+    auth::{
+        login::local_path,
+        passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
+        session::{CurrentUser, database_problem, login_again_path},
+    },
+    form::{FormFields, PostedForm},
+    view::layout::{Layout, Problem, render},
+};
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
 const CONFIRMED_FIELDS: [&str; 6] =

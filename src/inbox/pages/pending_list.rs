@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use approval_engine::feed::cursor::Cursor;
 use approval_core::{
     approval::{Approval, State as ApprovalState},
     error::Error,
 };
+use approval_engine::feed::cursor::Cursor;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 
@@ -15,7 +15,20 @@ use super::{
     group,
     history::{self, Filters},
 };
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields, lookup::MAX_PENDING, search, view::{layout::{Layout, Problem, redirect, render}, queue::{self, ListRow}}}, proto::links::{ON_BEHALF_OF, REQUESTER, link}};
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::CurrentUser,
+        form::FormFields,
+        lookup::MAX_PENDING,
+        search,
+        view::{
+            layout::{Layout, Problem, redirect, render},
+            queue::{self, ListRow},
+        },
+    },
+    proto::links::{ON_BEHALF_OF, REQUESTER, link},
+};
 
 /// The fields of a query that the links of this page keep.
 const FILTER_FIELDS: [&str; 8] =

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::permissions::Rpc;
 use approval_core::{error::Error, evidence::receipt::Receipt};
+use approval_engine::auth::permissions::Rpc;
 use axum::{
     extract::{Path, State},
     http::{StatusCode, header},

@@ -13,7 +13,10 @@ use axum::{
 use futures_util::{FutureExt, stream};
 use tokio_util::sync::CancellationToken;
 
-use crate::{inbox::{Inbox, auth::session::CurrentUser, form::FormFields}, rpc::watch::{self, Watch, WatchQuery}};
+use crate::{
+    inbox::{Inbox, auth::session::CurrentUser, form::FormFields},
+    rpc::watch::{self, Watch, WatchQuery},
+};
 
 /// Hidden pages don't hold a stream.
 pub(in crate::inbox) const MAX_STREAMS_PER_PERSON: usize = 10;

@@ -4,19 +4,30 @@
 
 use std::sync::Arc;
 
-use approval_engine::auth::permissions::Rpc;
-use approval_api::{
-    display,
-    escape::quoted,
-    proto,
-};
+use approval_api::{display, escape::quoted, proto};
 use approval_core::{approval::stop::Stop, error::Error};
+use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::Timestamp;
 
 use super::passkeys;
-use crate::{inbox::{Inbox, auth::session::{CurrentUser, login_again_path}, form::{FormFields, PostedForm}, view::{buttons::Buttons, card::Card, layout::{Layout, Problem, redirect, render, stop_target}, queue::{self, ListRow}, text}}, proto::{fields::FieldParser, grpc_status, links::link}, rpc::stop::parse_stop};
+use crate::{
+    inbox::{
+        Inbox,
+        auth::session::{CurrentUser, login_again_path},
+        form::{FormFields, PostedForm},
+        view::{
+            buttons::Buttons,
+            card::Card,
+            layout::{Layout, Problem, redirect, render, stop_target},
+            queue::{self, ListRow},
+            text,
+        },
+    },
+    proto::{fields::FieldParser, grpc_status, links::link},
+    rpc::stop::parse_stop,
+};
 
 /// The field with the id of the stop that was just created.
 const STOPPED_FIELD: &str = "stopped";
@@ -143,7 +154,11 @@ pub(in crate::inbox) async fn resume(
     }
 }
 
-fn requested_stop(parser: &mut FieldParser, user: &CurrentUser, fields: &FormFields) -> Option<Stop> {
+fn requested_stop(
+    parser: &mut FieldParser,
+    user: &CurrentUser,
+    fields: &FormFields,
+) -> Option<Stop> {
     let namespace = Some(user.namespace.clone());
     parse_stop(parser, &user.caller, namespace, fields.get("workspace"), fields.get("requester"))
 }
@@ -230,7 +245,8 @@ async fn render_confirmation(
     let target = stop_target(&workspace, &requester, text::name);
     let title = format!("Stop {}?", stop_target(&workspace, &requester, quoted));
     let layout = user.layout(title, "/stop");
-    let is_same = |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
+    let is_same =
+        |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
     let page = ConfirmStopPage {
         is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
         ending: queue::rows(ending),

@@ -1,12 +1,12 @@
 //! What a person can do with an approval now, and why other actions are unavailable. This applies
 //! the same rules as the calls, only in advance.
 
-use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::names::{Text, WorkspaceId};
 use approval_core::{
     approval::{Approval, Decision, State, transition::apply},
     error::Error,
 };
+use approval_engine::auth::{Caller, permissions::Rpc};
 use jiff::Timestamp;
 
 use super::change::ApprovalChange;

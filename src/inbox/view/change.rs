@@ -1,7 +1,6 @@
 //! Changes to an approval that need a reason: when the page offers each one, its form, and its
 //! call.
 
-use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_api::names::{Namespace, Text};
 use approval_core::{
     approval::{
@@ -10,6 +9,7 @@ use approval_core::{
     },
     error::Error,
 };
+use approval_engine::auth::{Caller, permissions::Rpc};
 use jiff::Timestamp;
 use uuid::Uuid;
 

@@ -2,12 +2,11 @@
 
 use std::{collections::HashMap, time::Duration};
 
-use approval_runtime::telemetry::traces;
 use approval_core::error::{Error, ErrorKind, Violation};
+use approval_runtime::telemetry::traces;
 use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
-
 
 /// The domain of every `google.rpc.ErrorInfo`.
 pub const DOMAIN: &str = "approvals.v1";

@@ -7,14 +7,26 @@ use std::{
     time::Duration,
 };
 
-use approval_runtime::{connections::{ConnectionSlot, Connections}, listener::Peer};
-use approval_store::{Store, StoreConfig};
-use approval_engine::{auth::{Access, jwt::Issuers, tokens::{self, Tokens}}, background::{stops::Stops, traffic::Traffic}, executor::Executor, feed::{Feed, cursor::Cursor}};
 use approval_api::{names::Namespace, proto};
 use approval_core::{
     policy::file,
     test_util::fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts},
 };
+use approval_engine::{
+    auth::{
+        Access,
+        jwt::Issuers,
+        tokens::{self, Tokens},
+    },
+    background::{stops::Stops, traffic::Traffic},
+    executor::Executor,
+    feed::{Feed, cursor::Cursor},
+};
+use approval_runtime::{
+    connections::{ConnectionSlot, Connections},
+    listener::Peer,
+};
+use approval_store::{Store, StoreConfig};
 use http_body_util::{BodyExt, Full};
 use proptest::{collection::vec, prelude::*, sample::Index};
 use prost::Message;
@@ -29,7 +41,17 @@ use tonic::{
 use tonic_types::StatusExt;
 
 use super::ApprovalService;
-use crate::{proto::{DESCRIPTORS, approval_service_server::ApprovalServiceServer, workspace_service_server::WorkspaceServiceServer}, rpc::workspaces::WorkspaceService, transport::{auth_layer::{AuthLayer, AuthService}, limits::{CallLimits, Limits}}};
+use crate::{
+    proto::{
+        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
+        workspace_service_server::WorkspaceServiceServer,
+    },
+    rpc::workspaces::WorkspaceService,
+    transport::{
+        auth_layer::{AuthLayer, AuthService},
+        limits::{CallLimits, Limits},
+    },
+};
 
 mod canonical;
 mod contexts;

@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_store::{StoreError, approvals::listing::{Filter, Selection}};
-use approval_engine::background::stops::open_approvals;
 use approval_api::display::MAX_COUNTED_APPROVALS;
 use approval_core::approval::{
     Approval,
     people::People,
     stop::{Stop, target::Target},
+};
+use approval_engine::background::stops::open_approvals;
+use approval_store::{
+    StoreError,
+    approvals::listing::{Filter, Selection},
 };
 use tokio::time::timeout;
 

@@ -5,7 +5,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_engine::auth::{Caller, Scope};
 use approval_api::{
     names::{Namespace, OnBehalfOf, Text, WorkspaceId},
     proto,
@@ -14,11 +13,15 @@ use approval_core::{
     approval::stop::{Stop, everywhere, target::Target},
     error::Error,
 };
+use approval_engine::auth::{Caller, Scope};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use self::impact::Impact;
-use crate::{proto::{convert, fields::FieldParser}, rpc::{ApprovalService, scope::is_in_scope}};
+use crate::{
+    proto::{convert, fields::FieldParser},
+    rpc::{ApprovalService, scope::is_in_scope},
+};
 
 pub(crate) mod impact;
 
@@ -33,7 +36,8 @@ impl ApprovalService {
     ) -> Result<proto::StopResponse, Error> {
         let (stop, reason) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let stop = parse_stop(fields, &caller, namespace, &request.workspace_id, &request.requester);
+            let stop =
+                parse_stop(fields, &caller, namespace, &request.workspace_id, &request.requester);
             stop.zip(fields.reason(&request.reason))
         })?;
         let stop = self.create_stop(&caller, stop, reason).await?;
@@ -64,7 +68,11 @@ impl ApprovalService {
     }
 
     /// The impact that a stop would have.
-    pub(crate) async fn preview_impact(&self, caller: &Caller, stop: Stop) -> Result<Impact, Error> {
+    pub(crate) async fn preview_impact(
+        &self,
+        caller: &Caller,
+        stop: Stop,
+    ) -> Result<Impact, Error> {
         self.check_scope(caller, &stop).await?;
         Ok(self.impact(stop, caller.policy.people()).await)
     }

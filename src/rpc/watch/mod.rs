@@ -2,8 +2,6 @@
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use approval_store::{Store, approvals::listing::Selection, log::{Log, events::LoggedEvent}};
-use approval_engine::{auth::{Caller, ReadScope, Scope}, feed::{Feed, Subscription, cursor::Cursor}};
 use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     proto::{
@@ -16,6 +14,15 @@ use approval_core::{
     error::Error,
     policy::Policy,
 };
+use approval_engine::{
+    auth::{Caller, ReadScope, Scope},
+    feed::{Feed, Subscription, cursor::Cursor},
+};
+use approval_store::{
+    Store,
+    approvals::listing::Selection,
+    log::{Log, events::LoggedEvent},
+};
 use futures_util::Stream;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -24,7 +31,15 @@ use uuid::Uuid;
 
 pub(crate) use self::query::WatchQuery;
 use super::{ApprovalService, renewed_caller::RenewedCaller};
-use crate::{proto::convert, rpc::scope::selection, transport::{auth_layer::{self, AuthenticatedCall}, deadline::{OnTimeout, with_deadline}, timeout_header}};
+use crate::{
+    proto::convert,
+    rpc::scope::selection,
+    transport::{
+        auth_layer::{self, AuthenticatedCall},
+        deadline::{OnTimeout, with_deadline},
+        timeout_header,
+    },
+};
 
 mod delivery;
 mod query;
@@ -42,7 +57,10 @@ pub(super) async fn watch_approvals(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let (write_timeout, draining) = (service.write_timeout, service.draining.clone());
-    let start = Box::pin(async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await });
+    let start =
+        Box::pin(
+            async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await },
+        );
     let on_timeout = OnTimeout::Continue(Error::TimedOut);
     let watch = with_deadline(deadline, Duration::ZERO, slot.clone(), on_timeout, start).await?;
     Ok(delivery::stream(watch, slot, write_timeout, draining))
@@ -202,7 +220,8 @@ pub(crate) async fn start(
 ) -> Result<Watch, Error> {
     let store = &service.store.for_reader(&caller.principal);
     let feed = &service.feed.for_reader(&caller.principal);
-    let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } = query;
+    let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
+        query;
     let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = rights.read_scope()?;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };

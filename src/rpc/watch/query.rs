@@ -33,25 +33,26 @@ impl WatchQuery {
     }
 
     pub(super) fn parse(request: WatchApprovalsRequest) -> Result<Self, Error> {
-    let mut fields = FieldParser::default();
-    let namespace = fields.namespace(&request.namespace);
-    let workspaces =
-        fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-    let types = event_types(&mut fields, &request.event_types);
-    let from = WatchStart::try_from(request.start);
-    if from.is_err() {
-        fields.refuse("start", "is not a valid WatchStart");
-    }
-    if !request.after_cursor.is_empty() && from.is_ok_and(|start| start != WatchStart::Unspecified)
-    {
-        fields.refuse("start", "must be unset with after_cursor");
-        return Err(fields.into_error());
-    }
-    let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
-        (namespace, workspaces, types, from)
-    else {
-        return Err(fields.into_error());
-    };
+        let mut fields = FieldParser::default();
+        let namespace = fields.namespace(&request.namespace);
+        let workspaces =
+            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+        let types = event_types(&mut fields, &request.event_types);
+        let from = WatchStart::try_from(request.start);
+        if from.is_err() {
+            fields.refuse("start", "is not a valid WatchStart");
+        }
+        if !request.after_cursor.is_empty()
+            && from.is_ok_and(|start| start != WatchStart::Unspecified)
+        {
+            fields.refuse("start", "must be unset with after_cursor");
+            return Err(fields.into_error());
+        }
+        let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
+            (namespace, workspaces, types, from)
+        else {
+            return Err(fields.into_error());
+        };
         let WatchApprovalsRequest { include_descendants, after_cursor, .. } = request;
         Ok(Self { namespace, workspaces, include_descendants, types, from, after_cursor })
     }

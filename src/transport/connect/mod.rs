@@ -16,9 +16,9 @@ use std::{
     task::{Context, Poll},
 };
 
+use approval_core::error::Error;
 use approval_engine::auth::permissions::grants_for;
 use approval_runtime::listener::Peer;
-use approval_core::error::Error;
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
 use flate2::read::GzDecoder;
 use futures_util::future::{BoxFuture, Either};
@@ -34,7 +34,10 @@ use tonic::{
 };
 use tonic_types::pb;
 
-use super::{bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES}, limits::{CallLimits, CallSlot}};
+use super::{
+    bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
+    limits::{CallLimits, CallSlot},
+};
 use crate::proto::{self, grpc_status::to_status};
 
 /// A parsed message takes at most this many times the memory of its JSON.

@@ -12,7 +12,10 @@ use clap::Args;
 use jiff::Timestamp;
 
 use crate::{
-    authority::CommonArgs, exit::CommandFailure, history::list::WorkspaceFilter, output::{print_stderr, table::Table},
+    authority::CommonArgs,
+    exit::CommandFailure,
+    history::list::WorkspaceFilter,
+    output::{print_stderr, table::Table},
 };
 
 #[derive(Args)]

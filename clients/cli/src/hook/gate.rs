@@ -24,8 +24,8 @@ use super::{
 };
 use crate::{
     authority::{Authority, ConnectionArgs},
-    exit::{CommandFailure, Exit},
     environment::system_user,
+    exit::{CommandFailure, Exit},
     runtime::on_this_thread,
 };
 

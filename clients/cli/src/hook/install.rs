@@ -223,7 +223,8 @@ fn runs_hook(command: &str, binary: &str) -> bool {
         None => first,
     };
     let name = path.rsplit('/').next().unwrap_or(path);
-    first == binary || [Program::Ctl, Program::Server].iter().any(|ours| name.starts_with(ours.name()))
+    first == binary
+        || [Program::Ctl, Program::Server].iter().any(|ours| name.starts_with(ours.name()))
 }
 
 /// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.

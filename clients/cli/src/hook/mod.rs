@@ -85,7 +85,10 @@ impl Hook {
     }
 }
 
-fn run_gate(gate: Option<gate::GateArgs>, connection: ConnectionArgs) -> Result<(), CommandFailure> {
+fn run_gate(
+    gate: Option<gate::GateArgs>,
+    connection: ConnectionArgs,
+) -> Result<(), CommandFailure> {
     // With Rust's default panic exit code, agents would run the call.
     panic::set_hook(Box::new(|panic| {
         refuse(&not_executed(panic));

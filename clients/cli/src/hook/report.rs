@@ -12,9 +12,7 @@ use super::{
 use crate::{authority::ConnectionArgs, exit::CommandFailure, runtime::on_this_thread};
 
 #[derive(Args)]
-#[command(
-    after_help = "Examples:\n  approvalctl hook report claude --token-file agent.token"
-)]
+#[command(after_help = "Examples:\n  approvalctl hook report claude --token-file agent.token")]
 pub(super) struct Report {
     /// The agent that runs the hook.
     agent: Agent,
@@ -37,7 +35,11 @@ impl Report {
         on_this_thread(self.send(running.approval_id, result))
     }
 
-    async fn send(self, approval_id: String, result: proto::OperationResult) -> Result<(), CommandFailure> {
+    async fn send(
+        self,
+        approval_id: String,
+        result: proto::OperationResult,
+    ) -> Result<(), CommandFailure> {
         let authority = self.connection.open().await?;
         let request = ReportResultRequest {
             namespace: authority.namespace.clone(),

@@ -141,8 +141,7 @@ impl Envelope {
     /// Sends an error to the side that waits for a response with this id.
     fn refuse(self, session: &Session, to_server: &ToServer, why: &str) {
         log(format_args!("refused a message from the client: {}", Sentence(why)));
-        let error =
-            json!({ "code": INVALID_REQUEST, "message": format!("approvalctl: {why}") });
+        let error = json!({ "code": INVALID_REQUEST, "message": format!("approvalctl: {why}") });
         let response = json!({ "jsonrpc": "2.0", "id": self.id, "error": error });
         if self.is_response {
             let line = response.to_string().into_bytes();

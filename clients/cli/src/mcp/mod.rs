@@ -34,7 +34,9 @@ use tokio::{
 use tonic::codegen::Bytes;
 
 use self::{check::Checker, session::Session};
-use crate::{authority::ConnectionArgs, environment::system_user, exit::exit_code, runtime::on_this_thread};
+use crate::{
+    authority::ConnectionArgs, environment::system_user, exit::exit_code, runtime::on_this_thread,
+};
 
 mod backlog;
 mod check;

@@ -81,7 +81,9 @@ impl Config {
     pub(super) fn token_groups(&self) -> Result<TokenGroups, FileErrors> {
         let read = |file: &PathBuf| files::read(file, document::read::<TokensFile>);
         let entries = self.tokens.as_ref().map(read).transpose()?.into_iter();
-        Ok(TokenGroups(entries.flat_map(|file| file.tokens).flat_map(|entry| entry.groups).collect()))
+        Ok(TokenGroups(
+            entries.flat_map(|file| file.tokens).flat_map(|entry| entry.groups).collect(),
+        ))
     }
 }
 

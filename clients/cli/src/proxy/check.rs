@@ -3,11 +3,18 @@
 
 use std::{error::Error as _, iter::successors, time::Duration};
 
-use approval_runtime::telemetry::outage::Outage;
-use approval_api::{escape::Sentence, names::BackendName, ext_authz::{Flag, RejectionKind, STATUS_HEADER}};
 use crate::authority::Authority;
-use approval_client::{Error, proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse}};
+use approval_api::{
+    escape::Sentence,
+    ext_authz::{Flag, RejectionKind, STATUS_HEADER},
+    names::BackendName,
+};
+use approval_client::{
+    Error,
+    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
+};
 use approval_core::{approval::gate::Consumes, policy::backend::extensions::Extensions};
+use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
 use tonic::ConnectError;

@@ -14,7 +14,6 @@ use std::{
 use approval_runtime::{connections::BusyGuard, listener::ClientConnection};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-
 /// A client that sends more behind an unanswered request counts as disconnected.
 const MAX_DISCARDED_BYTES: usize = 512 * 1024;
 

@@ -6,9 +6,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_runtime::{token::TokenHash, telemetry::outage::failing};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_core::policy::routes::changes_request;
+use approval_runtime::{telemetry::outage::failing, token::TokenHash};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;

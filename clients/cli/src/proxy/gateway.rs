@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::connections::BusyGuard;
-use approval_api::{escape::Sentence, proto, ext_authz::RejectionKind};
+use approval_api::{escape::Sentence, ext_authz::RejectionKind, proto};
 use approval_core::approval::gate::Consumes;
+use approval_runtime::connections::BusyGuard;
 use http::{Request, Response, StatusCode};
 use http_body_util::{Either, Full};
 use hyper::{body::Incoming, upgrade::OnUpgrade};

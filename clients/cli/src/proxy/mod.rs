@@ -9,13 +9,25 @@
 //! It decides nothing itself. After the check, it only makes the changes that the authority asks
 //! for, and adds the backend's credential.
 
-use std::{io::{Write, stdout}, net::SocketAddr, path::PathBuf, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    io::{Write, stdout},
+    net::SocketAddr,
+    path::PathBuf,
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
 
+use crate::{authority::ConnectionArgs, exit::exit_code};
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
-use crate::{authority::ConnectionArgs, exit::exit_code};
 use approval_core::parse::duration;
-use approval_runtime::{process::{open_files, stop_signal}, tls_reload, tls::TlsConfig, admin::{self, Phase, Readiness}};
+use approval_runtime::{
+    admin::{self, Phase, Readiness},
+    process::{open_files, stop_signal},
+    tls::TlsConfig,
+    tls_reload,
+};
 use clap::ArgGroup;
 use http::{HeaderName, uri::Authority};
 use tokio::{

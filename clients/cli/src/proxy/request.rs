@@ -1,10 +1,10 @@
 //! Normalises a request into the form that the backend receives. This happens before the check, so
 //! the authority and the backend see the same request.
 
-use approval_client::proto::envoy::{self, OkHttpResponse};
-use approval_runtime::token::TokenHash;
 use approval_api::names::OnBehalfOf;
+use approval_client::proto::envoy::{self, OkHttpResponse};
 use approval_core::policy::routes::is_cgi_alias;
+use approval_runtime::token::TokenHash;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode,
     header::{self, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},

@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use approval_runtime::{connections::BusyGuard, listener::{Listener, Tls}};
+use approval_runtime::{
+    connections::BusyGuard,
+    listener::{Listener, Tls},
+};
 use http::{HeaderValue, header::CONNECTION};
 use http_body::{Body, Frame, SizeHint};
 use hyper::{server::conn::http1, service::service_fn};

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
-use approval_runtime::{pem, telemetry::outage::Outage};
 use anyhow::{Context, Result, anyhow, bail};
+use approval_runtime::{pem, telemetry::outage::Outage};
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri, Version,
     header::{CONNECTION, UPGRADE},

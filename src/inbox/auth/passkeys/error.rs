@@ -5,7 +5,6 @@ use std::fmt::Display;
 use approval_store::StoreError;
 use webauthn_rs::prelude::WebauthnError;
 
-
 #[derive(Debug, thiserror::Error)]
 pub(in crate::inbox) enum PasskeyError {
     #[error(

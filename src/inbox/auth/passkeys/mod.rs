@@ -3,9 +3,12 @@
 //! `webauthn-rs` verifies what the browser sends. This module adds what WebAuthn leaves to the
 //! server: who may register, whose key it is, and that a [`challenge`] expires and works once.
 
-use approval_store::{Store, StoreError, passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome}};
 use anyhow::anyhow;
 use approval_api::names::Principal;
+use approval_store::{
+    Store, StoreError,
+    passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};

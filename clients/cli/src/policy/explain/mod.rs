@@ -1,10 +1,6 @@
 //! `policy explain`: prints what happens to an HTTP request behind a proxy, or to an operation.
 
-use std::{
-    collections::HashMap,
-    fmt::Write,
-    path::PathBuf,
-};
+use std::{collections::HashMap, fmt::Write, path::PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Principal};
@@ -141,10 +137,7 @@ fn describe(policy: &Policy, gating: &Treatment) -> Result<String> {
     })
 }
 
-fn describe_gated(
-    policy: &Policy,
-    gated: &GatedRequest,
-) -> Result<String> {
+fn describe_gated(policy: &Policy, gated: &GatedRequest) -> Result<String> {
     let GatedRequest { namespace, workspace_id, action, context, idempotent, .. } = gated;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;

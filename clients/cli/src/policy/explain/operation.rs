@@ -43,10 +43,7 @@ pub(super) struct OperationArgs {
 
 impl OperationArgs {
     /// The explanation, if the command line names an operation.
-    pub(super) fn explanation(
-        self,
-        policy: &Policy,
-    ) -> Result<Option<String>> {
+    pub(super) fn explanation(self, policy: &Policy) -> Result<Option<String>> {
         let (Some(action), Some(workspace_id)) = (self.action, self.workspace) else {
             return Ok(None);
         };
