@@ -31,7 +31,7 @@ use guarantees::nothing_is_lost::watch;
 use production::processes;
 use support::{
     certificates, database, gitea, issuer, poll, port, program, proxy, relay, rng, server, service,
-    tool,
+    snapshot, tool,
 };
 
 #[allow(dead_code)] // its main()

@@ -8,18 +8,8 @@ use crate::{
     database::Database,
     harness::{TestServer, context, request},
     server::{ServerBuilder, policy_text},
+    snapshot::assert_snapshot,
 };
-
-/// Replaces values that differ between runs with placeholders.
-fn scrubbed(text: &str, approval: &Approval) -> String {
-    let strings = text.split('"').map(|part| match part {
-        hash if hash.len() == 64 && hash.bytes().all(|digit| digit.is_ascii_hexdigit()) => "HASH",
-        time if time.starts_with("20") && time.ends_with('Z') => "TIME",
-        other => other,
-    });
-    let text = strings.collect::<Vec<_>>().join("\"");
-    text.replace(&approval.id, "ID").replace(short(approval), "SHORT-ID")
-}
 
 async fn one(server: &TestServer) -> Approval {
     let request = RequireApprovalRequest {
@@ -36,32 +26,8 @@ async fn json_output_follows_the_proto_schema() {
     let (_database, server) = TestServer::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
-    let fields = r#"    "id": "ID",
-    "namespace": "default",
-    "workspaceId": "w1",
-    "action": "delete_workspace",
-    "context": {
-      "depth": 3,
-      "share": 0.5
-    },
-    "requestHash": "HASH",
-    "requestedBy": "tokens:backend",
-    "onBehalfOf": "sam@example.com",
-    "title": "Delete workspace w1",
-    "reason": "nobody has used it since May",
-    "approvalsRequired": 1,
-    "policyDigest": "HASH",
-    "state": "APPROVAL_STATE_PENDING",
-    "version": 1,
-    "createTime": "TIME",
-    "expireTime": "TIME",
-    "display": {
-      "severity": "SEVERITY_NORMAL"
-    }
-"#;
     let shown = alice.runs(&["show", &approval.id, "--output", "json"]).await;
-    let expected = format!("{{\n  \"approval\": {{\n{fields}  }}\n}}\n");
-    assert_eq!(scrubbed(&shown.out, &approval), expected);
+    assert_snapshot!("show_json", shown.out);
 
     for command in [&["pending"][..], &["history", "list"]] {
         let listed = alice.runs(&[command, &["-o", "json"]].concat()).await;
@@ -72,17 +38,7 @@ async fn json_output_follows_the_proto_schema() {
     }
     let reason = ["--reason", "agreed", "--request-hash", &approval.request_hash, "-o", "json"];
     let decided = alice.runs(&[&["approve", &approval.id], &reason[..]].concat()).await;
-    let decided = scrubbed(&decided.out, &approval);
-    let verdicts = r#"    "verdicts": [
-      {
-        "approver": "tokens:alice",
-        "decision": "DECISION_APPROVE",
-        "reason": "agreed",
-        "time": "TIME"
-      }
-    ],
-"#;
-    assert!(decided.contains(verdicts), "{decided}");
+    assert_snapshot!("approve_json", decided.out);
     let revoke = ["approval", "revoke", &approval.id, "--reason", "the wrong one", "-o", "json"];
     let revoked = alice.runs(&revoke).await;
     assert!(revoked.out.contains(r#""state": "APPROVAL_STATE_REVOKED""#), "{revoked:?}");
@@ -97,14 +53,9 @@ async fn lists_show_requester_operation_reason_and_time() {
     let alice = Person::of("alice", server.address);
     assert_eq!(alice.runs(&["pending"]).await.out, "nothing is pending\n");
     let approval = one(&server).await;
-    let expected = "SHORT-ID   Delete workspace w1  \
-        23 h left, requested by tokens:backend for sam@example.com  \"nobody has used it since May\"\n";
-    assert_eq!(scrubbed(&alice.runs(&["pending"]).await.out, &approval), expected);
+    assert_snapshot!("pending_in_a_pipe", alice.runs(&["pending"]).await.out);
     let (_, terminal) = alice.types_within(24, &["pending"]).ends().await;
-    let expected = "SHORT-ID   \u{1b}[1mDelete workspace w1\u{1b}[0m\r
-           23 h left, requested by tokens:backend for sam@example.com\r
-           \"nobody has used it since May\"\r\n";
-    assert_eq!(scrubbed(&terminal, &approval), expected);
+    assert_snapshot!("pending_on_a_terminal", terminal);
 
     // The reason has the maximum length and moves the cursor. Only `show` prints all of it.
     let long = format!("\u{1b}[2J\n{}", "long ".repeat(300).trim());
@@ -133,57 +84,22 @@ async fn lists_show_requester_operation_reason_and_time() {
     assert!(shown.contains("long ".repeat(300).trim()), "{shown}");
 }
 
-/// A text without the hashes and times, which differ from run to run.
-fn without_times(shown: &str, approval: &Approval) -> String {
-    let mut text = scrubbed(shown, approval);
-    for hash in [&approval.request_hash, &approval.policy_digest] {
-        text = text.replace(hash, "HASH");
-    }
-    let mut words: Vec<String> = text.split(' ').map(str::to_owned).collect();
-    for at in 1..words.len() {
-        let is_time = words[at].get(2..3) == Some(":") && words[at].as_bytes()[0].is_ascii_digit();
-        if is_time && ["today", "yesterday", "tomorrow"].contains(&words[at - 1].as_str()) {
-            words[at - 1] = "DAY".to_owned();
-            words[at].replace_range(..5, "TIME");
-        }
-    }
-    words.join(" ")
-}
-
 #[tokio::test]
 async fn show_prints_the_operation_before_the_ids() {
     let (_database, server) = TestServer::new().await;
     let approval = one(&server).await;
     let alice = Person::of("alice", server.address);
     let shown = alice.runs(&["show", &approval.id]).await.out;
-    let operation = "\
-effect     Deletes a workspace and all that is in it
-requester  tokens:backend for sam@example.com, DAY TIME
-reason     nobody has used it since May
-context    depth: 3
-           share: 0.5
-";
-    let ids = "
-workspace  w1
-action     delete_workspace
-id         ID
-hash       HASH
-policy     HASH
-";
-    let state = "state      pending until DAY TIME; 23 h left\n";
-    let expected = format!("Delete workspace w1\n\n{operation}{state}{ids}");
-    assert_eq!(without_times(&shown, &approval), expected);
+    assert_snapshot!("show_pending", shown);
+    for value in [&approval.id, &approval.request_hash, &approval.policy_digest] {
+        assert!(shown.contains(value.as_str()), "{value} in {shown}");
+    }
 
     // The end of a closed approval matters most.
     server.caller("bob").await.approve(&approval.id).await;
     alice.runs(&["approval", "revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
-    let state = "\
-state      revoked by tokens:alice, DAY TIME: the wrong one
-approved   by tokens:bob, DAY TIME: as discussed
-";
-    let expected = format!("Delete workspace w1\n\n{state}{operation}{ids}");
-    assert_eq!(without_times(&shown, &approval), expected);
+    assert_snapshot!("show_revoked", shown);
     let listed = alice.runs(&["history", "list"]).await.out;
     assert!(listed.ends_with(": \"the wrong one\"\n"), "{listed}");
     assert!(listed.contains("  revoked by tokens:alice, "), "{listed}");
@@ -275,14 +191,9 @@ async fn pending_groups_similar_requests_and_marks_the_odd_one() {
     }
     let alice = Person::of("alice", server.address);
     let (_, abridged) = alice.types_within(24, &["pending"]).ends().await;
-    let lines: Vec<&str> = abridged.lines().collect();
-    assert!(lines[0].contains("Delete workspace: 6 requests from backend"), "{abridged}");
-    let marked = lines.iter().find(|line| line.contains("[Unlike the rest]"));
+    assert_snapshot!("pending_grouped", abridged);
+    let marked = abridged.lines().find(|line| line.contains("[Unlike the rest]"));
     assert!(marked.is_some_and(|line| line.contains("payments-prod")), "{abridged}");
-    assert!(
-        abridged.contains("and 2 more: list them with --action delete_workspace"),
-        "{abridged}"
-    );
     let (_, all) =
         alice.types_within(24, &["pending", "--action", "delete_workspace"]).ends().await;
     assert!(all.contains("pr-5"), "{all}");

@@ -8,6 +8,7 @@ use crate::{
     guarantees::fail_closed::stops::stop,
     harness::{TestServer, binding},
     server::{ServerBuilder, policy_text},
+    snapshot::assert_snapshot,
 };
 
 async fn status_json(subject: &str, server: &TestServer) -> Value {
@@ -24,18 +25,11 @@ async fn status_shows_the_server_the_caller_and_what_is_pending_or_stopped() {
 
     let ran = Person::of("alice", server.address).runs(&["status"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
-    for line in [
-        &*format!("server     http://{}, version {}\n", server.address, env!("CARGO_PKG_VERSION")),
-        "you        tokens:alice\n",
-        "using      the token in ",
-        "groups     tokens:approvers\n",
-        "role       approver in all workspaces, for all actions\n",
-        "pending    2 requests; see `approvalctl pending`\n",
-        "stopped    everything in w3, by tokens:bob, ",
-        &*format!("`approvalctl resume {}`", &stop_id[28..]),
-    ] {
-        assert!(ran.out.contains(line), "{line:?} in {}", ran.out);
-    }
+    let (before, token_file) = ran.out.split_once("the token in ").expect("its source");
+    let (_, after) = token_file.split_once('\n').expect("more lines");
+    let before = before.replace(env!("CARGO_PKG_VERSION"), "VERSION");
+    assert_snapshot!("status", format!("{before}the token in FILE\n{after}"));
+    assert!(ran.out.contains(&stop_id[28..]), "{ran:?}");
     let ran = Person::of("backend", server.address).runs(&["status"]).await;
     assert!(ran.out.contains("pending    1 of your requests\n"), "{ran:?}");
 }

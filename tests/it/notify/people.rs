@@ -16,6 +16,7 @@ use crate::{
     documents::read,
     harness::{id, request},
     server::{ServerBuilder, policy_text},
+    snapshot::assert_snapshot,
 };
 
 /// Less than the 30 s between two messages, and far more than a message takes without them.
@@ -51,15 +52,9 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 
     let message = team.next().await.json();
     let text = message["text"].as_str().expect("a text");
-    let expected = format!(
-        "`Approval needed: Delete workspace w1`\n\
-         Requested by: `tokens:backend for alice`\n\
-         Where: `org / payments / w1`\n\
-         Why: `&lt;!channel&gt; see &lt;http[:]//evil[.]example|this&gt; 'now' @here`\n\
-         23 h left\n\
-         <https://approvals.example.com/approvals/{id}|Open>"
-    );
-    assert_eq!(text, expected);
+    assert_snapshot!("slack_request", text);
+    assert!(text.contains(&format!("/approvals/{id}|")), "{text}");
+    assert!(!text.contains("<!channel>") && !text.contains("http://evil"), "{text}");
     // The documented shape of an incoming webhook with a section.
     let section = json!({"type": "mrkdwn", "text": text, "verbatim": true});
     assert_eq!(message["blocks"], json!([{"type": "section", "text": section}]));
@@ -135,14 +130,8 @@ async fn burst_is_one_message_without_decided_requests() {
     assert_eq!(taken.path, "/ntfy/");
     assert_eq!(taken.header("authorization"), "Basic OnRrX2FiYw==");
     let link = format!("https://approvals.example.com/approvals/{second}");
-    let expected = json!({
-        "topic": "on-call_1",
-        "title": "Approval needed: Delete workspace second",
-        "message": "Requested by: tokens:backend\nWhere: second\nWhy: because\n23 h left",
-        "click": link,
-        "actions": [{"action": "view", "label": "Open", "url": link}],
-    });
-    assert_eq!(taken.json(), expected);
+    assert_eq!(taken.json()["click"], link);
+    assert_snapshot!("ntfy_request", format!("{:#}", taken.json()));
 }
 
 #[tokio::test]
@@ -232,13 +221,7 @@ async fn people_can_be_notified_of_decisions() {
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
     let id = id(&backend.require("w1", "delete_workspace").await);
     alice.deny(&id).await;
-    let message = format!(
-        "Requested by: tokens:backend\nWhere: w1\nBy: tokens:alice\nWhy: as discussed\n\
-         More: approvalctl show {id}"
-    );
-    let title = "Denied: Delete workspace w1";
-    let expected = json!({"topic": "on-call", "title": title, "message": message});
-    assert_eq!(phone.next().await.json(), expected);
+    assert_snapshot!("ntfy_denial", format!("{:#}", phone.next().await.json()));
 }
 
 /// The request that comes between the two messages waits, so that the phone does not ring all the
@@ -264,15 +247,7 @@ async fn stop_is_notified_immediately() {
         ..Default::default()
     };
     alice.approvals.stop(stop).await.expect("stopped");
-    let link = "https://approvals.example.com/stop";
-    let expected = json!({
-        "topic": "on-call",
-        "title": "Stopped: everything in w3 for sam",
-        "message": "By: tokens:alice\nWhy: an agent runs wild",
-        "click": link,
-        "actions": [{"action": "view", "label": "Open", "url": link}],
-    });
-    assert_eq!(phone.next().await.json(), expected);
+    assert_snapshot!("ntfy_stop", format!("{:#}", phone.next().await.json()));
 }
 
 #[tokio::test]

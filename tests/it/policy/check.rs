@@ -4,7 +4,7 @@ use std::{path::Path, process::Output};
 
 use approval_core::policy::file;
 
-use crate::program::approvalctl;
+use crate::{program::approvalctl, snapshot::assert_snapshot};
 
 async fn check(file: &Path) -> Output {
     approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
@@ -65,25 +65,11 @@ actions = ["deploy", "secret_write"]
 
 #[tokio::test]
 async fn a_valid_policy_is_printed_as_a_table() {
-    let expected = r#"digest            DIGEST
-unlisted actions  refuse
-distrusted        corp:carol, tokens:carol
-
-ACTION        APPROVALS  PENDING_TTL  APPROVED_TTL  DENY_COOLDOWN  ESCALATE_AFTER  MAX_PENDING  OPTIONS                                                    DESCRIPTION
-deploy        2          24h          1h 30m        0s             -               5            required_context: name "the region", require_known_person  Löscht\u{1b}[2Jalles\n\u{202e}und\u{200b}削除
-secret_write  1          24h          1h            15m            1h, 4h          100          self_approval, confirm: login                              Writes or replaces a secret
-(defaults)    1          24h          1h            15m            1h, 4h          100          -
-
-ROLE       PRINCIPALS                            GROUPS       NAMESPACES  WORKSPACES                   ACTIONS
-requester  tokens:backend, "tokens:a, tokens:b"  -            *           "-", team/\u{202e}eno, ws-1  -
-approver   -                                     corp:admins  default     *                            deploy, secret_write
-
-PERSON  PRINCIPALS     ALIASES
-alice   corp:00u1abcd  "A. Smith", a.smith@corp.example
-"#;
     let digest = file::parse(VALID_POLICY).expect("a policy").digest().to_owned();
     let (code, printed, problems) = check_text(VALID_POLICY).await;
-    assert_eq!(printed, expected.replace("DIGEST", &digest));
+    assert_snapshot!("check_valid_policy", printed);
+    assert!(printed.contains(digest.as_str()), "{printed}");
+    assert!(!printed.contains(['\u{1b}', '\u{202e}', '\u{200b}']), "{printed:?}");
     assert_eq!((code, problems.as_str()), (Some(0), ""));
 }
 
@@ -94,19 +80,7 @@ async fn a_policy_without_approvers_is_reported() {
         "/crates/core/src/policy/file/built_in.toml"
     )));
     let built_in = String::from_utf8(output.await.stdout).expect("text");
-    let expected = r#"unlisted actions  allow
-distrusted        -
-
-ACTION                 APPROVALS  PENDING_TTL  APPROVED_TTL  DENY_COOLDOWN  ESCALATE_AFTER  MAX_PENDING  OPTIONS  DESCRIPTION
-delete_workspace       1          24h          1h            15m            1h, 4h          100          -        Deletes a workspace and all that is in it
-deprovision_workspace  1          24h          1h            15m            1h, 4h          100          -        Tears down a workspace's compute
-org_token_mint         2          24h          1h            15m            1h, 4h          100          -        Mints an organisation-wide token
-secret_write           1          24h          1h            15m            1h, 4h          100          -        Writes or replaces a secret
-(defaults)             1          24h          1h            15m            1h, 4h          100          -
-
-no bindings: nobody has a role
-"#;
-    assert_eq!(built_in.split_once('\n').expect("lines").1, expected);
+    assert_snapshot!("check_built_in_policy", built_in);
 
     let asks =
         "[[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:a\"]\nworkspaces = [\"*\"]\n";
@@ -126,10 +100,9 @@ principals = ["corp:alice", "corp:bob"]
 workspaces = ["*"]
 actions = ["*"]
 "#;
-    let warning = "\ndeploy: all named approvers must approve (2). If one of them is the requester, \
-                   the request waits until it expires\n";
     let (code, printed, _) = check_text(two).await;
-    assert!(printed.ends_with(warning), "{printed}");
+    assert_snapshot!("check_impossible_quorum", printed.lines().last().expect("a warning"));
+    assert!(printed.contains("must approve"), "{printed}");
     assert_eq!(code, Some(0));
     let (_, printed, _) = check_text(two.replace("corp:bob", "corp:bob\", \"corp:carol")).await;
     assert!(!printed.contains("must approve"), "{printed}");
@@ -147,9 +120,7 @@ when = "context.amount <= 50"
 allow = true
 "#;
     let (code, printed, problems) = check_text(refunds).await;
-    let warning = "\nwarning: policy.toml: line 7: refund, case 1: amount has an upper limit but no lower limit, so the \
-                   case also matches {\"amount\":-5000}\n";
-    assert!(printed.ends_with(warning), "{printed}");
+    assert_snapshot!("check_missing_lower_limit", printed.lines().last().expect("a warning"));
     assert_eq!((code, problems.as_str()), (Some(0), ""));
 
     let dir = tempfile::tempdir().expect("a directory");
@@ -264,12 +235,9 @@ role = "approver"
 groups = ["corp:all"]
 workspaces = ["*"]
 "#;
-    let expected = r#"policy.toml: line 2: approved_ttl must be between 1s and a year
-policy.toml: line 3: escalate_after must be at most 16 positive durations in increasing order
-policy.toml: line 5: approvals_required must be between 1 and 10000
-policy.toml: line 6: an approver binding needs actions; use ["*"] for all
-"#;
-    assert_eq!(check_text(bad).await, (Some(1), String::new(), expected.to_owned()));
+    let (code, printed, problems) = check_text(bad).await;
+    assert_snapshot!("check_mistakes", problems);
+    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 4));
 
     let typo = "\"quorum\\u001b[2J\" = 2\n";
     let expected = "policy.toml: line 1: unknown field `quorum\\u{1b}[2J`, expected one of";

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::program::approvalctl;
+use crate::{program::approvalctl, snapshot::assert_snapshot};
 
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
@@ -64,10 +64,8 @@ async fn a_request_is_explained_without_a_server() {
     let of_action = ["--action", "delete_workspace", "--workspace", "w1"];
     let (code, text) = explain(&of_action).await;
     assert_eq!(code, Some(0), "{text}");
-    assert!(
-        text.starts_with("hold: delete_workspace in w1, until 1 person has approved it\n"),
-        "{text}"
-    );
+    assert!(text.starts_with("hold: "), "{text}");
+    assert_snapshot!("explain_action", text);
     let (code, text) = explain(&["POST", "/", "--body", "@missing"]).await;
     assert_eq!(code, Some(1));
     assert!(text.contains("cannot read missing"), "{text}");
@@ -152,33 +150,8 @@ async fn policy_check_prints_the_routes_and_tools() {
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
     let output = approvalctl().args(["policy", "check"]).arg(example).output().await;
     let text = String::from_utf8(output.expect("the program").stdout).expect("text");
-    let (_, table) = text.split_once("\nREQUEST ").expect("a table");
-    let rows: Vec<Vec<&str>> = table
-        .lines()
-        .skip(1)
-        .map(|row| row.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect())
-        .collect();
-    let expected = [
-        [
-            "DELETE /workspaces/{workspace_id}",
-            "delete_workspace",
-            "default",
-            "{workspace_id}",
-            "-",
-            "-",
-        ],
-        ["GET /{rest...}", "(allow)", "-", "-", "-", "-"],
-        [
-            "tool delete_database",
-            "delete_database",
-            "default",
-            "arguments:/project",
-            "name=arguments:/name",
-            "-",
-        ],
-        ["POST /mcp", "(MCP server)", "-", "-", "-", "-"],
-    ];
-    assert_eq!(rows, expected);
+    let table = text.find("\nREQUEST ").expect("a table");
+    assert_snapshot!("check_routes_and_tools", text[table..].trim_start());
 }
 
 #[tokio::test]

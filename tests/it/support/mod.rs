@@ -12,4 +12,5 @@ pub mod relay;
 pub mod rng;
 pub mod server;
 pub mod service;
+pub mod snapshot;
 pub mod tool;
