@@ -292,7 +292,7 @@ impl Drop for ReservedMemory {
 #[cfg(test)]
 impl CallSlot {
     pub(crate) fn example() -> Arc<Self> {
-        let slot = super::connections::Connections::new(1).slot().expect("room");
+        let slot = approval_runtime::connections::Connections::new(1).slot().expect("room");
         tests::call_limits()
             .take(&approval_core::test_util::example_principal("alice"), slot.connection())
             .expect("a slot")
