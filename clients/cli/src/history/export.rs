@@ -1,9 +1,10 @@
-//! `history list --output csv`: writes each page as it arrives, so memory does not grow with the export.
+//! `history list --output csv`: writes each page as it arrives, so memory does not grow with the
+//! export.
 
 use std::io::{self, IsTerminal, Write};
 
 use approval_api::display::{
-    history::export,
+    export,
     record::{Record, retention_warning},
 };
 use approval_client::proto::ListApprovalsRequest;
