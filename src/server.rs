@@ -21,12 +21,10 @@ use tonic::service::Routes;
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
 
-use super::{
+use crate::{
+    ext_authz::{AuthorizationService, Proxy, forward_auth},
     inbox,
     notify::{Endpoint, Notifier},
-};
-use crate::ext_authz::{AuthorizationService, Proxy, forward_auth};
-use crate::{
     proto::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         envoy::authorization_server::AuthorizationServer,

@@ -3,7 +3,6 @@
 
 use std::{error::Error as _, iter::successors, time::Duration};
 
-use crate::authority::Authority;
 use approval_api::{
     escape::Sentence,
     ext_authz::{Flag, RejectionKind, STATUS_HEADER},
@@ -26,7 +25,10 @@ use super::{
     rejection::Rejection,
     request::Prepared,
 };
-use crate::check_call::{self, ConsumedApproval, Decision, approval_id, header};
+use crate::{
+    authority::Authority,
+    check_call::{self, ConsumedApproval, Decision, approval_id, header},
+};
 
 /// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(45);

@@ -43,6 +43,7 @@ use self::{
     request::{Rules, User},
     upstream::{Origin, Upstream},
 };
+use crate::{authority::ConnectionArgs, exit::exit_code};
 
 mod body;
 mod check;

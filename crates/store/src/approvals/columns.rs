@@ -421,7 +421,8 @@ mod tests {
             assert!(
                 status_after_event!().contains(&format!("e.{column}"))
                     || not_copied.split(' ').any(|name| name == column),
-                "copy {column} in src/store/log/append.rs, src/store/evidence/leaves.rs and crates/core/src/evidence/leaf.rs"
+                "copy {column} in log/append.rs and evidence/leaves.rs of this crate, and in \
+                 crates/core/src/evidence/leaf.rs"
             );
         }
     }

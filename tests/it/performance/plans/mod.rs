@@ -349,7 +349,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
 
 /// The labels of all statements.
 fn store_labels() -> Vec<String> {
-    let text = texts(&root().join("src/store"));
+    let text = texts(&root().join("crates/store/src"));
     let found = text.split("\"-- ").skip(1).filter_map(|rest| rest.split_once("()"));
     found.map(|(label, _)| label.to_owned()).collect()
 }
