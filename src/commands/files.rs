@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use approval_command::files::{FileErrors, read};
+use approval_command::files::{FileErrors, named_by, read};
 use approval_core::policy::{
     Policy, UnlistedActions,
     file::{self, BUILT_IN},
@@ -162,7 +162,7 @@ impl AccessFiles {
 
     fn read(&self) -> Result<Access, FileErrors> {
         let policy = match &self.policy {
-            Some(path) => read(path, file::parse),
+            Some(path) => read(path, |text| file::parse_with(text, &named_by(path))),
             None => file::parse(BUILT_IN).map_err(|errors| {
                 FileErrors(
                     errors.iter().map(|error| format!("the built-in policy: {error}")).collect(),

@@ -162,7 +162,8 @@ async fn known_namespaces(config: &Config, store: &Store) -> Result<BTreeSet<Nam
     let mut namespaces = BTreeSet::from([Namespace::default_namespace()]);
     namespaces.extend(store.namespaces().await?);
     if let Some(path) = &config.policy.file {
-        for binding in files::read(path, file::parse)?.bindings() {
+        let policy = files::read(path, |text| file::parse_with(text, &files::named_by(path)))?;
+        for binding in policy.bindings() {
             if let Selector::Some(named) = &binding.namespaces {
                 namespaces.extend(named.iter().cloned());
             }

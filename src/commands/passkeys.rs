@@ -175,7 +175,7 @@ fn principal(name: &str) -> Result<Principal> {
 
 fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
     let path = config.policy.file.as_ref().context("invitations need policy.file")?;
-    let policy = files::read(path, file::parse)?;
+    let policy = files::read(path, |text| file::parse_with(text, &files::named_by(path)))?;
     let bound = policy.bindings().iter().flat_map(|binding| &binding.principals);
     let names: BTreeSet<&str> =
         bound.filter(|bound| bound.authenticator() == PASSKEYS).map(Principal::subject).collect();

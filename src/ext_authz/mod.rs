@@ -205,7 +205,8 @@ impl AuthorizationService {
         Ok(Decided { outcome, reply })
     }
 
-    /// Also returns the request for counting, unless the proxy may not use the backend.
+    /// Also returns the request for counting, unless the proxy may not use the backend, or must
+    /// check again with the body.
     fn first_step(
         &self,
         check: &ProxyCheck,
@@ -243,8 +244,14 @@ impl AuthorizationService {
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
-        let Decision { treatment, client, is_waived, may_upgrade, group } =
-            backend.decide(&request, &settings);
+        let decision = match extensions.headers_only {
+            true => backend.decide_by_headers(&request, &settings),
+            false => Some(backend.decide(&request, &settings)),
+        };
+        let Some(Decision { treatment, client, is_waived, may_upgrade, group }) = decision else {
+            let reply = Reply { format: self.format(&request), removed, has_key };
+            return Ok((Step::Respond(Err(Rejection::needs_body())), reply, None));
+        };
         let mut counted = CheckedRequest::new(backend, group, &request);
         let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
         let consumes = Consumes::new(named, extensions.consumes.may_consume());

@@ -26,6 +26,8 @@ pub enum Flag {
     Exclusive,
     /// The request is pending, and its route lets it wait for the decision.
     MayWait,
+    /// The check had only the headers, and the decision needs the body.
+    NeedsBody,
     /// The check has failed, but may have consumed an approval.
     OutcomeUnknown,
     /// The request may open a WebSocket.
@@ -37,6 +39,7 @@ impl Flag {
         match self {
             Self::Exclusive => "exclusive",
             Self::MayWait => "may_wait",
+            Self::NeedsBody => "needs_body",
             Self::OutcomeUnknown => "outcome_unknown",
             Self::WebSocket => "websocket",
         }

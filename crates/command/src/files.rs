@@ -5,7 +5,7 @@ use std::{
     fs::{self, OpenOptions},
     io::{self, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// All errors in the files, one per line: `FILE: line N: message`.
@@ -24,6 +24,16 @@ pub fn read<T, E: Display>(
     parse(&text).map_err(|errors| {
         FileErrors(errors.iter().map(|error| format!("{name}: {error}")).collect())
     })
+}
+
+/// Reads the files that `file` names. A relative path starts at its directory.
+pub fn named_by(file: &Path) -> impl Fn(&str) -> io::Result<Vec<u8>> {
+    move |name: &str| fs::read(path_beside(file, name))
+}
+
+/// The path of a file that `file` names.
+pub fn path_beside(file: &Path, name: &str) -> PathBuf {
+    file.parent().unwrap_or(file).join(name)
 }
 
 /// Writes `text` and a newline to a file that only this user can read. Readers never see partial

@@ -7,6 +7,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
+use approval_command::files::path_beside;
+use approval_core::policy::file::named_files;
 use approval_store::{
     postgres::{IfMissing, PrivateDatabase},
     schema::MigrationState,
@@ -96,6 +98,11 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     let mut paths = config.files();
     // The owner's URL in the environment hides the file with the service's URL.
     paths.extend(Config::load_without_environment(config_file).iter().flat_map(Config::files));
+    if let Some(policy) = &config.policy.file {
+        // If the policy cannot be read, saving it fails below.
+        let text = fs::read_to_string(policy).unwrap_or_default();
+        paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
+    }
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
     let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);

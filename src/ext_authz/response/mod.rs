@@ -292,6 +292,11 @@ impl Rejection {
         Self { approval: ApprovalSummary::of(answer), ..Self::plain(RejectionKind::Ready, why) }
     }
 
+    /// For a check of the headers alone that cannot be decided.
+    pub(super) fn needs_body() -> Self {
+        Self::plain(RejectionKind::Incomplete, "the authority needs the body").with(Flag::NeedsBody)
+    }
+
     /// For an ungated request while everything is stopped. Its sender need not know more.
     pub(super) fn stopped() -> Self {
         Self::plain(RejectionKind::Refused, "stopped")
@@ -391,7 +396,7 @@ impl Rejection {
         if let Some(seconds) = self.retry_after {
             details.set_retry_info(Some(Duration::from_secs(seconds)));
         }
-        let status = tonic::Status::with_error_details(code, self.message(), details);
+        let status = tonic::Status::with_error_details(code, self.http_message(), details);
         let response = status.into_http::<()>();
         // gRPC-Web clients expect their own content type.
         let headers = response.headers().iter().filter(|(name, _)| *name != "content-type");

@@ -18,12 +18,12 @@ use approval_core::{
 };
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
-use serde_json::Value;
 
 use super::{
     buttons::Buttons,
     parameters, quorum,
     text::{self, Html, sentence},
+    unshown::Unshown,
 };
 use crate::proto::{
     convert,
@@ -193,18 +193,9 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
         (limit == Some(BudgetLimit::Blocked)).then(|| "Refused before".to_owned()),
-        hides_body(context).then(|| "Body not shown".to_owned()),
+        Unshown::of(context).map(|unshown| unshown.flag().to_owned()),
     ];
     flags.into_iter().flatten().collect()
-}
-
-/// Whether a proxy asked about a request with a body that is too large or not text.
-fn hides_body(context: &Context) -> bool {
-    let hashes = ["/request/body_sha256", "/request/arguments_sha256"];
-    let has_hash = |context: Value| hashes.iter().any(|hash| context.pointer(hash).is_some());
-    // A list has up to 1,000 contexts, and most need not be parsed.
-    context.as_str().contains("_sha256")
-        && serde_json::from_str::<Value>(context.as_str()).is_ok_and(has_hash)
 }
 
 /// The approval without its context, as it stands now.
@@ -230,8 +221,7 @@ pub(in crate::inbox) struct OperationDetails {
     /// The names of the workspace and its ancestors, from the root.
     pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) parameters: Parameters,
-    /// Whether the parameters have only the hash of the request's body.
-    pub(in crate::inbox) hides_body: bool,
+    pub(in crate::inbox) unshown: Option<Unshown>,
     /// The warning about highlighted lines. Empty if there are none.
     pub(in crate::inbox) highlights: String,
     pub(in crate::inbox) comparison: Option<Comparison>,
@@ -274,7 +264,7 @@ impl OperationDetails {
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             parameters: Parameters::new(&operation.context, &rule),
-            hides_body: hides_body(&operation.context),
+            unshown: Unshown::of(&operation.context),
             highlights: display::highlights(&summary),
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
@@ -322,7 +312,7 @@ mod tests {
     fn request_with_only_the_hash_of_its_body_is_flagged() {
         for (context, expected) in [
             (r#"{"request":{"body_sha256":"ab"}}"#, "Body not shown"),
-            (r#"{"request":{"arguments_sha256":"ab"}}"#, "Body not shown"),
+            (r#"{"request":{"not_in_descriptors":["field 7 of A"]}}"#, "Unknown fields"),
             (r#"{"image_sha256":"ab","request":{"body":"body_sha256"}}"#, ""),
         ] {
             let context = Context::from_canonical(context);

@@ -10,3 +10,4 @@ pub(super) mod parameters;
 pub(super) mod queue;
 pub(super) mod quorum;
 pub(super) mod text;
+pub(super) mod unshown;

@@ -105,7 +105,7 @@ async fn a_grpc_call_gets_a_grpc_status() {
     };
     let held = call("/shop.v1.Orders/Delete").await;
     assert_eq!(held.code(), Code::FailedPrecondition, "{held:?}");
-    assert!(held.message().contains("is pending"), "{held:?}");
+    assert!(held.message().contains("needs an approval"), "{held:?}");
     let about = held.get_details_error_info().expect("details");
     assert_eq!((&*about.reason, &*about.domain), ("PENDING_APPROVAL", "approvals.v1"));
     assert!(held.get_details_retry_info().is_some());

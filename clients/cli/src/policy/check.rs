@@ -26,8 +26,9 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let config = config.map(Config::load).transpose()?;
     let configured = config.as_ref().and_then(|config| config.policy.as_deref());
     let file = file.or(configured).context("the configuration does not set policy.file")?;
-    let (text, policy) =
-        files::read(file, |text| file::parse(text).map(|policy| (text.to_owned(), policy)))?;
+    let (text, policy) = files::read(file, |text| {
+        file::parse_with(text, &files::named_by(file)).map(|policy| (text.to_owned(), policy))
+    })?;
     if let Some(config) = &config {
         let missing = config.proxy.missing_settings(policy.backends());
         ensure!(missing.is_empty(), "{}", missing.join("\n"));

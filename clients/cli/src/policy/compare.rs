@@ -42,8 +42,9 @@ pub(crate) struct Compare {
 
 impl Compare {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let policy = files::read(&self.file, file::parse)
-            .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
+        let policy =
+            files::read(&self.file, |text| file::parse_with(text, &files::named_by(&self.file)))
+                .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
         let authority = self.connection.open().await?;
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {

@@ -20,8 +20,8 @@ pub struct Operation {
     /// For a proxied request: whether its route names every part of the request. If not, no case in
     /// the policy can allow it.
     pub is_fully_declared: bool,
-    /// For a proxied request: whether the backend could interpret its path as a different operation
-    /// than the context describes. If so, no case applies, not even one with a smaller quorum.
+    /// For a proxied request: whether its path, or an unknown part of its gRPC message, could mean
+    /// more than the context says. If so, no case applies, not even one with a smaller quorum.
     pub is_ambiguous: bool,
     /// For a proxied request: other workspaces that the backend may act on, such as `w1` for `W1`
     /// or `w1.json`. Not stored.

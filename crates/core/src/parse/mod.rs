@@ -1,7 +1,8 @@
-//! Parsers for hand-written files and command-line values.
+//! Parsers for hand-written files, command-line values and gRPC messages.
 
 pub mod document;
 pub mod duration;
+pub mod grpc;
 
 /// The error for a string that names no variant of an enum.
 pub(crate) fn unknown_name(name: &str) -> String {

@@ -302,7 +302,7 @@ impl Policy {
     }
 
     /// SHA-256 (hex) of the parsed file as canonical JSON (RFC 8785). Every key and value counts,
-    /// but comments, layout and the order of keys don't.
+    /// but comments, layout and the order of keys don't. Each descriptor set counts, too.
     pub fn digest(&self) -> &str {
         &self.digest
     }

@@ -67,7 +67,7 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
         None => bail!("this directory has no {}: pass --policy or --config", CONFIG_FILES[0]),
     };
     let policy = match arguments.policy.or(config.policy) {
-        Some(file) => files::read(&file, file::parse)?,
+        Some(file) => files::read(&file, |text| file::parse_with(text, &files::named_by(&file)))?,
         None => file::parse(BUILT_IN).map_err(|_| anyhow!("the built-in policy is invalid"))?,
     };
     if let Some(explanation) = arguments.operation.explanation(&policy)? {

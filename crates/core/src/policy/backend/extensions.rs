@@ -17,6 +17,7 @@ const REQUEST_ID: &str = "request_id";
 const APPROVAL_ID: &str = "approval_id";
 const CONSUME: &str = "consume";
 const SEPARATE_WAIT: &str = "separate_wait";
+const HEADERS_ONLY: &str = "headers_only";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extensions {
@@ -33,6 +34,8 @@ pub struct Extensions {
     pub consumes: Consumes,
     /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
     pub separate_wait: bool,
+    /// The body of the gRPC call is still to come. The check never reaches the gate.
+    pub headers_only: bool,
 }
 
 impl Extensions {
@@ -72,6 +75,9 @@ impl Extensions {
             (SEPARATE_WAIT, flag) => {
                 self.separate_wait = flag.parse().map_err(|_| "must be true or false")?;
             }
+            (HEADERS_ONLY, flag) => {
+                self.headers_only = flag.parse().map_err(|_| "must be true or false")?;
+            }
             _ => return Err("is not a known key".to_owned()),
         }
         Ok(())
@@ -79,7 +85,8 @@ impl Extensions {
 
     /// The map that [`Self::parse`] reads, without the keys that have their default.
     pub fn to_map(&self) -> HashMap<String, String> {
-        let Self { backend, user, user_header, request_id, consumes, separate_wait } = self;
+        let Self { backend, user, user_header, request_id, consumes, separate_wait, headers_only } =
+            self;
         let entries = [
             (BACKEND, backend.clone()),
             (USER, user.as_ref().map(ToString::to_string)),
@@ -88,6 +95,7 @@ impl Extensions {
             (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
             (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
             (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
+            (HEADERS_ONLY, headers_only.then(|| true.to_string())),
         ];
         entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
     }
@@ -113,6 +121,7 @@ mod tests {
                 request_id: Some("r1".to_owned()),
                 consumes,
                 separate_wait: true,
+                headers_only: true,
             };
             assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
         }

@@ -25,6 +25,7 @@ pub(super) struct BackendTable {
     mode: Mode,
     namespace: Option<Namespace>,
     principals: Option<Selector<Principal>>,
+    pub(super) descriptors: Option<Spanned<String>>,
     ignore: Vec<Source>,
     wait: Wait,
     routes: Vec<Spanned<GateTable>>,

@@ -1,6 +1,6 @@
 //! Reads `policy.toml` into a [`Policy`].
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, io, ops::Range};
 
 use approval_api::{
     digest::{canonical, sha256_hex},
@@ -28,12 +28,16 @@ use crate::{
 mod backends;
 mod budgets;
 mod cases;
+mod descriptors;
 mod presentation;
 mod routes;
 mod series;
 mod warnings;
 
-pub use self::warnings::warnings;
+pub use self::{
+    descriptors::{ReadFile, named_files},
+    warnings::warnings,
+};
 
 /// The policy of a deployment without a policy file. It gives nobody a role.
 pub const BUILT_IN: &str = include_str!("built_in.toml");
@@ -121,8 +125,14 @@ struct BindingTable {
     actions: Option<Selector<Action>>,
 }
 
-/// Parses a policy. Fails with the first syntax error, or with all semantic errors.
+/// Parses a policy that names no other files. See [`parse_with`].
 pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
+    parse_with(text, &|_: &str| Err(io::ErrorKind::NotFound.into()))
+}
+
+/// Parses a policy and the descriptor sets that it names. Fails with the first syntax error, or
+/// with all semantic errors.
+pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileError>> {
     check_version(text)?;
     let file: PolicyFile = document::read(text)?;
     let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
@@ -180,14 +190,18 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
         unlisted,
     };
     let default = backends::BackendTable::top_level(file.routes, file.tools, file.mcp);
-    let backends = backends::backends(default, file.backends, &file.ignore, &known, &mut errors);
+    let descriptor_paths = descriptors::paths(&file.backends);
+    let mut backends =
+        backends::backends(default, file.backends, &file.ignore, &known, &mut errors);
+    descriptors::load(descriptor_paths, &mut backends, read, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;
     let omitted = built_in.into_keys().filter(|name| !actions.contains_key(name));
     let unlisted_built_ins = omitted.map(Spanned::into_inner).collect();
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
+    let digest = descriptors::digest(digest(text)?, &backends).into();
     let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
-    Ok(Policy { unlisted_built_ins, lists_actions, digest: digest(text)?.into(), ..policy })
+    Ok(Policy { unlisted_built_ins, lists_actions, digest, ..policy })
 }
 
 /// Runs first, because the keys of another version would be reported as typos.

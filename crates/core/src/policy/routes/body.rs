@@ -34,6 +34,8 @@ pub(super) struct Body<'a> {
     is_complete: bool,
     /// Set if the body is ambiguous: why backends may find different fields in it.
     pub(super) error: Option<&'static str>,
+    /// The parts of a gRPC message that approvers see only as a hash.
+    pub(super) unknown: Vec<String>,
 }
 
 impl<'a> Body<'a> {
@@ -83,7 +85,18 @@ impl<'a> Body<'a> {
         // A body shorter than the proxy's limit was not truncated.
         let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
         let is_complete = has_length || has_end && request.header("content-length").is_none();
-        Self { kind, bytes, json, form: form.unwrap_or_default(), is_complete, error }
+        let form = form.unwrap_or_default();
+        Self { kind, bytes, json, form, is_complete, error, unknown: Vec::new() }
+    }
+
+    /// A complete body in another format, and its JSON if it could be decoded.
+    pub(super) fn decoded(
+        bytes: &'a [u8],
+        json: Option<&'a RawValue>,
+        unknown: Vec<String>,
+    ) -> Self {
+        let kind = if json.is_some() { BodyKind::Json } else { BodyKind::Other };
+        Self { kind, bytes, json, form: Vec::new(), is_complete: true, error: None, unknown }
     }
 
     /// Refuses a partial body. With `is_needed`, also refuses a body that the proxy has dropped.

@@ -28,6 +28,7 @@ use self::{
 pub use self::{
     closed::ClosedPath,
     gated::GatedRequest,
+    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
     source::Source,
     stdio::StdioMessage,
@@ -35,6 +36,7 @@ pub use self::{
     tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
     wait::Wait,
 };
+use crate::parse::grpc::Descriptors;
 
 mod body;
 mod closed;
@@ -44,6 +46,7 @@ mod form_fields;
 #[cfg(test)]
 mod fuzz_tests;
 mod gated;
+mod grpc;
 mod index;
 mod longer_paths;
 pub mod observe;
@@ -89,6 +92,8 @@ pub struct Routes {
     pub tools: Vec<Tool>,
     /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
     pub mcp_paths: Vec<Template>,
+    /// The messages of its gRPC methods, if the backend names them.
+    pub descriptors: Option<Descriptors>,
     index: RouteIndex,
 }
 
@@ -280,6 +285,9 @@ impl ParsedRequest<'_> {
             BodyKind::Mixed => true,
         };
         let gate = route.and_then(|route| route.gate.as_ref());
+        if gate.is_some() {
+            self.grpc_call()?;
+        }
         if gate.is_some() || is_message || is_read {
             body.check_complete(
                 request.sent,
@@ -312,7 +320,10 @@ impl ParsedRequest<'_> {
         let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
         let (fields, resolved) =
             (fields_in(&self.path), self.path.other_readings.last().map(fields_in));
-        let parts = RequestParts::new(self.request, &fields, &self.body, call);
+        let message = if template.is_some() { self.grpc_message(rule)? } else { None };
+        let decoded = message.as_ref().map(grpc::Message::body);
+        let body = decoded.as_ref().unwrap_or(&self.body);
+        let parts = RequestParts::new(self.request, &fields, body, call);
         let rival = template.and_then(|template| self.rival_gate(template));
         let operation = rule.operation(&parts, resolved.as_deref(), rival, call, self.settings);
         Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))

@@ -16,6 +16,7 @@ use super::{
     body::BodyKind,
     covered::Covered,
     form_fields::{Field, pairs},
+    grpc::UNKNOWN_FIELD,
     source::{Location, RequestParts, Source, decimal},
     spellings::other_workspaces,
     tool_call::ToolCall,
@@ -113,6 +114,7 @@ impl GateRule {
         let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
         let ambiguous = resolved.map(|_| "the other interpretations of the path".to_owned());
         let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
+        let ambiguous = ambiguous.or_else(|| parts.body.unknown.first().cloned());
         let is_ambiguous = ambiguous.is_some();
         let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
         let unnamed =
@@ -268,6 +270,9 @@ impl GateRule {
             _ => value.clone(),
         };
         let mut bound = Map::from_iter([(name.to_owned(), value.into())]);
+        if !body.unknown.is_empty() {
+            bound.insert(UNKNOWN_FIELD.to_owned(), body.unknown.clone().into());
+        }
         // The same bytes can mean something else under another content type.
         if !["application/json", "application/json; charset=utf-8"]
             .contains(&&*content_type.to_ascii_lowercase())

@@ -27,7 +27,12 @@ const STANDARD_HEADERS: &[&str] = &[
     "dpop",
     "expect",
     "grpc-accept-encoding",
+    // A gated call is uncompressed or gzip, and its message says which.
+    "grpc-encoding",
+    "grpc-previous-rpc-attempts",
+    "grpc-tags-bin",
     "grpc-timeout",
+    "grpc-trace-bin",
     "host",
     "idempotency-key",
     "keep-alive",

@@ -96,6 +96,10 @@ impl<'a> Adviser<'a> {
             Some(RefusalRule::AmbiguousBody) => {
                 never("the body is compressed, malformed or ambiguous")
             }
+            Some(RefusalRule::UnreadableGrpc) => Advice::text(
+                "Only one protobuf message can be held. If this is a client stream, allow its \
+                 method. If the method is new, update the backend's descriptors.",
+            ),
             Some(RefusalRule::LookalikePath) => Advice::text(
                 "A segment that is not stored resembles a gated route. Run `approvalctl policy \
                  explain` with the real path.",

@@ -101,6 +101,8 @@ pub enum RefusalRule {
     OverridingField,
     IncompleteBody,
     AmbiguousBody,
+    /// A gated gRPC call is not one valid message of a method in the descriptors.
+    UnreadableGrpc,
     /// The request lacks a value that its route or action needs, or has an invalid one.
     InvalidOperation,
     UnknownUser,
@@ -242,6 +244,9 @@ impl ParsedRequest<'_> {
                 }
                 None => {}
             }
+            if let Some(method) = self.grpc_method_beyond(route) {
+                group.target = method.to_owned();
+            }
         }
         // Otherwise the report would mistake the refusal for one that a newer policy has fixed.
         if matches!(rule, Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath))
@@ -292,9 +297,13 @@ impl ParsedRequest<'_> {
                 (route, self.check_body(route, is_on_gated_path))
             }
         };
+        let gate = route.and_then(|route| route.gate.as_ref());
         let rule = match refusal {
             Refusal::Incomplete(_) => RefusalRule::IncompleteBody,
             Refusal::Unlisted(_) => RefusalRule::UnlistedTool,
+            Refusal::Invalid(_) if gate.is_some_and(|gate| self.grpc_message(gate).is_err()) => {
+                RefusalRule::UnreadableGrpc
+            }
             Refusal::Invalid(_) if body.is_err() => RefusalRule::AmbiguousBody,
             Refusal::Invalid(_) => RefusalRule::InvalidOperation,
         };

@@ -17,6 +17,7 @@ use crate::policy::backend::{Backend, Mode};
 mod advice;
 mod enforced;
 mod group;
+mod grpc_method;
 mod path_template;
 mod report;
 mod tally;
