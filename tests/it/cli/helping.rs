@@ -84,7 +84,7 @@ async fn command_of_the_other_program_gets_a_pointer_to_it() {
 
 /// The typed words, and the completion of the last one.
 const COMPLETIONS: &[(&str, &str)] = &[
-    ("app", "approve"),
+    ("pen", "pending"),
     ("approve --req", "--request-hash"),
     ("history list --state with", "withdrawn"),
     ("policy ch", "check"),

@@ -297,7 +297,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
     }
     assert_eq!(run(bare(&["hook"])).await.code, Some(2), "without a workspace");
 
-    // No thread can have a stack of this size, so the runtime panics.
+    // No thread can have a stack of this size, so the hook panics.
     let mut panics = bare(&gone);
     panics.env("RUST_MIN_STACK", (1_u64 << 60).to_string());
     let ran = hook(panics, &delete).await;

@@ -32,7 +32,7 @@ const MAX_REASON_CHARS: usize = 2_000;
 /// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
 pub(super) fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
     let (sender, receiver) = mpsc::channel();
-    thread::Builder::new().spawn(move || sender.send(io::read_to_string(io::stdin())))?;
+    thread::spawn(move || sender.send(io::read_to_string(io::stdin())));
     let input = receiver.recv_timeout(CALL_TIMEOUT);
     let input = input.map_err(|_| invalid("stdin was not closed in time"))?.map_err(invalid)?;
     let input = input.strip_prefix('\u{feff}').unwrap_or(&input);

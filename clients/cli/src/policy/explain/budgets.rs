@@ -43,8 +43,8 @@ pub(super) fn explain(
 
 fn describe(Budget { name, max_sum, max_calls, window }: &Budget, unit: Option<&Unit>) -> String {
     let sum = max_sum.as_ref().map(ToString::to_string).map(|max_sum| match unit {
-        Some(unit) => format!("{} and ", unit.format_with(&max_sum, [&max_sum]).0),
-        None => format!("{max_sum} and "),
+        Some(unit) => format!(" and a total of {}", unit.format_with(&max_sum, [&max_sum]).0),
+        None => format!(" and a total of {max_sum}"),
     });
-    format!("the budget {name:?} allows {}{max_calls} calls in {window:#}", sum.unwrap_or_default())
+    format!("the budget {name:?} allows {max_calls} calls{} in {window:#}", sum.unwrap_or_default())
 }
