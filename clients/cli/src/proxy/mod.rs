@@ -18,7 +18,6 @@ use std::{
     time::Duration,
 };
 
-use crate::{authority::ConnectionArgs, exit::exit_code};
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
 use approval_core::parse::duration;
