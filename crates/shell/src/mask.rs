@@ -1,0 +1,111 @@
+//! Replaces secrets with placeholders.
+
+use std::collections::BTreeSet;
+use std::fmt::Write;
+use std::ops::Range;
+
+use crate::secrets::plain_secrets;
+use crate::{Analysis, walk};
+
+const PREFIX: &str = "masked-secret-";
+/// Replaces [`PREFIX`] in the original text. No hash starts with `l`, so two different lines never
+/// look the same after masking.
+const ESCAPED_PREFIX: &str = "masked-secret-literal-";
+/// 128 bits, so that nobody finds two secrets that share an approval.
+const HASH_BYTES: usize = 16;
+/// A shorter secret is masked in the description only as a whole word.
+const MIN_EMBEDDED_BYTES: usize = 8;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Masked {
+    pub line: String,
+    pub description: String,
+}
+
+/// Replaces the secrets in `line`, and in its free-text `description`, with `masked-secret-` and 32
+/// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
+///
+/// Secrets are the literal values of `NAME=value` and `--name=value` whose name ends in password,
+/// secret, token or API key, the password of a URL, and a bearer token. A variable that the line
+/// expands stays visible. A line that cannot be parsed is not masked.
+///
+/// Always send the result, because text that imitates a placeholder is escaped here.
+pub fn mask(
+    line: &str,
+    description: &str,
+    mut keyed_hash: impl FnMut(&[u8]) -> [u8; 32],
+) -> Masked {
+    let mut placeholder = |secret: &str| {
+        keyed_hash(secret.as_bytes())[..HASH_BYTES].iter().fold(
+            PREFIX.to_owned(),
+            |mut text, byte| {
+                let _ = write!(text, "{byte:02x}");
+                text
+            },
+        )
+    };
+    let (mut in_line, mut in_description) = (Vec::new(), Vec::new());
+    let mut masked_line = escape_placeholders(line);
+    if let Ok((analysis, secrets)) = walk::line(line, None) {
+        let mut seen = BTreeSet::new();
+        for value in secrets.maskable() {
+            // The quotes between the pieces stay, so the quoting stays balanced.
+            let placeholder = placeholder(&line[value.span()]);
+            let replacements =
+                [placeholder.clone()].into_iter().chain(std::iter::repeat(String::new()));
+            in_line.extend(value.pieces().into_iter().zip(replacements));
+            for spelling in [value.as_str(), &line[value.span()]] {
+                if seen.insert(spelling.to_owned()) {
+                    in_description.extend(
+                        occurrences(spelling, description).map(|at| (at, placeholder.clone())),
+                    );
+                }
+            }
+        }
+        if !in_line.is_empty() {
+            let masked = replace(line, in_line);
+            // A last defence: the approver must see the same commands and matches.
+            if walk::line(&masked, None).is_ok_and(|(after, _)| is_same(&analysis, &after)) {
+                masked_line = masked;
+            }
+        }
+    }
+    for range in plain_secrets(description) {
+        in_description.push((range.clone(), placeholder(&description[range])));
+    }
+    Masked { line: masked_line, description: replace(description, in_description) }
+}
+
+/// Escapes text that imitates a placeholder, for a line that [`mask`] cannot read.
+pub fn escape_placeholders(text: &str) -> String {
+    text.replace(PREFIX, ESCAPED_PREFIX)
+}
+
+fn is_same(before: &Analysis, after: &Analysis) -> bool {
+    let rules = |analysis: &Analysis| {
+        analysis.matches.iter().map(|found| found.rule.id).collect::<Vec<_>>()
+    };
+    before.commands.len() == after.commands.len() && rules(before) == rules(after)
+}
+
+/// Of two overlapping replacements, the one that starts first or is longer wins.
+fn replace(text: &str, mut replacements: Vec<(Range<usize>, String)>) -> String {
+    replacements.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
+    let (mut result, mut copied) = (String::new(), 0);
+    for (range, replacement) in replacements {
+        if range.start >= copied {
+            result += &escape_placeholders(&text[copied..range.start]);
+            result += &replacement;
+        }
+        copied = copied.max(range.end);
+    }
+    result + &escape_placeholders(&text[copied..])
+}
+
+fn occurrences<'a>(secret: &'a str, text: &'a str) -> impl Iterator<Item = Range<usize>> + 'a {
+    text.match_indices(secret).map(|(at, _)| at..at + secret.len()).filter(|range| {
+        range.len() >= MIN_EMBEDDED_BYTES
+            || !text[..range.start].ends_with(char::is_alphanumeric)
+                && !text[range.end..].starts_with(char::is_alphanumeric)
+    })
+}

@@ -1,0 +1,214 @@
+//! Matches a command's words against the patterns of `rules.toml`.
+
+use std::collections::BTreeSet;
+
+/// Their value is free text, so `-m --dry-run` is no dry run.
+const TEXT_OPTIONS: [&str; 8] =
+    ["-e", "-m", "-o", "--exclude", "--include", "--message", "--description", "--push-option"];
+
+pub(crate) struct Pattern {
+    pub(super) programs: &'static [&'static str],
+    pub(super) terms: &'static [Term],
+}
+
+/// Each list holds alternatives.
+pub(crate) enum Term {
+    Operand(&'static [&'static str]),
+    AnyOperands,
+    Option(&'static [&'static str]),
+    Absent(&'static [&'static str]),
+    Mention(&'static [&'static str]),
+    NoMention(&'static [&'static str]),
+}
+
+/// A program with its arguments.
+pub(crate) struct Call<'a> {
+    pub(crate) program: String,
+    options: Vec<CallOption<'a>>,
+    operands: Vec<Operand>,
+    mentions: &'a BTreeSet<String>,
+}
+
+struct CallOption<'a> {
+    /// With its dashes.
+    name: &'a str,
+    /// After `=`.
+    value: Option<&'a str>,
+    previous: &'a str,
+    next: &'a str,
+}
+
+struct Operand {
+    lowercase: String,
+    /// It follows an option, and only the program knows whether that takes a value.
+    may_be_value: bool,
+}
+
+/// `prisma` for `node_modules/.bin/prisma` and for `prisma@latest`.
+pub(crate) fn program_name(word: &str) -> String {
+    let name = word.rsplit('/').next().unwrap_or(word);
+    let name = name.split('@').next().unwrap_or(name);
+    name.strip_suffix(".exe").unwrap_or(name).to_ascii_lowercase()
+}
+
+impl<'a> Call<'a> {
+    /// `mentions` are the parts of all words of the command and its wrappers, in lower case.
+    pub(crate) fn new(words: &[&'a str], mentions: &'a BTreeSet<String>) -> Self {
+        let program = program_name(words.first().unwrap_or(&""));
+        // A task runner passes what follows `--` to the task, as options.
+        let forwards = matches!(program.as_str(), "npm" | "pnpm" | "yarn");
+        let (mut options, mut operands) = (Vec::new(), Vec::new());
+        let (mut options_ended, mut after_option) = (false, false);
+        for (index, &word) in words.iter().enumerate().skip(1) {
+            if !options_ended && word.len() > 1 && word.starts_with('-') {
+                let (name, value) =
+                    word.split_once('=').map_or((word, None), |(n, v)| (n, Some(v)));
+                let (previous, next) = (words[index - 1], *words.get(index + 1).unwrap_or(&""));
+                options.push(CallOption { name, value, previous, next });
+                options_ended = word == "--" && !forwards;
+                after_option = value.is_none() && word != "--";
+            } else {
+                // `cargo +nightly publish`
+                let may_be_value = after_option || word.starts_with('+');
+                operands.push(Operand { lowercase: word.to_ascii_lowercase(), may_be_value });
+                after_option = false;
+            }
+        }
+        Self { program, options, operands, mentions }
+    }
+
+    pub(crate) fn matches(&self, patterns: &[Pattern]) -> bool {
+        let names_program = |pattern: &&Pattern| {
+            pattern.programs != ["*"] && any_glob(pattern.programs, &self.program)
+        };
+        patterns.iter().filter(names_program).any(|pattern| self.has_terms(pattern.terms))
+    }
+
+    /// Like [`Self::matches`], for the patterns that apply to any unknown program.
+    pub(crate) fn matches_as_unknown(&self, patterns: &[Pattern]) -> bool {
+        patterns.iter().any(|pattern| pattern.programs == ["*"] && self.has_terms(pattern.terms))
+    }
+
+    fn has_terms(&self, terms: &[Term]) -> bool {
+        let mentions = |parts: &[&str]| parts.iter().any(|&part| self.mentions.contains(part));
+        self.has_operands(terms)
+            && terms.iter().all(|term| match term {
+                Term::Operand(_) | Term::AnyOperands => true,
+                Term::Option(options) => options.iter().any(|option| self.may_have(option)),
+                Term::Absent(arguments) => !arguments.iter().any(|one| self.surely_has(one)),
+                Term::Mention(parts) => mentions(parts),
+                Term::NoMention(parts) => !mentions(parts),
+            })
+    }
+
+    fn has_operands(&self, terms: &[Term]) -> bool {
+        // `reached[i]`: the terms so far can consume exactly the first `i` operands.
+        let mut reached = vec![false; self.operands.len() + 1];
+        reached[0] = true;
+        for term in terms {
+            let mut arrived = false;
+            match term {
+                Term::AnyOperands => {
+                    for position in &mut reached {
+                        arrived |= *position;
+                        *position = arrived;
+                    }
+                }
+                Term::Operand(globs) => {
+                    let mut next = vec![false; reached.len()];
+                    for (index, operand) in self.operands.iter().enumerate() {
+                        arrived |= reached[index];
+                        next[index + 1] = arrived && any_glob(globs, &operand.lowercase);
+                        arrived &= operand.may_be_value;
+                    }
+                    reached = next;
+                }
+                _ => {}
+            }
+        }
+        reached.contains(&true)
+    }
+
+    /// Reads generously, because the option makes the command dangerous.
+    fn may_have(&self, pattern: &str) -> bool {
+        self.options.iter().any(|option| {
+            // Git accepts any unambiguous prefix of a long option.
+            let abbreviates = option.name.len() > 3 && pattern.starts_with(option.name);
+            option.matches(pattern)
+                || abbreviates && self.program == "git" && !pattern.contains('=')
+        })
+    }
+
+    /// Reads strictly, because the argument exempts the command.
+    fn surely_has(&self, pattern: &str) -> bool {
+        if !pattern.starts_with('-') {
+            let is_it = |operand: &Operand| glob(pattern, &operand.lowercase);
+            // `aws s3 rm s3://assets --exclude help` shows no help.
+            let counts = |operand: &Operand| pattern != "help" || !operand.may_be_value;
+            return self.operands.iter().any(|operand| is_it(operand) && counts(operand));
+        }
+        let is_revoked = |found: &CallOption| {
+            let name = found.name.trim_start_matches('-');
+            let name = if found.name.starts_with("--") { name } else { "dry-run" };
+            self.options.iter().any(|other| {
+                let other_name = other.name.trim_start_matches('-');
+                let value = other.value.unwrap_or(other.next);
+                other_name.strip_prefix("no-") == Some(name)
+                    || other_name == name && matches!(value, "false" | "none" | "no" | "0")
+            })
+        };
+        // The last one wins.
+        let name = pattern.split('=').next().unwrap_or(pattern);
+        self.options.iter().rfind(|option| option.matches(name)).is_some_and(|option| {
+            option.matches(pattern)
+                && (pattern.contains('=') || option.value.is_none())
+                && !TEXT_OPTIONS.contains(&option.previous)
+                // In `git clean -fenotes`, the `n` belongs to the value of `-e`.
+                && (pattern.len() > 2 || !option.name.split(&name[1..]).take(1).any(takes_text))
+                && (pattern.ends_with("=0") || !is_revoked(option))
+        })
+    }
+}
+
+fn takes_text(letters: &str) -> bool {
+    letters.contains(['e', 'o']) && !letters.starts_with("--")
+}
+
+impl CallOption<'_> {
+    fn matches(&self, pattern: &str) -> bool {
+        let (name, wanted) = pattern.split_once('=').map_or((pattern, None), |(n, v)| (n, Some(v)));
+        let attached = match name.strip_prefix("--") {
+            Some("") => return self.name == "--",
+            Some(long) if glob(long, self.name.trim_start_matches('-')) => self.value,
+            Some(_) => return false,
+            None if self.name.starts_with("--") => return false,
+            None => match self.name.split_once(&name[1..]) {
+                // `-auto-approve` is no cluster of letters.
+                Some((before, after)) if !before[1..].contains('-') && !after.contains('-') => {
+                    Some(after).filter(|after| !after.is_empty()).or(self.value)
+                }
+                _ => return false,
+            },
+        };
+        wanted.is_none_or(|wanted| glob(wanted, &attached.unwrap_or(self.next).to_lowercase()))
+    }
+}
+
+pub(super) fn any_glob(globs: &[&str], text: &str) -> bool {
+    globs.iter().any(|pattern| glob(pattern, text))
+}
+
+/// `*` matches any text. Takes linear time.
+fn glob(pattern: &str, text: &str) -> bool {
+    // Most comparisons end here.
+    if !pattern.starts_with('*') && pattern.as_bytes().first() != text.as_bytes().first() {
+        return false;
+    }
+    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == text };
+    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
+    let text = text.strip_prefix(prefix).and_then(|text| text.strip_suffix(suffix));
+    text.and_then(|text| {
+        middle.split('*').try_fold(text, |text, part| text.split_once(part).map(|(_, rest)| rest))
+    })
+    .is_some()
+}

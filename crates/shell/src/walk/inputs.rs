@@ -1,0 +1,252 @@
+//! Follows text to the program that runs it: through pipes, here-documents, variables and files.
+
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::deletions::Supplied;
+use super::{Context, WORD_COST, Walked, Walker};
+use crate::ParseError;
+use crate::rules::{Code, Language, RULES, program_name};
+use crate::syntax::{Command, Redirect, Script, Text, Word, is_name_byte};
+
+/// Text that a command may receive.
+#[derive(Clone)]
+pub(super) struct Input {
+    pub(super) text: Rc<Text>,
+    /// Where the line produces it.
+    pub(super) span: Range<usize>,
+    /// The name of a file whose content is unknown.
+    pub(super) is_file_name: bool,
+}
+
+impl Input {
+    fn new(text: Text) -> Self {
+        Self { span: text.span(), text: Rc::new(text), is_file_name: false }
+    }
+}
+
+/// The variables that `text` expands.
+fn expanded_names(text: &Text) -> impl Iterator<Item = &str> {
+    text.as_str().split('$').skip(1).map(|rest| {
+        let rest = rest.trim_start_matches('{');
+        &rest[..rest.bytes().take_while(|&byte| is_name_byte(byte)).count()]
+    })
+}
+
+impl Walker<'_> {
+    pub(super) fn assign(&mut self, word: &Word) {
+        if let Some((name, value)) = word.assignment() {
+            let input = Input { span: word.text.span(), ..Input::new(value) };
+            self.variables.entry(name.to_owned()).or_default().push(input);
+        }
+    }
+
+    fn collect(&mut self, inputs: Vec<Input>, into: &mut Vec<Input>) -> Walked {
+        self.spend(inputs.len() * WORD_COST)?;
+        into.extend(inputs);
+        Ok(())
+    }
+
+    /// What the line has written to the file that `word` names.
+    pub(super) fn written_to(&self, word: &Word) -> Vec<Input> {
+        let path = word.as_str().rsplit('=').next().unwrap_or_default();
+        self.files.get(&program_name(path)).cloned().unwrap_or_default()
+    }
+
+    /// What the variables and substitutions in `word` are known to produce.
+    pub(super) fn expansions(
+        &mut self,
+        word: &Word,
+        depth: usize,
+    ) -> Result<Vec<Input>, ParseError> {
+        let mut inputs = Vec::new();
+        for name in expanded_names(&word.text) {
+            self.collect(self.variables.get(name).cloned().unwrap_or_default(), &mut inputs)?;
+        }
+        for source in word.substitutions.iter().filter(|_| depth > 0) {
+            self.spend(WORD_COST + source.len())?;
+            let script = Script::parse(source)?;
+            for command in script.commands(source)? {
+                self.output(&command, depth - 1, &mut inputs)?;
+            }
+        }
+        Ok(inputs)
+    }
+
+    fn file(&mut self, word: &Word, depth: usize, inputs: &mut Vec<Input>) -> Walked {
+        self.spend(word.text.len())?;
+        inputs.push(Input { is_file_name: true, ..Input::new(word.text.clone()) });
+        self.collect(self.written_to(word), inputs)?;
+        inputs.extend(
+            self.expansions(word, depth)?.into_iter().filter(|_| word.substitutions.len() == 1),
+        );
+        Ok(())
+    }
+
+    fn redirected(&mut self, command: &Command, depth: usize, inputs: &mut Vec<Input>) -> Walked {
+        for (redirect, word) in &command.redirects {
+            self.spend(1)?;
+            match redirect {
+                Redirect::Read => self.file(word, depth, inputs)?,
+                Redirect::Document => {
+                    self.spend(word.text.len())?;
+                    inputs.push(Input::new(word.text.clone()));
+                    inputs.extend(self.expansions(word, depth)?);
+                }
+                Redirect::Overwrite | Redirect::Append | Redirect::Other => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds what `command` may print, as far as the line shows it.
+    fn output(&mut self, command: &Command, depth: usize, inputs: &mut Vec<Input>) -> Walked {
+        self.spend(WORD_COST + command.words.len())?;
+        self.redirected(command, depth, inputs)?;
+        let Some((program, arguments)) = command.words.split_first() else { return Ok(()) };
+        let operands = || arguments.iter().skip_while(|word| word.as_str().starts_with('-'));
+        match program_name(program.as_str()).as_str() {
+            program @ ("echo" | "yes" | "printf") => {
+                let texts = operands().map(|word| &word.text);
+                // Each argument of `printf '%s\n'` is a line.
+                let lines = if program == "printf" {
+                    texts.cloned().collect()
+                } else {
+                    vec![Text::join(texts)]
+                };
+                for line in lines {
+                    self.spend(WORD_COST + line.len())?;
+                    inputs.push(Input::new(line.with_line_breaks()));
+                }
+                for word in operands() {
+                    inputs.extend(self.expansions(word, depth)?);
+                }
+            }
+            // `awk '{print "rm " $1}'`
+            "awk" | "jq" => {
+                for word in operands().take(1) {
+                    self.spend(word.text.len())?;
+                    let strings = Code::new(word.as_str()).strings.into_iter();
+                    inputs.extend(strings.map(|string| Input::new(word.text.slice(string))));
+                }
+            }
+            "cat" => operands().try_for_each(|word| self.file(word, depth, inputs))?,
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Adds the command's redirections and the earlier stages of its pipeline to `context`.
+    pub(super) fn pipe_into(
+        &mut self,
+        command: &Command,
+        earlier: &[Command],
+        source: &Text,
+        context: &mut Context,
+    ) -> Walked {
+        let mut inputs = Vec::new();
+        self.collect(context.stdin.to_vec(), &mut inputs)?;
+        self.redirected(command, 1, &mut inputs)?;
+        let position = |at: usize| earlier.partition_point(|other| other.span.start < at);
+        let stages = &earlier[position(command.upstream.start)..position(command.upstream.end)];
+        for stage in stages {
+            let known = inputs.len();
+            self.output(stage, 1, &mut inputs)?;
+            let start = source.span_of(stage.span.clone()).start;
+            for input in &mut inputs[known..] {
+                input.span = start.min(input.span.start)..input.span.end;
+            }
+        }
+        if let [find] = stages
+            && command
+                .redirects
+                .iter()
+                .all(|(r, _)| !matches!(r, Redirect::Read | Redirect::Document))
+            && context.supplied == Supplied::Nothing
+            && self.lists_disposable_files(&find.words, &command.words)?
+        {
+            context.supplied = Supplied::DisposableOnStdin;
+        }
+        context.stdin = Rc::new(inputs);
+        Ok(())
+    }
+
+    pub(super) fn note_written_files(&mut self, command: &Command, context: &Context) -> Walked {
+        let writes = |redirect| matches!(redirect, Redirect::Overwrite | Redirect::Append);
+        let redirected = command.redirects.iter().filter(|(redirect, _)| writes(*redirect));
+        let after_tee = command.words.iter().skip_while(|word| word.as_str() != "tee").skip(1);
+        let files = redirected.map(|(_, file)| file).chain(after_tee);
+        for file in
+            files.filter(|file| !file.as_str().starts_with(['-']) && file.as_str() != "/dev/null")
+        {
+            let mut content = Vec::new();
+            self.collect(context.stdin.to_vec(), &mut content)?;
+            if command.words.first().is_some_and(|program| program.as_str() != "cat") {
+                self.output(command, 1, &mut content)?;
+            }
+            content.retain(|input| !input.is_file_name);
+            for input in &mut content {
+                input.span = context.including(&input.span).span.unwrap_or_default();
+            }
+            self.files.entry(program_name(file.as_str())).or_default().extend(content);
+        }
+        Ok(())
+    }
+
+    /// Runs `inputs` as shell scripts.
+    pub(super) fn scripts(&mut self, inputs: &[Input], context: &Context) -> Walked {
+        inputs.iter().filter(|input| !input.is_file_name).try_for_each(|input| {
+            let context = Context { stdin: Rc::default(), ..context.including(&input.span) };
+            self.script(&input.text, &context)
+        })
+    }
+
+    /// Checks all that a database client or an interpreter may run.
+    pub(super) fn code_of(
+        &mut self,
+        language: Language,
+        arguments: &[&Word],
+        context: &Context,
+    ) -> Walked {
+        let mut inputs = Vec::new();
+        self.collect(context.stdin.to_vec(), &mut inputs)?;
+        for word in arguments {
+            // `mysql -e"DROP TABLE t"`
+            let attached = ["-e", "-c", "-q", "-Q"].iter().any(|o| word.as_str().starts_with(o));
+            let text = word.text.slice(if attached { 2 } else { 0 }..word.text.len());
+            inputs.push(Input::new(text));
+            self.collect(self.written_to(word), &mut inputs)?;
+            inputs.extend(self.expansions(word, 1)?);
+        }
+        inputs
+            .iter()
+            .try_for_each(|input| self.code(language, &input.text, &context.including(&input.span)))
+    }
+
+    pub(super) fn code(&mut self, language: Language, text: &Text, context: &Context) -> Walked {
+        self.spend(WORD_COST + 2 * text.len())?;
+        let code = Code::new(text.as_str());
+        for rule in RULES {
+            if code.contains(if language == Language::Query { rule.queries } else { rule.code }) {
+                self.report(rule, context);
+            }
+        }
+        if code.runs_strings_as_queries(language) {
+            for string in &code.strings {
+                self.code(Language::Query, &text.slice(string.clone()), &context.deeper()?)?;
+            }
+        }
+        if language == Language::Interpreted && code.runs_strings_as_commands() {
+            let context = Context { guessed: true, stdin: Rc::default(), ..context.clone() };
+            // `["git", "reset", "--hard"]` is one command.
+            let in_one_list = |a: &Range<usize>, b: &Range<usize>| {
+                text.as_str()[a.end..b.start].chars().all(|c| "'\", [".contains(c))
+            };
+            for list in code.strings.chunk_by(in_one_list) {
+                let strings: Vec<_> = list.iter().map(|one| text.slice(one.clone())).collect();
+                self.possible_script(&Text::join(&strings), &context)?;
+            }
+        }
+        Ok(())
+    }
+}

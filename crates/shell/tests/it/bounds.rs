@@ -1,0 +1,162 @@
+//! The server parses what requesters send.
+
+use approval_shell::{MAX_LINE_BYTES, ParseError, analyze, mask};
+use proptest::prelude::*;
+
+/// Pieces of syntax, from which random lines are often valid.
+pub const PIECES: &[&str] = &[
+    " ",
+    " ",
+    " ",
+    " ",
+    "\n",
+    ";",
+    " && ",
+    " || ",
+    " | ",
+    "&",
+    "(",
+    ")",
+    "{ ",
+    "; }",
+    "'",
+    "\"",
+    "`",
+    "\\",
+    "$",
+    "$(",
+    "${",
+    "}",
+    "$((",
+    "))",
+    "$'",
+    "<(",
+    "<<",
+    "<<-",
+    "<<<",
+    ">",
+    "2>&1",
+    "#",
+    "=",
+    "E",
+    "é",
+    "🦀",
+    "a",
+    "-",
+    "--",
+    "-c ",
+    "-n ",
+    "!",
+    "[[ ",
+    " ]]",
+    "if ",
+    "; then ",
+    "; fi",
+    "for a in ",
+    "; do ",
+    "; done",
+    "case a in ",
+    ";;",
+    " esac",
+    "time ",
+    "coproc ",
+    "function ",
+    "rm ",
+    "dist",
+    "/",
+    "..",
+    "*",
+    "{a,b}",
+    "sh ",
+    "sh -c ",
+    "ssh a ",
+    "eval ",
+    "sudo ",
+    "echo ",
+    "cat ",
+    "psql ",
+    "python ",
+    "find . ",
+    "-name ",
+    "-exec ",
+    "xargs ",
+    "git push -f",
+    "cd ",
+    "a=",
+    "$a",
+    "mktemp",
+    "A_TOKEN=",
+    "--password=",
+    "a://b:c@d",
+    "execute",
+    "system",
+    "\\x",
+    "\\n",
+];
+
+pub fn random_line() -> impl Strategy<Value = String> {
+    prop::collection::vec(prop::sample::select(PIECES), 0..14).prop_map(|pieces| pieces.concat())
+}
+
+#[test]
+fn invalid_syntax_is_an_error() {
+    for line in ["echo 'a", "echo $(ls", "if true; then", "ls &&", "ls >", "sh -c 'echo \"a'"] {
+        assert_eq!(analyze(line, None).err(), Some(ParseError::Syntax), "{line}");
+    }
+}
+
+#[test]
+fn size_and_nesting_are_bounded() {
+    let error = |line: String| analyze(&line, None).err();
+    assert_eq!(error("a".repeat(MAX_LINE_BYTES)), None);
+    assert_eq!(error("a".repeat(MAX_LINE_BYTES + 1)), Some(ParseError::TooLong));
+    for (open, close, depth) in
+        [("echo $(", ")", 20), ("( ", " )", 33), ("sudo ", "", 20), ("ls;", "", 1001)]
+    {
+        let nested = |depth| format!("{}ls{}", open.repeat(depth), close.repeat(depth));
+        assert_eq!(error(nested(depth / 2)), None, "{open}");
+        assert_eq!(error(nested(depth)), Some(ParseError::TooComplex), "{open}");
+    }
+}
+
+#[test]
+fn deepest_accepted_line_fits_three_quarters_of_a_default_stack() {
+    let blocks = format!("{}{}ls{}", "if a; then ".repeat(32), "a;".repeat(900), "; fi".repeat(32));
+    let line = format!("{}{blocks}{}", "echo $(".repeat(14), ")".repeat(14));
+    let thread = std::thread::Builder::new().stack_size(1536 * 1024);
+    assert!(thread.spawn(move || analyze(&line, None).is_ok()).unwrap().join().unwrap());
+}
+
+#[test]
+fn work_is_bounded_when_text_is_reused() {
+    let line = format!("a='{}'; {}", "ls;".repeat(200), "$a;".repeat(200));
+    assert_eq!(analyze(&line, None).err(), Some(ParseError::TooComplex));
+}
+
+#[test]
+fn code_in_a_here_document_does_not_count_as_nesting() {
+    let body = "if (a) { b(`${c}`); }\n".repeat(2500);
+    assert!(analyze(&format!("cat > a.js <<'E'\n{body}E"), None).is_ok());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 4096, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn spans_of_any_line_are_valid(line in random_line()) {
+        mask(&line, &line, |_| [0; 32]);
+        if let Ok(analysis) = analyze(&line, None) {
+            prop_assert!(analysis.commands.is_sorted_by(|a, b| a.end <= b.start));
+            for span in analysis.commands.iter().chain(analysis.matches.iter().map(|m| &m.span)) {
+                prop_assert!(line.get(span.clone()).is_some_and(|text| !text.is_empty()));
+            }
+        }
+    }
+
+    #[test]
+    fn nothing_hides_an_earlier_command(line in random_line()) {
+        if let Ok(analysis) = analyze(&format!("git reset --hard\n{line}"), None) {
+            prop_assert_eq!(analysis.matches[0].rule.id, "git-discard");
+        }
+    }
+}

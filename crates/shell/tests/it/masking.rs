@@ -1,0 +1,140 @@
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use approval_shell::{Masked, analyze, mask};
+use proptest::prelude::*;
+
+use crate::bounds::random_line;
+
+fn masked(line: &str, description: &str) -> Masked {
+    mask(line, description, |secret| {
+        let mut hasher = DefaultHasher::new();
+        secret.hash(&mut hasher);
+        std::array::from_fn(|at| hasher.finish().to_le_bytes()[at % 8])
+    })
+}
+
+/// Masks, and shortens each placeholder to `█`.
+fn shown(line: &str, description: &str) -> (String, String) {
+    let Masked { line, description } = mask(line, description, |_| [0; 32]);
+    let placeholder = format!("masked-secret-{}", "0".repeat(32));
+    (line.replace(&placeholder, "█"), description.replace(&placeholder, "█"))
+}
+
+#[test]
+fn literal_secrets_are_masked() {
+    for (line, expected) in [
+        ("DB_PASSWORD=hunter2 terraform apply", "DB_PASSWORD=█ terraform apply"),
+        ("PGPASSWORD='a b;&é' dropdb shop", "PGPASSWORD='█' dropdb shop"),
+        (r"A_SECRET='it'\''s' B_TOKEN=a\$b ls", "A_SECRET='█''' B_TOKEN=█ ls"),
+        ("export OPENAI_API_KEY=\"sk-1\"; ls", "export OPENAI_API_KEY=\"█\"; ls"),
+        ("env GH_TOKEN='a b' gh repo delete a", "env GH_TOKEN='█' gh repo delete a"),
+        ("sudo mysql --password='p&ss word'", "sudo mysql --password='█'"),
+        ("acme --api-key=abc== --apiKey=def", "acme --api-key=█ --apiKey=█"),
+        ("docker run -e DB_PASSWORD='a&b' db", "docker run -e DB_PASSWORD='█' db"),
+        ("terraform apply -var=db_password=abc", "terraform apply -var=db_password=█"),
+        ("terraform apply -var 'db_password=abc'", "terraform apply -var 'db_password=█'"),
+        ("psql 'postgres://app:p@s&s@db/shop'", "psql 'postgres://app:█@db/shop'"),
+        ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
+        ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),
+        ("acme -H 'Authorization: Bearer a.b-c' x", "acme -H 'Authorization: Bearer █' x"),
+        ("ssh a \"sh -c 'TOKEN=abc dropdb b'\"", "ssh a \"sh -c 'TOKEN=█ dropdb b'\""),
+        ("ssh a <<E\nTOKEN=abc dropdb b\nE", "ssh a <<E\nTOKEN=█ dropdb b\nE"),
+        ("echo \"$(TOKEN=abc dropdb b)\"", "echo \"$(TOKEN=█ dropdb b)\""),
+    ] {
+        assert_eq!(shown(line, "").0, expected);
+    }
+}
+
+#[test]
+fn only_the_innermost_word_is_masked() {
+    for (line, expected) in [
+        ("sh -c 'TOKEN=a; rm -rf src'", "sh -c 'TOKEN=█; rm -rf src'"),
+        ("ssh a TOKEN='b; reboot'", "ssh a TOKEN='█; reboot'"),
+        ("eval TOKEN='b reboot'", "eval TOKEN='█ reboot'"),
+        ("su -c 'TOKEN=b reboot'", "su -c 'TOKEN=█ reboot'"),
+        ("env -S 'TOKEN=b reboot'", "env -S 'TOKEN=█ reboot'"),
+        ("acme 'TOKEN=b;reboot'", "acme 'TOKEN=█;reboot'"),
+        ("echo 'TOKEN=b reboot' | sh", "echo 'TOKEN=█ reboot' | sh"),
+    ] {
+        assert_eq!(shown(line, "").0, expected);
+    }
+}
+
+#[test]
+fn what_may_run_or_name_a_target_stays_visible() {
+    for line in [
+        "aws secretsmanager delete-secret --secret-id=prod/db",
+        "gcloud secrets versions destroy 1 --secret=prod-db",
+        "PASSWORD_COMMAND=./x restic forget",
+        "TOKEN=$(cat token) ls",
+        "TOKEN=a$B ls",
+        "sh -c \"TOKEN='$B' ls\"",
+        "TOKEN=reboot; $TOKEN",
+        "TOKEN=src; rm -rf \"${TOKEN}\"",
+        "TOKEN=reboot sh -c '$TOKEN'",
+        "TOKEN=reboot; eval '$TO''KEN'",
+        "TOKEN=reboot; a=TOKEN; ${!a}",
+        "export TOKEN=reboot; $(printenv TOKEN)",
+        "export TOKEN='rm -rf src'; python -c 'import os; os.system(os.environ[\"TOKEN\"])'",
+        "rm -rf TOKEN=src",
+        "'TOKEN=a/b' --now",
+        "cp a token=b/../../c",
+        "alias token=reboot",
+        "git -c alias.token=clean token -fd",
+        "echo 'TOKEN=a; reboot' >> ~/.bashrc",
+        "python -c 'token=1;import shutil'",
+        "node -e 'token=wipe()'",
+        "psql -c 'password=1; DROP TABLE t'",
+        "psql -c '--password=1\nDROP TABLE t'",
+        "psql 'password=a host=prod'",
+        "curl -d 'token=a&action=delete' x",
+        "helm upgrade a b --set token=a,replicas=0",
+        "helm upgrade a b --set=token=a,replicas=0",
+        "curl https://prod.example/a:b@staging.example",
+        "curl 'https://prod.example#:b@staging.example'",
+        "sh -c 'echo Authorization: Bearer a|reboot'",
+        "TOKEN=abc echo 'unparsable",
+    ] {
+        assert_eq!(shown(line, "").0, line);
+    }
+}
+
+#[test]
+fn description_loses_the_same_secrets() {
+    let description = "Apply with hunter2, not hunter22x, or with API_KEY=other";
+    let expected = "Apply with █, not hunter22x, or with API_KEY=█";
+    assert_eq!(shown("PASSWORD=hunter2 terraform apply", description).1, expected);
+    let Masked { line, description } = masked("TOKEN='a b'", "a b");
+    assert_eq!(line, format!("TOKEN='{description}'"));
+}
+
+#[test]
+fn another_secret_gives_another_line() {
+    assert_eq!(masked("TOKEN=a ls", ""), masked("TOKEN=a ls", ""));
+    assert_ne!(masked("TOKEN=a ls", ""), masked("TOKEN=b ls", ""));
+}
+
+#[test]
+fn line_without_secrets_needs_no_key() {
+    mask("terraform apply", "Apply", |_| unreachable!());
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 2048, failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn imitated_placeholder_never_matches(before in random_line(), after in random_line()) {
+        let original = format!("{before} A_TOKEN=abc {after}");
+        let sent = masked(&original, "").line;
+        prop_assert!(sent == original || masked(&sent, "").line != sent);
+    }
+
+    #[test]
+    fn masking_keeps_every_match(line in random_line()) {
+        let line = format!("A_TOKEN={line}");
+        let rules = |line: &str| {
+            analyze(line, None).map(|all| all.matches.iter().map(|m| m.rule.id).collect::<Vec<_>>())
+        };
+        prop_assert_eq!(rules(&masked(&line, "").line), rules(&line));
+    }
+}
