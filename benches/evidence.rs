@@ -55,7 +55,7 @@ async fn main() {
         let signed = &trees[0].signed.as_ref().expect("a head").1;
         let signed =
             Checkpoint::verify(signed, std::slice::from_ref(key.public())).expect("signed");
-        let counts = store.audit(&trees[0], &[signed]).await.expect("read");
+        let counts = store.audit(&trees[0], &[signed], Default::default()).await.expect("read");
         events += counts.expect("verified").verified;
     }
     let rate = events as f64 / began.elapsed().as_secs_f64();

@@ -8,21 +8,29 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use approval_api::{escape::Sentence, names::Namespace};
-use approval_command::files::write_private;
+use approval_api::{
+    display::record::parse_time,
+    escape::Sentence,
+    names::{Action, Namespace},
+};
+use approval_command::files::{self, write_private};
 use approval_core::evidence::{
     VerifyError,
     checkpoint::Checkpoint,
     note::{PrivateKey, PublicKey},
     origin,
+    passkey::{PasskeyList, Requirements},
     receipt::Receipt,
 };
+use approval_core::policy;
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
+use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
     commands::open_store::{open_as_owner, open_store},
     config::Config,
+    inbox::auth::passkeys::public_keys,
 };
 
 /// Arguments of `receipt`.
@@ -53,9 +61,23 @@ pub(super) struct AuditArgs {
     /// An older receipt or checkpoint, which the log must extend; can be repeated.
     #[arg(long, value_name = "FILE")]
     seen: Vec<PathBuf>,
+    /// The passkeys to trust, from `passkeys list --export` [default: those in the database]
+    #[arg(long, value_name = "FILE")]
+    passkeys: Option<PathBuf>,
+    /// Require signatures only from this date on, for an action that got `confirm` later, or for
+    /// all; can be repeated.
+    #[arg(long, value_name = "[ACTION=]DATE", value_parser = parse_since)]
+    signed_since: Vec<(Option<Action>, Timestamp)>,
     /// The configuration file.
     #[arg(long, default_value = "approval-authority.toml")]
     config: PathBuf,
+}
+
+fn parse_since(text: &str) -> Result<(Option<Action>, Timestamp), String> {
+    match text.split_once('=') {
+        Some((action, date)) => Ok((Some(Action::parse(action)?), parse_time(date)?)),
+        None => Ok((None, parse_time(text)?)),
+    }
 }
 
 /// Exit codes. If the logs of an audit have different outcomes, the first in this order wins.
@@ -116,7 +138,7 @@ pub(super) async fn audit(arguments: AuditArgs) -> ExitCode {
 }
 
 async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
-    let AuditArgs { namespace, mut keys, seen, config } = arguments;
+    let AuditArgs { namespace, mut keys, seen, passkeys, signed_since, config } = arguments;
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     if keys.is_empty() {
         let evidence = config.evidence.as_ref().context("pass a public key with --key")?;
@@ -126,6 +148,8 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         .iter()
         .map(|file| read_checkpoint(file, &keys))
         .collect::<Result<Vec<Checkpoint>>>()?;
+    let passkeys = passkeys.as_deref().map(read_passkeys).transpose()?;
+    let requirements = requirements(&config, signed_since)?;
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let mut worst = None;
@@ -140,7 +164,14 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         of_other_histories.retain(|checkpoint| !is_its_own(checkpoint));
         let checkpoints: Vec<Checkpoint> =
             seen.iter().filter(|checkpoint| is_its_own(checkpoint)).cloned().collect();
-        let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints).await {
+        // Read for each log, because somebody may have registered a key during the last one.
+        let passkeys = match &passkeys {
+            Some(passkeys) => passkeys.clone(),
+            None => public_keys(&store).await?,
+        };
+        let required = Requirements { passkeys, ..requirements.clone() };
+        let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints, required).await
+        {
             // Continue, because another log may have been altered, which is more serious.
             Err(error) => {
                 print_line!(
@@ -171,6 +202,25 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         }
     }
     worst.context("there are no events")
+}
+
+/// Which verdicts need a signature, according to the files and not the database.
+fn requirements(config: &Config, since: Vec<(Option<Action>, Timestamp)>) -> Result<Requirements> {
+    let confirms = match &config.policy.file {
+        Some(path) => files::read(path, policy::file::parse)?.confirmations(),
+        None => Default::default(),
+    };
+    let has_passkeys = config.inbox.as_ref().is_some_and(|inbox| inbox.has_passkeys());
+    Ok(Requirements {
+        passkeys: PasskeyList::default(),
+        confirms,
+        since: since.into_iter().collect(),
+        other_logins: has_passkeys.then(|| config.auth.jwt.keys().cloned().collect()),
+    })
+}
+
+fn read_passkeys(file: &Path) -> Result<PasskeyList> {
+    Ok(files::read(file, |text| PasskeyList::parse(text).map_err(|why| vec![why]))?)
 }
 
 /// Checks a checkpoint that belongs to no current history. A restore or a move starts a new history
@@ -210,6 +260,7 @@ async fn audit_log(
     keys: &[PublicKey],
     is_its_own: impl Fn(&Checkpoint) -> bool,
     mut checkpoints: Vec<Checkpoint>,
+    requirements: Requirements,
 ) -> Result<std::result::Result<(String, AuditOutcome), VerifyError>> {
     // Auditing the previous logs can take a long time, and servers sign new checkpoints meanwhile.
     let trees = store.trees(Some(&tree.namespace)).await?;
@@ -226,7 +277,7 @@ async fn audit_log(
         }
         Err(error) => return Ok(Err(error)),
     }
-    let counts = store.audit(tree, &checkpoints).await?;
+    let counts = store.audit(tree, &checkpoints, requirements).await?;
     Ok(counts.map(|counts| {
         let outcome = if counts.is_complete() {
             AuditOutcome::Verified
@@ -241,7 +292,7 @@ async fn audit_log(
 fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let checkpoint = match text.starts_with('{') {
-        true => Receipt::check(&text, keys).map(|checked| checked.checkpoint),
+        true => Receipt::check(&text, keys, None).map(|checked| checked.checkpoint),
         false => Checkpoint::verify(&text, keys),
     };
     checkpoint.with_context(|| file.display().to_string())

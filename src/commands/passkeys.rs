@@ -43,8 +43,15 @@ pub(super) enum PasskeysCommand {
     #[command(after_help = "Examples:\n  approval-authority passkeys invite alice")]
     Invite(InviteArgs),
     /// List the passkeys and the open invitations.
-    #[command(after_help = "Examples:\n  approval-authority passkeys list")]
+    #[command(after_help = "\
+Examples:
+  approval-authority passkeys list
+  approval-authority passkeys list --export >passkeys.json")]
     List {
+        /// Print all public keys as JSON, including removed ones, for `approvalctl verify
+        /// --passkeys`.
+        #[arg(long)]
+        export: bool,
         /// The configuration file.
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
@@ -94,7 +101,14 @@ pub(super) async fn print_invitation(
 pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
     match command {
         PasskeysCommand::Invite(arguments) => invite(arguments).await,
-        PasskeysCommand::List { config } => list(&open(&config).await?.1.store).await,
+        PasskeysCommand::List { export: false, config } => {
+            list(&open(&config).await?.1.store).await
+        }
+        PasskeysCommand::List { export: true, config } => {
+            let keys = passkeys::public_keys(&open(&config).await?.1.store).await?;
+            print_line!("{}", serde_json::to_string_pretty(&keys)?);
+            Ok(())
+        }
         PasskeysCommand::Remove { target, config } => {
             remove(&open(&config).await?.1.store, &target).await
         }

@@ -125,6 +125,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/register", post(pages::passkeys::register))
         .route("/challenge/login", post(pages::passkeys::sign_in_challenge))
         .route("/challenge/register", post(pages::passkeys::registration_challenge))
+        .route("/challenge/decide", post(pages::decide::challenge))
         .route("/challenge/{form}", post(pages::passkeys::confirmation_challenge))
         .route("/decide", post(pages::decide::decide))
         .route("/change", post(pages::decide::change))

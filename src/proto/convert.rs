@@ -399,6 +399,7 @@ fn verdict(verdict: &Verdict) -> proto::Verdict {
         reason: verdict.reason.to_string(),
         time: Some(timestamp(verdict.time)),
         groups: names(&verdict.groups),
+        signed_with_passkey: verdict.signature.is_some(),
     }
 }
 

@@ -4,10 +4,14 @@ use std::sync::Arc;
 
 use approval_api::{
     digest::RequestHash,
-    names::{Namespace, Text},
+    names::{Namespace, Principal, Text},
     proto,
 };
-use approval_core::{approval::Decision, error::Error};
+use approval_core::{
+    approval::{Decision, signature::Signature},
+    error::Error,
+    evidence::passkey::Statement,
+};
 use approval_engine::auth::Caller;
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -22,6 +26,8 @@ pub(crate) struct NewVerdict {
     reason: Text,
     request_hash: Option<RequestHash>,
     last_run: Option<Timestamp>,
+    /// A verified signature of [`Self::statement`].
+    pub(crate) signature: Option<Box<Signature>>,
 }
 
 impl NewVerdict {
@@ -50,6 +56,27 @@ impl NewVerdict {
             reason: reason?,
             request_hash: request_hash?,
             last_run: last_run?,
+            signature: None,
+        })
+    }
+
+    /// What a passkey signs for this verdict. `None` without a request hash.
+    pub(crate) fn statement(
+        &self,
+        origin: &str,
+        (namespace, approval_id): (&Namespace, Uuid),
+        approver: &Principal,
+    ) -> Option<Statement> {
+        Some(Statement {
+            origin: origin.to_owned(),
+            namespace: namespace.clone(),
+            approval_id,
+            request_hash: self.request_hash?,
+            decision: self.decision,
+            allow_retry: self.allow_retry,
+            last_run: self.last_run.map(Timestamp::as_microsecond),
+            approver: approver.clone(),
+            reason: self.reason.clone(),
         })
     }
 }
@@ -86,9 +113,11 @@ impl ApprovalService {
         id: Uuid,
         verdict: NewVerdict,
     ) -> Result<proto::Approval, Error> {
-        let NewVerdict { decision, allow_retry, reason, request_hash, last_run } = verdict;
+        let NewVerdict { decision, allow_retry, reason, request_hash, last_run, signature } =
+            verdict;
         let command = |caller: &Caller| {
-            caller.verdict(decision, reason.clone(), request_hash, last_run, allow_retry)
+            let (reason, signature) = (reason.clone(), signature.clone());
+            caller.verdict(decision, reason, request_hash, last_run, allow_retry, signature)
         };
         self.command(caller, namespace, id, command).await
     }

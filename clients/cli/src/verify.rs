@@ -1,9 +1,15 @@
 //! `verify`: checks a receipt, without a server.
 
-use std::{fs, path::PathBuf, process::ExitCode};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::ExitCode,
+};
 
 use approval_api::escape::Sentence;
-use approval_core::evidence::{VerifyError, note::PublicKey, receipt::Receipt};
+use approval_core::evidence::{
+    VerifyError, note::PublicKey, passkey::PasskeyList, receipt::Receipt,
+};
 use clap::Args;
 
 use crate::output::{plain, print_stderr};
@@ -14,26 +20,39 @@ const CANNOT_VERIFY: u8 = 2;
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approvalctl verify receipt.json --key \"$(cat approvals.pub)\"")]
+  approvalctl verify receipt.json --key \"$(cat approvals.pub)\"
+  approvalctl verify receipt.json --key \"$(cat approvals.pub)\" --passkeys passkeys.json")]
 pub(crate) struct Verify {
     /// The receipt, from the inbox page or `approval-authority receipt`.
     file: PathBuf,
     /// A trusted public key, from `approval-authority key new`; can be repeated.
     #[arg(long = "key", value_name = "KEY", required = true, value_parser = PublicKey::parse)]
     keys: Vec<PublicKey>,
+    /// The approvers' public keys, from `approval-authority passkeys list --export`. Without them,
+    /// whose passkey has signed a verdict is only the server's claim.
+    #[arg(long, value_name = "FILE")]
+    passkeys: Option<PathBuf>,
+}
+
+fn read(file: &Path) -> Result<String, String> {
+    fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 impl Verify {
+    fn read_files(&self) -> Result<(String, Option<PasskeyList>), String> {
+        let passkeys = self.passkeys.as_deref().map(|file| PasskeyList::parse(&read(file)?));
+        Ok((read(&self.file)?, passkeys.transpose()?))
+    }
+
     pub(crate) fn run(self) -> ExitCode {
-        let text = match fs::read_to_string(&self.file) {
-            Ok(text) => text,
-            Err(error) => {
-                let why = format!("{}: {error}", self.file.display());
+        let (text, passkeys) = match self.read_files() {
+            Ok(files) => files,
+            Err(why) => {
                 print_stderr(&format!("cannot verify: {}", Sentence(&why)));
                 return CANNOT_VERIFY.into();
             }
         };
-        let (report, code) = match Receipt::check(&text, &self.keys) {
+        let (report, code) = match Receipt::check(&text, &self.keys, passkeys.as_ref()) {
             Ok(checked) => (checked.to_string(), 0),
             Err(error) => {
                 let code = match error {

@@ -36,6 +36,7 @@ pub struct PasskeyRecord {
     pub register_time: Option<Timestamp>,
     /// The last accepted signature.
     pub use_time: Option<Timestamp>,
+    pub remove_time: Option<Timestamp>,
     /// The state when it was read, by the database's clock.
     pub state: PasskeyState,
 }
@@ -76,7 +77,7 @@ macro_rules! select_passkeys {
             $label,
             "
 SELECT p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time, p.credential_id, p.credential,
-    p.register_time, p.use_time, p.remove_time IS NOT NULL, p.expire_time <= approval_authority.clock()
+    p.register_time, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock()
 FROM approval_authority.passkeys AS p ",
             $rest
         )
@@ -256,9 +257,10 @@ fn record(row: &Row) -> Result<PasskeyRecord, StoreError> {
         credential: columns.next()?,
         register_time: columns.next()?,
         use_time: columns.next()?,
+        remove_time: columns.next()?,
         state: PasskeyState::Removed,
     };
-    let (is_removed, is_expired): (bool, bool) = (columns.next()?, columns.next()?);
+    let (is_removed, is_expired): (bool, bool) = (record.remove_time.is_some(), columns.next()?);
     record.state = match (is_removed, record.register_time, is_expired) {
         (true, _, _) => PasskeyState::Removed,
         (false, Some(_), _) => PasskeyState::Registered,

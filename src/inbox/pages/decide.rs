@@ -6,6 +6,7 @@ use approval_api::{display, proto};
 use approval_core::{
     approval::{Decision, State as ApprovalState},
     error::Error,
+    evidence::passkey::Statement,
 };
 use approval_engine::auth::permissions::Rpc;
 use askama::Template;
@@ -68,40 +69,92 @@ struct OutcomesPage {
     queue: Queue,
 }
 
+/// The decisions in a form.
+struct Decisions {
+    decision: Decision,
+    reason: String,
+    ids: Vec<Uuid>,
+    /// One for each id.
+    verdicts: Vec<Result<NewVerdict, Error>>,
+}
+
+impl Decisions {
+    fn parse(form: &FormFields) -> Option<Self> {
+        // No button is preselected, and there is no default.
+        let (decision, allow_retry, field) = match form.get("decision") {
+            "approve" => (Decision::Approve, false, "approval"),
+            "deny" => (Decision::Deny, false, "approval"),
+            "retry" => (Decision::Deny, true, "approval"),
+            "deny_all" => (Decision::Deny, false, "displayed"),
+            _ => return None,
+        };
+        // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
+        let reason = form.get("reason").replace("\r\n", "\n");
+        let selected = selected(form, field)?;
+        let verdicts = selected.iter().map(|SelectedApproval { hash, last_run_id, .. }| {
+            FieldParser::run(|fields| {
+                NewVerdict::parse(fields, Some(decision), allow_retry, &reason, hash, last_run_id)
+            })
+        });
+        let verdicts = verdicts.collect();
+        Some(Self { decision, reason, ids: selected.iter().map(|one| one.id).collect(), verdicts })
+    }
+
+    /// What a passkey signs for them. `None` if one is invalid.
+    fn statements(&self, inbox: &Inbox, user: &CurrentUser) -> Option<Vec<Statement>> {
+        let origin = inbox.public_url.join("");
+        let statements = self.ids.iter().zip(&self.verdicts).map(|(id, verdict)| {
+            let approval = (&user.namespace, *id);
+            verdict.as_ref().ok()?.statement(&origin, approval, &user.caller.principal)
+        });
+        statements.collect()
+    }
+}
+
+/// The passkey prompt for a form that is about to be sent to [`decide`].
+pub(in crate::inbox) async fn challenge(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let user = user.in_namespace_of(&form)?;
+    let statements = Decisions::parse(&form).and_then(|all| all.statements(&inbox, &user));
+    let Some(statements) = statements else {
+        return Err(user.problem(&Error::invalid("form", "is incomplete")));
+    };
+    passkeys::decision_challenge(&inbox, &user, &statements).await
+}
+
 pub(in crate::inbox) async fn decide(
     State(inbox): State<Arc<Inbox>>,
     user: CurrentUser,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&form)?;
-    // No button is preselected, and there is no default.
-    let (decision, allow_retry, field) = match form.get("decision") {
-        "approve" => (Decision::Approve, false, "approval"),
-        "deny" => (Decision::Deny, false, "approval"),
-        "retry" => (Decision::Deny, true, "approval"),
-        "deny_all" => (Decision::Deny, false, "displayed"),
-        _ => return Err(user.problem(&Error::invalid("form", "is incomplete"))),
-    };
-    let Some(selected) = selected(&form, field) else {
+    let Some(decisions) = Decisions::parse(&form) else {
         return Err(user.problem(&Error::invalid("form", "is incomplete")));
     };
-    let reason = form.get("reason");
-    let ids: Vec<Uuid> = selected.iter().map(|one| one.id).collect();
+    // No challenge is issued for an empty list, so an invalid form cannot be confirmed.
+    let statements = decisions.statements(&inbox, &user).unwrap_or_default();
+    let Decisions { decision, reason, ids, verdicts } = decisions;
+    let reason = reason.as_str();
     if decision == Decision::Deny && reason.is_empty() {
         return not_decided(&inbox, &user, &ids, "Enter a reason to deny.".to_owned(), reason)
             .await;
     }
     let page = page_of(&user.namespace, &ids);
     let caller = user.deciding_on(&ids).calling(Rpc::Decide);
-    let caller = match passkeys::confirm(&inbox, &user, caller, "/decide", &form).await {
-        Ok(caller) => caller,
+    let (caller, signatures) = match passkeys::sign(&inbox, &user, caller, &statements, &form).await
+    {
+        Ok(signed) => signed,
         Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
     };
     let (service, namespace) = (&inbox.service, &user.namespace);
-    let calls = selected.into_iter().map(|SelectedApproval { id, hash, last_run_id }| {
-        let verdict = FieldParser::run(|fields| {
-            NewVerdict::parse(fields, Some(decision), allow_retry, reason, &hash, &last_run_id)
-        });
+    let mut signatures = signatures.into_iter();
+    let calls = ids.clone().into_iter().zip(verdicts).map(|(id, mut verdict)| {
+        if let Ok(verdict) = &mut verdict {
+            verdict.signature = signatures.next().map(Box::new);
+        }
         let caller = caller.clone();
         async move { service.record_verdict(caller, namespace, id, verdict?).await }.boxed()
     });

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use approval_api::names::Principal;
+use approval_core::{approval::signature::Signature, evidence::passkey::Statement};
 use approval_engine::auth::{Caller, Identity};
 use approval_store::sessions::LIFETIME;
 use askama::Template;
@@ -28,8 +29,7 @@ use crate::inbox::{
 };
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
-const CONFIRMED_FIELDS: [&str; 6] =
-    ["namespace", "approval", "displayed", "decision", "change", "stop"];
+const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
 
 #[derive(Template)]
 #[template(path = "invitation.html")]
@@ -110,7 +110,7 @@ pub(in crate::inbox) async fn sign_in(
 ) -> Result<Response, Problem> {
     let (passkeys, next) = (enabled(&inbox)?, local_path(form.get("next")));
     let key = passkeys.authenticate(&inbox.sessions, &Purpose::SignIn, None, answer(&form)).await;
-    let key = key.map_err(|error| Problem {
+    let (key, _) = key.map_err(|error| Problem {
         next: ("Sign in", login_again_path(next)),
         ..problem("You are not signed in", error)
     })?;
@@ -123,9 +123,25 @@ pub(in crate::inbox) async fn confirmation_challenge(
     Path(path): Path<String>,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let (passkeys, path) = (enabled(&inbox)?, format!("/{path}"));
-    let (purpose, person) = (confirmation(&user, &path, &form), Some(&user.caller.principal));
-    let prompt = passkeys.start_authentication(&inbox.sessions, &purpose, person).await;
+    prompt(&inbox, &user, &confirmation(&user, &format!("/{path}"), &form)).await
+}
+
+/// The prompt that signs the decisions of one form.
+pub(super) async fn decision_challenge(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    statements: &[Statement],
+) -> Result<Response, Problem> {
+    prompt(inbox, user, &Purpose::Decide { session: user.session_hash, statements }).await
+}
+
+async fn prompt(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    purpose: &Purpose<'_>,
+) -> Result<Response, Problem> {
+    let (passkeys, person) = (enabled(inbox)?, Some(&user.caller.principal));
+    let prompt = passkeys.start_authentication(&inbox.sessions, purpose, person).await;
     prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
 }
 
@@ -139,13 +155,36 @@ pub(super) async fn confirm(
     path: &str,
     form: &FormFields,
 ) -> Result<Caller, String> {
+    let purpose = confirmation(user, path, form);
+    check_answer(inbox, caller, &purpose, form).await.map(|(caller, _)| caller)
+}
+
+/// Like [`confirm`], for decisions. Also returns the signature of each statement, or none at all.
+pub(super) async fn sign(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    caller: Caller,
+    statements: &[Statement],
+    form: &FormFields,
+) -> Result<(Caller, Vec<Signature>), String> {
+    let purpose = Purpose::Decide { session: user.session_hash, statements };
+    check_answer(inbox, caller, &purpose, form).await
+}
+
+async fn check_answer(
+    inbox: &Inbox,
+    caller: Caller,
+    purpose: &Purpose<'_>,
+    form: &FormFields,
+) -> Result<(Caller, Vec<Signature>), String> {
     let answer = answer(form);
     let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
-        return Ok(caller);
+        return Ok((caller, Vec::new()));
     };
-    let (purpose, person) = (confirmation(user, path, form), Some(&user.caller.principal));
-    match passkeys.authenticate(&inbox.sessions, &purpose, person, answer).await {
-        Ok(_) => Ok(caller.logged_in_at(Some(Timestamp::now()))),
+    let checked =
+        passkeys.authenticate(&inbox.sessions, purpose, Some(&caller.principal), answer).await;
+    match checked {
+        Ok((_, signatures)) => Ok((caller.logged_in_at(Some(Timestamp::now())), signatures)),
         Err(error) => {
             if let PasskeyError::Store(failure) = &error {
                 failure.log("cannot check a passkey");

@@ -77,7 +77,7 @@ impl Buttons {
             );
         }
         let last_run = approval.last_run.as_ref().map(|run| run.time);
-        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false);
+        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false, None);
         let effect = apply(approval, &command, &[], caller.policy.people(), now);
         match effect.answer {
             Err(Error::SelfApproval) => deny("You cannot approve your own request"),

@@ -116,7 +116,7 @@ impl Site {
     async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, VerifyError> {
         let keys = [PublicKey::parse(&self.key).expect("a key")];
         let head = Checkpoint::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
-        store.audit(tree, &[head]).await.expect("the database answers")
+        store.audit(tree, &[head], Default::default()).await.expect("the database answers")
     }
 
     /// Audits a copy of the database that its owner has altered.

@@ -124,13 +124,29 @@ async fn the_example_in_python_passes_the_vectors() {
     let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("JSON");
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("receipt.json");
-    for case in vectors["cases"].as_array().expect("cases") {
-        std::fs::write(&file, case["receipt"].to_string()).expect("written");
+    let passkeys = dir.path().join("passkeys.json");
+    std::fs::write(&passkeys, vectors["passkeys"].to_string()).expect("written");
+    let check = async |with_passkeys: bool| {
         let mut python = Command::new("python3");
         python.arg(format!("{root}/examples/check_receipt.py")).arg(&file);
-        let output = python.arg(vectors["key"].as_str().expect("a key")).output().await;
-        let (code, text) = code_and_output(&output.expect("python3"));
-        assert_eq!(serde_json::Value::from(code), case["exit"], "{}: {text}", case["name"]);
+        python.arg(vectors["key"].as_str().expect("a key"));
+        if with_passkeys {
+            python.arg("--passkeys").arg(&passkeys);
+        }
+        let (code, text) = code_and_output(&python.output().await.expect("python3"));
+        (serde_json::Value::from(code), text)
+    };
+    for case in
+        ["cases", "signed_cases"].iter().flat_map(|key| vectors[*key].as_array().expect(key))
+    {
+        std::fs::write(&file, case["receipt"].to_string()).expect("written");
+        let (code, text) = check(true).await;
+        assert_eq!(code, case["exit"], "{}: {text}", case["name"]);
+        assert!(text.contains(case["says"].as_str().unwrap_or_default()), "{text}");
+        if let Some(other) = case.get("exit_without_passkeys").filter(|other| **other != code) {
+            let (code, text) = check(false).await;
+            assert!(code == *other && text.contains("the server's claim"), "{text}");
+        }
     }
 }
 

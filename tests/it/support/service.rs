@@ -92,6 +92,7 @@ impl Service {
             last_run: None,
             allow_retry: false,
             groups: Vec::new(),
+            signature: None,
         };
         let (namespace, rights) = (Namespace::default_namespace(), CommitRights::default());
         self.executor.command(&namespace, id, verdict, rights).await

@@ -42,6 +42,8 @@ pub fn short_id(id: &str) -> &str {
 /// Stands for a requester whose name was erased.
 pub const ERASED_REQUESTER: &str = "someone (erased)";
 
+const SIGNED: &str = "signed with a passkey";
+
 /// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Line {
@@ -95,14 +97,17 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
             }
         }
         ApprovalState::Approved => format!("it can run once, {left}"),
-        ApprovalState::Denied if allows_retry(approval) => "it can be requested again".to_owned(),
+        ApprovalState::Denied => {
+            let is_signed = approval.verdicts.last().is_some_and(|last| last.signed_with_passkey);
+            let retry = allows_retry(approval).then_some("it can be requested again");
+            Vec::from_iter(is_signed.then_some(SIGNED).into_iter().chain(retry)).join("; ")
+        }
         ApprovalState::Consumed => format!("result: {}", result(approval.result())),
         ApprovalState::Expired => why_expired(approval).to_owned(),
         ApprovalState::Cancelled => why_cancelled(approval).to_owned(),
-        ApprovalState::Denied
-        | ApprovalState::Withdrawn
-        | ApprovalState::Revoked
-        | ApprovalState::Unspecified => String::new(),
+        ApprovalState::Withdrawn | ApprovalState::Revoked | ApprovalState::Unspecified => {
+            String::new()
+        }
     };
     Line {
         word: state_word(approval.state()),
@@ -225,7 +230,7 @@ pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
         word: "approved",
         by: actor(approval, &verdict.approver),
         time: verdict.time,
-        note: String::new(),
+        note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
         reason: verdict.reason.clone(),
     })
 }

@@ -23,6 +23,7 @@ pub use crate::model::{
     },
     event::{Entry, EntryKind, Event, EventKind},
     operation::{Operation, OperationKey},
+    signature,
     state::{Decision, OperationResult, State},
     workspace,
 };

@@ -161,6 +161,7 @@ impl Approval {
             time: self.request.create_time,
             path: Vec::new(),
             groups: groups.to_vec(),
+            signature: None,
         };
         let verdicts = [&self.status.verdicts[..], &[verdict]].concat();
         missing(&self.request, &verdicts, people).people < self.missing(people).people

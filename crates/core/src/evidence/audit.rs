@@ -12,6 +12,7 @@ use super::{
     checkpoint::Checkpoint,
     counts::Counts,
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
+    passkey::{Requirements, audit::VerdictAudit},
     tables::{Deleted, ReplayedTables, TableRow},
     tree::{self, Hash, TILE_WIDTH, root_of},
     use_leaf,
@@ -150,18 +151,20 @@ pub struct Audit {
     seen: Vec<bool>,
     counts: Counts,
     tables: ReplayedTables,
+    verdicts: VerdictAudit,
     /// The error at the lowest revision.
     first_error: Option<(u64, String)>,
 }
 
 impl Audit {
-    pub fn new(log: Arc<Log>) -> Self {
+    pub fn new(log: Arc<Log>, requirements: Arc<Requirements>) -> Self {
         let seen = vec![false; log.leaves.len().saturating_sub(log.floor as usize)];
         Self {
             log,
             seen,
             counts: Counts::default(),
             tables: ReplayedTables::default(),
+            verdicts: VerdictAudit::new(requirements),
             first_error: None,
         }
     }
@@ -171,6 +174,7 @@ impl Audit {
         self.seen.iter_mut().zip(part.seen).for_each(|(seen, also)| *seen |= also);
         self.counts += part.counts;
         self.tables.add_part(part.tables);
+        self.verdicts.add_part(part.verdicts);
         if let Some((revision, why)) = part.first_error {
             self.record_error(revision, || why);
         }
@@ -208,6 +212,7 @@ impl Audit {
             (Some(approval), Some(first)) => {
                 self.tables.add_approval(approval, first.revision);
                 self.replay(approval, events);
+                self.verdicts.check(approval, events, &mut self.counts);
             }
         }
     }
@@ -368,6 +373,7 @@ impl Audit {
             self.log.check(checkpoint, proven)?;
             proven = checkpoint.size;
         }
+        self.verdicts.finish()?;
         Ok(self.counts)
     }
 }

@@ -19,11 +19,25 @@ pub struct Counts {
     pub erased: u64,
     /// Approvals whose first events are deleted.
     pub partial: u64,
+    /// Verdicts with a valid signature of the approver's passkey.
+    pub signed_verdicts: u64,
+    /// Verdicts that have no signature and need none.
+    pub unsigned_verdicts: u64,
 }
 
 impl AddAssign for Counts {
     fn add_assign(&mut self, other: Self) {
-        let Self { verified, unsigned, late, deleted, without_leaf, erased, partial } = self;
+        let Self {
+            verified,
+            unsigned,
+            late,
+            deleted,
+            without_leaf,
+            erased,
+            partial,
+            signed_verdicts,
+            unsigned_verdicts,
+        } = self;
         *verified += other.verified;
         *unsigned += other.unsigned;
         *late += other.late;
@@ -31,6 +45,8 @@ impl AddAssign for Counts {
         *without_leaf += other.without_leaf;
         *erased += other.erased;
         *partial += other.partial;
+        *signed_verdicts += other.signed_verdicts;
+        *unsigned_verdicts += other.unsigned_verdicts;
     }
 }
 
@@ -50,14 +66,20 @@ impl fmt::Display for Counts {
             (self.late, "older than a minute, and no checkpoint covers them"),
             (self.deleted, "deleted by retention"),
             (self.without_leaf, "written without [evidence]"),
-            (self.erased, "without names, reasons and context, which were erased"),
+            (self.erased, "without names, reasons, context and signatures, which were erased"),
         ] {
             if count > 0 {
                 write!(f, "; {count} {what}")?;
             }
         }
-        if self.partial > 0 {
-            write!(f, "; approvals with deleted events: {}", self.partial)?;
+        for (what, count) in [
+            ("approvals with deleted events", self.partial),
+            ("verdicts signed with a passkey", self.signed_verdicts),
+            ("verdicts without a signature", self.unsigned_verdicts),
+        ] {
+            if count > 0 {
+                write!(f, "; {what}: {count}")?;
+            }
         }
         Ok(())
     }

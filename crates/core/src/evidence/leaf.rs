@@ -18,6 +18,7 @@ use super::tree::{Hash, leaf_hash};
 use crate::approval::{
     Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
     budget::{BudgetUseEvent, Excess, Use},
+    signature::Signature,
 };
 
 /// The prefix that replaces an erased name.
@@ -171,6 +172,7 @@ impl Private<'_> {
                     && verdict.reason.is_empty()
                     && verdict.path.is_empty()
                     && verdict.groups.is_empty()
+                    && verdict.signature.is_none()
             })
             && request.as_ref().is_none_or(|asked| {
                 is_erased(&asked.requested_by)
@@ -201,6 +203,8 @@ pub struct StoredVerdict<'a> {
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Box<Signature>>,
 }
 
 /// The private part of a request.
@@ -379,6 +383,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
             verdict_time: verdict.time.as_microsecond(),
             path: verdict.path.iter().map(|workspace| workspace.as_str().into()).collect(),
             groups: verdict.groups.iter().map(|group| Principal::as_str(group).into()).collect(),
+            signature: verdict.signature.clone(),
         }
     }
 }

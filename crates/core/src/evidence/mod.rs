@@ -6,6 +6,7 @@
 //! - Once a second, the server signs the tree's [`checkpoint`], its size and root.
 //! - A [`receipt`] holds the leaves of one approval, and proofs that they are included in a signed
 //!   checkpoint.
+//! - A verdict can also have the signature of the approver's own [`passkey`].
 //!
 //! An event without a leaf has the hash of an empty leaf in the tree. So the leaf of revision 1 is
 //! always the first one.
@@ -15,6 +16,7 @@ pub mod checkpoint;
 pub mod counts;
 pub mod leaf;
 pub mod note;
+pub mod passkey;
 pub mod receipt;
 mod receipt_text;
 pub mod replay;

@@ -1,6 +1,10 @@
 //! Receipts: the events of one approval, or one budget use, each with a proof. Anybody can check
 //! the file offline.
 
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::{Action, WorkspaceId},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
@@ -9,6 +13,10 @@ use super::{
     checkpoint::{Checkpoint, InclusionProof},
     leaf::{Hex, Leaf, Private, Texts},
     note::PublicKey,
+    passkey::{
+        PasskeyList,
+        verdicts::{Subject, Verdicts},
+    },
     replay::Replay,
     tree::leaf_hash,
     use_leaf::VerifiedUse,
@@ -51,6 +59,8 @@ pub struct VerifiedReceipt {
     pub checkpoint: Checkpoint,
     /// The events. The private part is None if the file lacks it.
     pub events: Vec<(Leaf<'static>, Option<Private<'static>>)>,
+    /// For each event, what the signature of each new verdict proves, as a line of text.
+    pub(super) signatures: Vec<Vec<String>>,
     /// Set if the receipt is for a budget use. Then `events` is empty.
     pub budget_use: Option<VerifiedUse>,
 }
@@ -76,8 +86,13 @@ impl Receipt {
     }
 
     /// Verifies a receipt file. All its events must be included in one checkpoint signed by one of
-    /// the keys.
-    pub fn check(text: &str, keys: &[PublicKey]) -> Result<VerifiedReceipt, VerifyError> {
+    /// the keys, and each passkey's signature must be for its verdict. Without `passkeys`, whose
+    /// key made a signature is only the server's claim.
+    pub fn check(
+        text: &str,
+        keys: &[PublicKey],
+        passkeys: Option<&PasskeyList>,
+    ) -> Result<VerifiedReceipt, VerifyError> {
         let receipt: Self = serde_json::from_str(text).map_err(|why| {
             VerifyError::CannotVerify(format!("the file is not a receipt: {why}"))
         })?;
@@ -92,7 +107,12 @@ impl Receipt {
         {
             let (checkpoint, _, leaf, private) = entry.check(keys)?;
             let budget_use = Some(VerifiedUse { leaf, private });
-            return Ok(VerifiedReceipt { checkpoint, events: Vec::new(), budget_use });
+            return Ok(VerifiedReceipt {
+                checkpoint,
+                events: Vec::new(),
+                signatures: Vec::new(),
+                budget_use,
+            });
         }
         let mut checkpoint: Option<Checkpoint> = None;
         let mut replay = Replay::default();
@@ -109,8 +129,45 @@ impl Receipt {
         }
         let checkpoint = checkpoint
             .ok_or_else(|| VerifyError::CannotVerify("the receipt has no events".to_owned()))?;
-        Ok(VerifiedReceipt { checkpoint, events, budget_use: None })
+        let signatures = check_signatures(&checkpoint, &events, passkeys)?;
+        Ok(VerifiedReceipt { checkpoint, events, signatures, budget_use: None })
     }
+}
+
+fn check_signatures(
+    checkpoint: &Checkpoint,
+    events: &[(Leaf<'static>, Option<Private<'static>>)],
+    passkeys: Option<&PasskeyList>,
+) -> Result<Vec<Vec<String>>, VerifyError> {
+    // It would be printed, although no signature covers it.
+    for (leaf, private) in events.iter().skip(1) {
+        if leaf.request.is_some() || private.as_ref().is_some_and(|part| part.request.is_some()) {
+            return Err(VerifyError::Altered("a later event has a request of its own".to_owned()));
+        }
+    }
+    let subject = events.first().and_then(|(leaf, private)| {
+        let (terms, request) = (leaf.request.as_ref()?, private.as_ref()?.request.as_ref()?);
+        let workspace = WorkspaceId::parse(&*terms.workspace_id).ok()?;
+        let action = Action::parse(&*terms.action).ok()?;
+        let context = Context::from_canonical(&request.context);
+        Some(Subject {
+            namespace: checkpoint.history()?.0,
+            request_hash: RequestHash::of(&workspace, &action, &context),
+            deny_cooldown_ms: terms.deny_cooldown_ms,
+        })
+    });
+    let mut verdicts = Verdicts::new(subject, passkeys);
+    let mut signatures = Vec::new();
+    for (leaf, private) in events {
+        let mut lines = Vec::new();
+        if let Some(private) = private {
+            for new in verdicts.add(leaf, private) {
+                lines.push(new.proof?.describe(new.verdict));
+            }
+        }
+        signatures.push(lines);
+    }
+    Ok(signatures)
 }
 
 /// The fields that the leaves of approvals and of budget uses have in common.

@@ -30,9 +30,9 @@ impl fmt::Display for VerifiedReceipt {
             f,
             "verified: these events are in the log {origin}, as signed at revision {size}\n"
         )?;
-        for (leaf, private) in &self.events {
+        for ((leaf, private), signatures) in self.events.iter().zip(&self.signatures) {
             writeln!(f, "{}  {}", time(leaf.event_time), sentence(leaf, private.as_ref()))?;
-            for detail in details(leaf, private.as_ref()) {
+            for detail in details(leaf, private.as_ref()).iter().chain(signatures) {
                 writeln!(f, "{:INDENT$}{detail}", "")?;
             }
         }
@@ -249,7 +249,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
 }
 
 fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> + use<> {
-    // The others are in the sentence.
+    // The others are in the sentence, and the signature has a line of its own.
     let StoredVerdict {
         approver_alias,
         path,
@@ -258,6 +258,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         decision: _,
         reason: _,
         verdict_time: _,
+        signature: _,
     } = verdict;
     let (path, groups) = (names(path.iter().rev(), " › "), names(groups.iter(), ", "));
     let lines = [

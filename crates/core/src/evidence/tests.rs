@@ -98,7 +98,8 @@ fn events() -> Vec<Event> {
     let requested = event(EventKind::Requested, "tokens:backend", 0, &status);
     let (approver, reason) = (principal("corp:alice"), text("as discussed"));
     let (decision, time, path, groups) = (Decision::Approve, at(60), Vec::new(), Vec::new());
-    let verdict = Verdict { approver, alias: None, decision, reason, time, path, groups };
+    let verdict =
+        Verdict { approver, alias: None, decision, reason, time, path, groups, signature: None };
     status.verdicts.push(verdict);
     (status.state, status.version, status.decide_time) = (State::Approved, 2, Some(at(60)));
     let approved = event(EventKind::Approved, "corp:alice", 60, &status);
@@ -234,7 +235,7 @@ fn exit(checked: Result<impl Sized, VerifyError>) -> u8 {
 fn receipts_are_written_and_checked_as_in_the_vectors() {
     let known: Value = serde_json::from_str(VECTORS).expect("JSON");
     let made = vectors();
-    if made != known {
+    if made["key"] != known["key"] || made["cases"] != known["cases"] {
         let file = tempfile::env::temp_dir().join("receipts.json");
         std::fs::write(&file, serde_json::to_string_pretty(&made).expect("JSON") + "\n")
             .expect("written");
@@ -245,11 +246,12 @@ fn receipts_are_written_and_checked_as_in_the_vectors() {
     }
     let key = PublicKey::parse(known["key"].as_str().expect("a key")).expect("a key");
     for case in known["cases"].as_array().expect("cases") {
-        let checked = Receipt::check(&case["receipt"].to_string(), std::slice::from_ref(&key));
+        let checked =
+            Receipt::check(&case["receipt"].to_string(), std::slice::from_ref(&key), None);
         assert_eq!(Value::from(exit(checked)), case["exit"], "{}", case["name"]);
     }
     let good = known["cases"][0]["receipt"].to_string();
-    assert_eq!(exit(Receipt::check(&good, &[])), 2, "without a key");
+    assert_eq!(exit(Receipt::check(&good, &[], None)), 2, "without a key");
 }
 
 #[test]
@@ -259,7 +261,7 @@ fn a_receipt_says_that_it_lacks_names() {
     for event in receipt["events"].as_array_mut().expect("a list") {
         event["private"] = Value::Null;
     }
-    let story = Receipt::check(&receipt.to_string(), &[log.key.public().clone()]);
+    let story = Receipt::check(&receipt.to_string(), &[log.key.public().clone()], None);
     let story = story.expect("verified").to_string();
     assert!(story.contains("someone (the name is not in this file) approved"), "{story}");
     assert!(!story.contains("erased"), "{story}");
@@ -270,7 +272,7 @@ fn no_bit_of_a_receipt_can_be_flipped() {
     let log = log();
     let receipt = log.receipt().text().expect("text");
     let keys = [log.key.public().clone()];
-    let story = Receipt::check(&receipt, &keys).expect("verified").to_string();
+    let story = Receipt::check(&receipt, &keys, None).expect("verified").to_string();
     assert!(story.contains("corp:alice approved; the quorum was reached: as discussed"), "{story}");
     assert!(
         story.contains("reported that the operation succeeded") && !story.contains('\u{1b}'),
@@ -280,7 +282,7 @@ fn no_bit_of_a_receipt_can_be_flipped() {
         let mut bytes = receipt.clone().into_bytes();
         bytes[at] ^= 1 << (at % 8);
         let Ok(flipped) = String::from_utf8(bytes) else { continue };
-        assert!(Receipt::check(&flipped, &keys).is_err(), "byte {at}");
+        assert!(Receipt::check(&flipped, &keys, None).is_err(), "byte {at}");
     }
 }
 
@@ -297,7 +299,9 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
         altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
         // Retention has deleted all events, so that only the tree is left to check.
         let stored = Log { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
-        Audit::new(stored.into()).end(checkpoints).map_err(|error| error.to_string())
+        Audit::new(stored.into(), Arc::default())
+            .end(checkpoints)
+            .map_err(|error| error.to_string())
     };
     let newest = std::slice::from_ref(&log.checkpoint);
     assert!(audit(None, roots, &[log.checkpoint.clone(), older.clone()]).is_ok());

@@ -14,6 +14,7 @@ use super::{
     budget::{Charge, Excess},
     operation::Operation,
     series::{Membership, Run},
+    signature::Signature,
     state::{Decision, OperationResult, State},
 };
 
@@ -173,6 +174,9 @@ pub struct Verdict {
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
+    /// Set if the approver confirmed it with a passkey.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signature: Option<Box<Signature>>,
 }
 
 /// Identifies an approval. Never use the id alone, because anyone can send an id from another
@@ -234,7 +238,9 @@ impl Approval {
         let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
         let reasons = status.additional_reasons.iter().chain(verdicts).chain([&request.reason]);
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
-        request.operation.context.as_str().len() + reasons
+        let signatures = status.verdicts.iter().filter_map(|verdict| verdict.signature.as_deref());
+        let signed = |one: &Signature| one.statement.len() + one.assertion.client_data_json.0.len();
+        request.operation.context.as_str().len() + reasons + signatures.map(signed).sum::<usize>()
     }
 
     /// Whether its time ran out while it was open.

@@ -7,6 +7,7 @@ pub(crate) mod budget;
 pub(crate) mod event;
 pub(crate) mod operation;
 pub(crate) mod series;
+pub mod signature;
 pub(crate) mod state;
 pub(crate) mod stop;
 pub mod workspace;

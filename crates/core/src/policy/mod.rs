@@ -364,6 +364,13 @@ impl Policy {
         self.rule(action).confirm
     }
 
+    /// Whether each listed action requires such a step, and under `None` whether all others do.
+    pub fn confirmations(&self) -> BTreeMap<Option<Action>, bool> {
+        let listed = self.actions.iter().map(|(name, rule)| (Some(name.clone()), rule));
+        let all = listed.chain([(None, &self.defaults)]);
+        all.map(|(name, rule)| (name, rule.confirm.is_some())).collect()
+    }
+
     /// Whether any action requires such a step.
     pub fn has_confirmations(&self) -> bool {
         self.actions.values().chain([&self.defaults]).any(|rule| rule.confirm.is_some())

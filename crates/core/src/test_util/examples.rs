@@ -130,6 +130,7 @@ impl Approval {
                 time: decide_time,
                 path: Vec::new(),
                 groups: Vec::new(),
+                signature: None,
             });
         }
         approval

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use approval_api::names::{Action, Alias, Namespace, Principal, WorkspaceId};
 use approval_api::{digest::RequestHash, names::Text};
-use approval_core::approval::{Decision, transition::Command};
+use approval_core::approval::{Decision, signature::Signature, transition::Command};
 use approval_core::{
     approval::{Operation, people::Actor},
     error::Error,
@@ -31,9 +31,7 @@ pub mod mtls;
 pub mod permissions;
 pub mod tokens;
 
-/// The authenticator of people who sign in to the inbox page with a passkey. Its principals have no
-/// credential for the API.
-pub const PASSKEYS: &str = "passkeys";
+pub use approval_core::evidence::passkey::PASSKEYS;
 
 /// The maximum age of the login for a decision on an action with `confirm = "login"`.
 pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);
@@ -339,9 +337,19 @@ impl Caller {
         request_hash: Option<RequestHash>,
         last_run: Option<Timestamp>,
         allow_retry: bool,
+        signature: Option<Box<Signature>>,
     ) -> Command {
         let (approver, groups) = (self.actor(), self.groups.clone());
-        Command::Decide { approver, decision, reason, request_hash, last_run, groups, allow_retry }
+        Command::Decide {
+            approver,
+            decision,
+            reason,
+            request_hash,
+            last_run,
+            groups,
+            allow_retry,
+            signature,
+        }
     }
 
     /// Checks that the caller has given the confirmation that the policy requires to decide on an

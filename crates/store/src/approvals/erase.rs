@@ -27,7 +27,7 @@ const LOCK: &str = "-- lock_to_erase(): whether the approval still decides somet
 SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false), a.erase_time IS NOT NULL
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
-/// The names and reasons of some verdicts are erased. Decisions and times stay.
+/// The names, reasons and signatures of some verdicts are erased. Decisions and times stay.
 macro_rules! erased_verdicts {
     ($verdicts:literal) => {
         concat!(

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use approval_core::{
-    approval::{Approval, Decision, EventKind, OperationResult, State},
+    approval::{Approval, Decision, EventKind, OperationResult, State, signature::Signature},
     evidence::{
         audit::{StoredEvent, StoredPlainEvent},
         leaf::{
@@ -120,6 +120,7 @@ struct JsonVerdict<'a> {
     path: Vec<Cow<'a, str>>,
     #[serde(borrow, default)]
     groups: Vec<Cow<'a, str>>,
+    signature: Option<Box<Signature>>,
 }
 
 impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
@@ -132,6 +133,7 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
             verdict_time: verdict.time.as_microsecond(),
             path: verdict.path,
             groups: verdict.groups,
+            signature: verdict.signature,
         }
     }
 }

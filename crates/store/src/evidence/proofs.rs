@@ -10,6 +10,7 @@ use approval_core::evidence::{
     checkpoint::{Checkpoint, InclusionProof},
     counts::Counts,
     leaf::Texts,
+    passkey::Requirements,
     receipt::Receipt,
     tree::{Hash, Tiles, root_from_proof},
 };
@@ -57,11 +58,13 @@ SELECT t.hashes FROM approval_authority.tree_tiles AS t
 WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $3 ORDER BY t.position";
 
 impl Store {
-    /// Checks all events of a log against signed checkpoints of its tree.
+    /// Checks all events of a log against signed checkpoints of its tree, and their verdicts
+    /// against their signatures.
     pub async fn audit(
         &self,
         tree: &Tree,
         checkpoints: &[Checkpoint],
+        requirements: Requirements,
     ) -> Result<Result<Counts, VerifyError>, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SNAPSHOT).await?;
@@ -79,6 +82,7 @@ impl Store {
             ends.try_get::<_, Option<Microseconds>>(3)?.map(|Microseconds(time)| time);
         let (floor, newest) = (floor.cast_unsigned(), newest.cast_unsigned());
         let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
+        let requirements = Arc::new(requirements);
         let snapshot: String = client.query_one(SHARE, &[]).await?.try_get(0)?;
         let next = Arc::new(Mutex::new(Some(Uuid::nil())));
         let readers = (0..AUDIT_CONNECTIONS).map(async |_| {
@@ -89,12 +93,13 @@ impl Store {
             };
             let import = format!("{SNAPSHOT}; SET TRANSACTION SNAPSHOT '{snapshot}'");
             reader.client.batch_execute(&import).await?;
-            let checking = tokio::spawn(reader.check_all(Audit::new(log.clone())));
+            let checking =
+                tokio::spawn(reader.check_all(Audit::new(log.clone(), requirements.clone())));
             AbortOnDropHandle::new(checking)
                 .await
                 .map_err(|panic| StoreError::Internal(panic.to_string()))?
         });
-        let mut audit = Audit::new(log.clone());
+        let mut audit = Audit::new(log.clone(), requirements.clone());
         for part in try_join_all(readers).await? {
             audit.add(part);
         }

@@ -4,6 +4,7 @@
 //! expiry. The database records a challenge only after a registered passkey has answered it. So
 //! visitors can neither fill the database nor crowd out other people's challenges.
 
+use approval_core::evidence::passkey::{Statement, StatementGroup};
 use approval_store::{Store, sessions::KeyHash};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -30,6 +31,31 @@ pub(in crate::inbox) enum Purpose<'a> {
         path: &'a str,
         fields: Vec<Vec<&'a str>>,
     },
+    /// The decisions in one form of one session.
+    Decide {
+        session: KeyHash,
+        statements: &'a [Statement],
+    },
+}
+
+impl Purpose<'_> {
+    /// The bytes that the authenticator signs, and the statements that they stand for. `seed` is
+    /// random.
+    pub(super) fn challenge(
+        &self,
+        seed: &[u8; 32],
+    ) -> Result<(Vec<u8>, Option<StatementGroup>), PasskeyError> {
+        match self {
+            Self::Decide { statements, .. } => {
+                let group =
+                    StatementGroup::new(statements, seed).map_err(PasskeyError::internal)?;
+                Ok((group.challenge(), Some(group)))
+            }
+            Self::SignIn | Self::Register { .. } | Self::Confirm { .. } => {
+                Ok((seed.to_vec(), None))
+            }
+        }
+    }
 }
 
 /// A challenge that one of our servers has issued, and that has not expired.

@@ -5,6 +5,10 @@
 
 use anyhow::anyhow;
 use approval_api::names::Principal;
+use approval_core::{
+    approval::signature::{Assertion, Base64, Signature},
+    evidence::passkey::{self, PasskeyList},
+};
 use approval_store::{
     Store, StoreError,
     passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
@@ -14,8 +18,8 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use uuid::Uuid;
 use webauthn_rs::prelude::{
-    DiscoverableAuthentication, Passkey, PasskeyRegistration, PublicKeyCredential,
-    RegisterPublicKeyCredential, Webauthn, WebauthnBuilder,
+    COSEKeyType, DiscoverableAuthentication, ECDSACurve, Passkey, PasskeyRegistration,
+    PublicKeyCredential, RegisterPublicKeyCredential, Webauthn, WebauthnBuilder,
 };
 
 use self::challenge::{CHALLENGE_TTL, Challenge, Signer};
@@ -38,6 +42,33 @@ pub async fn invite(
     let secret = new_key();
     let id = owner.invite(principal, &key_hash(&secret)).await?;
     Ok(public_url.join(&format!("/invite/{}#{secret}", id.simple())))
+}
+
+/// The public keys of all passkeys that were ever registered. No signature was accepted from a key
+/// that cannot be read, so it is left out.
+pub async fn public_keys(store: &Store) -> Result<PasskeyList, StoreError> {
+    let keys = store.passkeys(None).await?.into_iter().filter_map(|record| {
+        let key: Passkey = serde_json::from_value(record.credential?).ok()?;
+        Some(passkey::Passkey {
+            id: record.id,
+            principal: record.principal,
+            public_key: public_key(&key)?,
+            register_time: record.register_time?,
+            remove_time: record.remove_time,
+        })
+    });
+    Ok(PasskeyList::new(keys.collect()))
+}
+
+/// `None` for an algorithm that receipts do not support.
+fn public_key(key: &Passkey) -> Option<Base64> {
+    match &key.get_public_key().key {
+        COSEKeyType::EC_EC2(point) if point.curve == ECDSACurve::SECP256R1 => {
+            passkey::p256_key(&point.x, &point.y)
+        }
+        COSEKeyType::RSA(rsa) => passkey::rsa_key(&rsa.n, &rsa.e),
+        COSEKeyType::EC_EC2(_) | COSEKeyType::EC_OKP(_) => None,
+    }
 }
 
 /// An invitation that can still be used. Its secret is not checked.
@@ -124,6 +155,9 @@ impl Passkeys {
         // The library discourages discoverable keys, but only those can sign in without a name.
         options["authenticatorSelection"]["residentKey"] = json!("required");
         options["authenticatorSelection"]["requireResidentKey"] = json!(true);
+        // ES256 and RS256 cover common authenticators, and keep other people's verifiers small.
+        options["pubKeyCredParams"] =
+            json!([{"type": "public-key", "alg": -7}, {"type": "public-key", "alg": -257}]);
         let purpose = Purpose::Register { invitation: *id };
         Ok(Prompt { options, challenge: Signer::load(store).await?.sign(&purpose, &state)? })
     }
@@ -141,6 +175,7 @@ impl Passkeys {
             Signer::load(store).await?.verify(&purpose, answer.challenge)?;
         let credential: RegisterPublicKeyCredential = answer.parse()?;
         let key = self.0.finish_passkey_registration(&credential, &challenge.state)?;
+        public_key(&key).ok_or(PasskeyError::InvalidResponse)?;
         let stored = serde_json::to_value(&key).map_err(PasskeyError::internal)?;
         if !store.register_passkey(*id, invitation.secret, key.cred_id(), &stored).await? {
             open_invitation(store, &id.to_string()).await?;
@@ -159,28 +194,43 @@ impl Passkeys {
     ) -> Result<Prompt, PasskeyError> {
         // Used even for a known person, because the state of the library's other ceremony contains
         // the public keys, and those must come from the database when the answer arrives.
-        let (request, state) = self.0.start_discoverable_authentication()?;
+        let (request, _) = self.0.start_discoverable_authentication()?;
         let mut options =
             serde_json::to_value(request.public_key).map_err(PasskeyError::internal)?;
+        let seed = key_hash(&new_key());
+        options["challenge"] = URL_SAFE_NO_PAD.encode(purpose.challenge(&seed)?.0).into();
         if let Some(person) = person {
             let allow =
                 |id| json!({"type": "public-key", "id": URL_SAFE_NO_PAD.encode::<Vec<u8>>(id)});
             options["allowCredentials"] =
                 credential_ids(store, person).await?.into_iter().map(allow).collect();
         }
-        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(purpose, &state)? })
+        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(purpose, &seed)? })
     }
 
-    /// Verifies a signature and uses up its challenge. Returns the passkey that made it.
+    /// The library's state for a challenge of ours. It has no API for that, so this edits the
+    /// serialised state. If that format changes, the library refuses every answer.
+    fn expecting(&self, challenge: &[u8]) -> Result<DiscoverableAuthentication, PasskeyError> {
+        let (_, state) = self.0.start_discoverable_authentication()?;
+        let mut state = serde_json::to_value(state).map_err(PasskeyError::internal)?;
+        if let Some(random) = state.pointer_mut("/ast/challenge") {
+            *random = URL_SAFE_NO_PAD.encode(challenge).into();
+        }
+        serde_json::from_value(state).map_err(PasskeyError::internal)
+    }
+
+    /// Verifies an answer and uses up its challenge. Returns the passkey that made it, and for
+    /// [`Purpose::Decide`] the signature of each statement.
     pub(in crate::inbox) async fn authenticate(
         &self,
         store: &Store,
         purpose: &Purpose<'_>,
         person: Option<&Principal>,
         answer: Answer<'_>,
-    ) -> Result<PasskeyRecord, PasskeyError> {
-        let challenge: Challenge<DiscoverableAuthentication> =
+    ) -> Result<(PasskeyRecord, Vec<Signature>), PasskeyError> {
+        let challenge: Challenge<[u8; 32]> =
             Signer::load(store).await?.verify(purpose, answer.challenge)?;
+        let (expected, statements) = purpose.challenge(&challenge.state)?;
         let credential: PublicKeyCredential = answer.parse()?;
         let record = store.passkey_by_credential(credential.get_credential_id()).await?;
         let record = record.ok_or(PasskeyError::UnknownKey)?;
@@ -190,7 +240,7 @@ impl Passkeys {
         let (principal, passkey) = (&record.principal, record.id);
         let signed = self
             .0
-            .finish_discoverable_authentication_v2(&credential, challenge.state, &key)
+            .finish_discoverable_authentication_v2(&credential, self.expecting(&expected)?, &key)
             .inspect_err(
                 |error| tracing::warn!(%principal, %passkey, ?error, "refused a passkey"),
             )?;
@@ -198,6 +248,13 @@ impl Passkeys {
             tracing::warn!(%principal, %passkey, "refused a removed passkey");
             return Err(PasskeyError::RemovedKey);
         }
+        let signatures = match statements {
+            // This runs the verifier of receipts, so that an audit accepts whatever is stored.
+            Some(group) => assertion(passkey, &key, &credential)
+                .and_then(|assertion| group.signatures(&assertion))
+                .ok_or(PasskeyError::InvalidResponse)?,
+            None => Vec::new(),
+        };
         let used = PasskeyUse {
             passkey,
             sign_count: signed.counter(),
@@ -205,7 +262,7 @@ impl Passkeys {
             challenge_expire_time: challenge.expire_time,
         };
         match store.use_passkey(&used).await? {
-            UseOutcome::Accepted => Ok(record),
+            UseOutcome::Accepted => Ok((record, signatures)),
             UseOutcome::ChallengeUsed => Err(PasskeyError::ChallengeUsed),
             UseOutcome::KeyRefused => {
                 tracing::warn!(%principal, %passkey, "refused a passkey whose counter did not increase");
@@ -213,6 +270,17 @@ impl Passkeys {
             }
         }
     }
+}
+
+fn assertion(id: Uuid, key: &Passkey, credential: &PublicKeyCredential) -> Option<Assertion> {
+    let response = &credential.response;
+    Some(Assertion {
+        passkey: id,
+        public_key: public_key(key)?,
+        authenticator_data: Base64(response.authenticator_data.clone()),
+        client_data_json: Base64(response.client_data_json.clone()),
+        signature: Base64(response.signature.clone()),
+    })
 }
 
 /// Step 6 of WebAuthn Level 3, section 7.2. An authenticator may omit the user handle only if the

@@ -15,17 +15,17 @@ fn stored_passkey() -> Passkey {
     serde_json::from_value(fixture("stored")).expect("the stored form is readable")
 }
 
+/// It also fails if the library's state no longer takes a challenge of ours.
 #[test]
 fn stored_passkey_verifies_its_signature() {
     let url = PublicUrl::try_from("https://approvals.example.com".to_owned()).unwrap();
-    let Passkeys(webauthn) = Passkeys::new(&url).unwrap();
-    let (_, state) = webauthn.start_discoverable_authentication().unwrap();
-    let mut state = serde_json::to_value(state).unwrap();
-    state["ast"]["challenge"] = fixture("challenge");
-    let state: DiscoverableAuthentication = serde_json::from_value(state).unwrap();
+    let passkeys = Passkeys::new(&url).unwrap();
+    let challenge = URL_SAFE_NO_PAD.decode(fixture("challenge").as_str().unwrap()).unwrap();
+    let state = passkeys.expecting(&challenge).unwrap();
     let response: PublicKeyCredential = serde_json::from_value(fixture("response")).unwrap();
     let key = stored_passkey();
-    webauthn.finish_discoverable_authentication_v2(&response, state, key).expect("it signs in");
+    assert!(public_key(&key).is_some(), "it can be exported");
+    passkeys.0.finish_discoverable_authentication_v2(&response, state, key).expect("it signs in");
 }
 
 /// During an upgrade, older servers read what newer ones write.

@@ -50,6 +50,7 @@ async fn decide(
         last_run: None,
         groups: Vec::new(),
         allow_retry: false,
+        signature: None,
     };
     service.executor.command(&namespace(number), id, verdict, CommitRights::default()).await
 }

@@ -67,6 +67,7 @@ async fn an_approval_is_read_as_it_was_written() {
             last_run: None,
             allow_retry: false,
             groups: Vec::new(),
+            signature: None,
         };
         let rights = CommitRights::default();
         let approved = service.executor.command(&namespace, pending.id(), verdict, rights).await;

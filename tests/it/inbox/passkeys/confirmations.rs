@@ -73,7 +73,11 @@ async fn signature_confirms_only_its_own_decision() {
     let mut other_hash = deny.clone();
     other_hash[0].1 = other_approval[0].1.replace(&ids[1], &ids[0]);
     let both = [deny.clone(), other_approval[..1].to_vec()].concat();
-    for form in [&approve, &other_approval, &other_hash, &both] {
+    let retry = site.decision(&ids[0], "retry").await;
+    let (mut other_reason, mut other_run) = (deny.clone(), deny.clone());
+    other_reason[2].1 += " twice";
+    other_run[0].1 += " 1";
+    for form in [&approve, &retry, &other_approval, &other_hash, &other_reason, &other_run, &both] {
         decide(&cookie, form, &signed).await.assert_refused("was for something else");
     }
     decide(&other_session, &deny, &signed).await.assert_refused("was for something else");

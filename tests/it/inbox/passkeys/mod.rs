@@ -2,6 +2,7 @@
 
 mod confirmations;
 mod invitations;
+mod signatures;
 mod signing_in;
 
 use std::process::Output;
@@ -27,6 +28,10 @@ actions = ["*"]
 
 [actions.drop_database]
 confirm = "login"
+
+[actions.drop_cluster]
+confirm = "login"
+approvals_required = 2
 "#;
 
 type Fields = Vec<(&'static str, String)>;

@@ -90,6 +90,7 @@ impl RefundState {
                     last_run: None,
                     allow_retry: false,
                     groups: Vec::new(),
+                    signature: None,
                 };
                 self.world.apply(count - 1, &verdict);
             }

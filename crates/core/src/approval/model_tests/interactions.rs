@@ -179,6 +179,7 @@ impl System {
             last_run,
             allow_retry: matches!(call, DenyAndAllowRetry(_)),
             groups: Vec::new(),
+            signature: None,
         };
         let (on, command) = match call {
             Deploy(..) | Deadlines(_) => return None,

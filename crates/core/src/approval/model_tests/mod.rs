@@ -249,6 +249,7 @@ impl Model for Approvals {
                     last_run: None,
                     allow_retry: false,
                     groups,
+                    signature: None,
                 };
                 let decided = after.world.apply(on, &verdict);
                 if let (Ok(approval), Decision::Approve) = (decided.answer, decision) {

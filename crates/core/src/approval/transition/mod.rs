@@ -11,6 +11,7 @@ use super::{
     Approval, ApprovalStatus, Closing, Decision, Event, EventKind, OperationResult, State, Verdict,
     people::{Actor, People},
     quorum,
+    signature::Signature,
     stop::CancelCause,
 };
 use crate::error::Error;
@@ -33,6 +34,8 @@ pub enum Command {
         /// Denies without a cooldown, so the operation can be requested again immediately. Only
         /// someone who could approve may set this. Ignored when approving.
         allow_retry: bool,
+        /// The caller has verified it.
+        signature: Option<Box<Signature>>,
     },
     /// The requester withdraws a pending request, or gives back an unused approval.
     Withdraw { requester: Principal, reason: Text },
@@ -121,6 +124,7 @@ pub fn apply(
             last_run,
             groups,
             allow_retry,
+            signature,
         } => {
             let Actor { principal, alias } = approver.clone();
             // A person's credentials can carry different groups. All groups that they have
@@ -140,6 +144,7 @@ pub fn apply(
                 time: now,
                 path: path.to_vec(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
+                signature: signature.clone(),
             };
             decide(approval, verdict, *request_hash, *last_run, *allow_retry, people)
         }

@@ -13,6 +13,7 @@ fn approve_in(login: &str, groups: &[&str]) -> Command {
         last_run: None,
         allow_retry: false,
         groups: groups.iter().map(|group| principal(group)).collect(),
+        signature: None,
     }
 }
 

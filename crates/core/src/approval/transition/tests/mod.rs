@@ -27,6 +27,7 @@ fn decide(approver: &str, decision: Decision) -> Command {
         last_run: None,
         allow_retry: false,
         groups: Vec::new(),
+        signature: None,
     }
 }
 
@@ -202,6 +203,7 @@ fn nobody_approves_with_two_logins() {
         last_run: None,
         allow_retry: false,
         groups: Vec::new(),
+        signature: None,
     };
     let other_login = login("corp:Alice@corp.example", Decision::Approve);
     let own = requiring(2).with_request(|request| {
@@ -237,6 +239,7 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         last_run: None,
         allow_retry: false,
         groups: Vec::new(),
+        signature: None,
     };
     let reviewed = after_all(requiring(2), &[approve(email("a1"))]);
     assert_eq!(after_all(reviewed.clone(), &[approve(email("a2"))]).state(), State::Pending);
@@ -296,6 +299,7 @@ fn a_verdict_on_another_request_is_refused() {
         last_run: None,
         allow_retry: false,
         groups: Vec::new(),
+        signature: None,
     };
     let approval = Approval::example();
     let other = RequestHash::from_bytes(&[7; 32]).unwrap();
