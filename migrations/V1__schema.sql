@@ -352,6 +352,7 @@ CREATE TABLE approval_authority.events (
     stale_time   timestamptz,
     actor        text,
     note         text,
+    passkeys     jsonb,
     event_time   timestamptz NOT NULL,
     batch_id     uuid        NOT NULL,
     salt         bytea,
@@ -363,7 +364,7 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_type_check CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
          'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
-         'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED')),
+         'VERDICT_VOIDED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED')),
     CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
         CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED') THEN 0 ELSE 5 END)
 );
@@ -393,6 +394,8 @@ COMMENT ON COLUMN approval_authority.events.cooldown_end IS 'As in approvals, af
 COMMENT ON COLUMN approval_authority.events.result IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.actor IS 'The principal that caused it; null: the service itself';
 COMMENT ON COLUMN approval_authority.events.note IS 'The actor''s reason, where no verdict holds it';
+COMMENT ON COLUMN approval_authority.events.passkeys IS
+    'Ids of the passkeys with which a denial was lifted or a stop resumed, or whose removal caused the event; null: none';
 COMMENT ON COLUMN approval_authority.events.event_time IS 'When, by the database''s clock';
 COMMENT ON COLUMN approval_authority.events.batch_id IS
     'The transaction that wrote it. A server that lost the answer to COMMIT looks for it; cursors are checked by it';
@@ -723,15 +726,24 @@ CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, crede
 AS $$
 DECLARE
     time_ timestamptz := approval_authority.clock();
+    principal_ text := (SELECT p.principal FROM approval_authority.passkeys AS p WHERE p.id = id_);
 BEGIN
+    -- In one order, or two registrations of a person could deadlock.
+    PERFORM p.id FROM approval_authority.passkeys AS p
+    WHERE p.principal = principal_ AND p.register_time IS NULL AND p.remove_time IS NULL ORDER BY p.id FOR NO KEY UPDATE;
     UPDATE approval_authority.passkeys AS p SET credential_id = credential_id_, credential = credential_, register_time = time_
     WHERE p.id = id_ AND p.invitation_hash = sha256(convert_to(secret, 'UTF8'))
         AND p.register_time IS NULL AND p.remove_time IS NULL AND p.expire_time > time_;
-    RETURN FOUND;
+    IF NOT FOUND THEN
+        RETURN false;
+    END IF;
+    UPDATE approval_authority.passkeys AS p SET remove_time = time_
+    WHERE p.principal = principal_ AND p.register_time IS NULL AND p.remove_time IS NULL;
+    RETURN true;
 END
 $$;
 COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) IS
-    'Uses an invitation; false if it is not open. It takes the secret, not the hash, which a thief of the service''s password can read';
+    'Uses an invitation and ends the person''s others; false if it is not open. It takes the secret, not the hash, which a thief of the service''s password can read';
 
 -- Retention. The service deletes events and approvals through one function only.
 

@@ -48,7 +48,7 @@ pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     let (Some(stop), None) = (matching.next(), matching.next()) else {
         bail!("{} is not the id of exactly one stop\n{}", quoted(&wanted), list(&stops));
     };
-    store.resume(stop, &owner, reason).await?;
+    store.resume(stop, &owner, &[], reason).await?;
     print_line!("resumed: {}", describe(stop));
     Ok(())
 }

@@ -8,13 +8,24 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use approval_api::{escape::quoted, names::Principal};
+use approval_api::{
+    display,
+    escape::{Sentence, quoted},
+    names::{OnBehalfOf, Principal},
+};
 use approval_command::files;
-use approval_core::policy::file;
-use approval_engine::auth::PASSKEYS;
+use approval_core::{
+    approval::{EntryKind, EventKind, stop::is_everywhere},
+    policy::{Policy, file},
+};
+use approval_engine::{
+    auth::{PASSKEYS, commit_rights::CommitRights},
+    executor::Executor,
+};
 use approval_store::{
     Store, StoreError,
     passkeys::{PasskeyRecord, PasskeyState},
+    removed_passkeys::PasskeyEffect,
 };
 use jiff::Timestamp;
 use qrcode::{EcLevel, QrCode, render::unicode::Dense1x2};
@@ -56,8 +67,8 @@ Examples:
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
     },
-    /// Remove a passkey and close its sessions, or cancel an invitation. Needs the schema owner's
-    /// login.
+    /// Remove a passkey, close its sessions, void its approvals and list what was done with it; or
+    /// cancel an invitation. Needs the schema owner's login.
     #[command(after_help = "\
 Examples:
   approval-authority passkeys remove 6f1c0a52-93d4-4b7e-8a15-2c9e7d40b3f8
@@ -110,13 +121,15 @@ pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
             Ok(())
         }
         PasskeysCommand::Remove { target, config } => {
-            remove(&open(&config).await?.1.store, &target).await
+            let (config, owner) = open(&config).await?;
+            remove(&owner.store, &config, &target).await
         }
     }
 }
 
 async fn list(store: &Store) -> Result<()> {
-    let records = usable(store).await?;
+    let mut records = store.passkeys(None).await?;
+    records.retain(is_usable);
     if records.is_empty() {
         print_line!("No passkeys. Invite someone with `approval-authority passkeys invite NAME`.");
     }
@@ -128,32 +141,90 @@ async fn list(store: &Store) -> Result<()> {
     Ok(())
 }
 
-async fn remove(owner: &Store, target: &str) -> Result<()> {
+async fn remove(owner: &Store, config: &Config, target: &str) -> Result<()> {
     let (id, person) = (Uuid::try_parse(target).ok(), principal(target).ok());
-    let mut records = usable(owner).await?;
-    records.retain(|record| Some(record.id) == id || Some(&record.principal) == person.as_ref());
+    let mut records = owner.passkeys(None).await?;
+    // Keys that are already removed count, too, so that an interrupted command can be repeated.
+    records.retain(|record| {
+        (Some(record.id) == id || Some(&record.principal) == person.as_ref())
+            && (is_usable(record) || record.register_time.is_some())
+    });
     if records.is_empty() {
         bail!(
             "no passkey or invitation has the id or name {}; see `passkeys list`",
             quoted(target)
         );
     }
+    // A broken policy file must not delay the removal. It only affects titles, and who counts as
+    // one person, which servers check again.
+    let policy = config.policy.file.as_ref().and_then(|path| files::read(path, file::parse).ok());
+    remove_records(owner, &records, policy.as_ref()).await
+}
+
+/// Removes passkeys and invitations, voids their approving verdicts, and prints what was done with
+/// them.
+pub(super) async fn remove_records(
+    owner: &Store,
+    records: &[PasskeyRecord],
+    policy: Option<&Policy>,
+) -> Result<()> {
     let ids: Vec<Uuid> = records.iter().map(|record| record.id).collect();
     owner.remove_passkeys(&ids).await.map_err(as_owner)?;
-    for record in &records {
-        print_line!("removed {}  {}  {}", record.id, record.principal.subject(), describe(record));
+    for record in records {
+        let done = if is_usable(record) { "removed" } else { "already removed" };
+        print_line!("{done} {}  {}  {}", record.id, record.principal.subject(), describe(record));
+    }
+    let people = policy.map(|policy| policy.people().clone()).unwrap_or_default();
+    let rights = CommitRights { people, ..CommitRights::default() };
+    let voided = Executor::new(owner.clone()).void_verdicts(&ids, &rights).await;
+    voided.context("requests may still show the removed verdicts; run this command again")?;
+    let effects = owner.passkey_effects(&ids).await?;
+    if effects.is_empty() {
+        print_line!("The log has no open request or operation that depends on a removed key.");
+    } else {
+        print_line!("\nWhat depends on a removed key, newest first:");
+    }
+    for effect in &effects {
+        print_line!("{}", describe_effect(owner, effect, policy).await?);
     }
     Ok(())
 }
 
-/// The passkeys that can sign in, and the invitations that can be used.
-async fn usable(store: &Store) -> Result<Vec<PasskeyRecord>> {
-    let mut records = store.passkeys(None).await?;
-    records.retain(|record| match record.state {
+async fn describe_effect(
+    store: &Store,
+    effect: &PasskeyEffect,
+    policy: Option<&Policy>,
+) -> Result<String> {
+    let PasskeyEffect { namespace, kind, id, workspace_id, requester, time } = effect;
+    let what = match kind {
+        EntryKind::Approval(EventKind::VerdictVoided) => "verdict voided",
+        EntryKind::Approval(EventKind::Revoked) => "approval revoked",
+        EntryKind::Approval(EventKind::Approved) => "quorum without it",
+        EntryKind::Approval(EventKind::Consumed) => "operation ran",
+        EntryKind::Approval(EventKind::DenialLifted) => "denial lifted",
+        EntryKind::Resumed => "stop resumed",
+        _ => "other event",
+    };
+    let title = match (store.approval(namespace, *id).await?, policy) {
+        (Some(approval), Some(policy)) => policy.title_alone(&approval.request.operation),
+        (Some(approval), None) => {
+            format!("{} in {}", approval.request.operation.action, quoted(workspace_id.as_str()))
+        }
+        (None, _) => {
+            let workspace = if is_everywhere(workspace_id) { "" } else { workspace_id.as_str() };
+            display::stopped(workspace, requester.as_ref().map_or("", OnBehalfOf::as_str))
+        }
+    };
+    let time = time.strftime("%F %T UTC");
+    Ok(format!("{time}  {what:17}  {id}  {namespace}: {}", Sentence(&title)))
+}
+
+/// Whether a passkey can sign in, or an invitation can be used.
+fn is_usable(record: &PasskeyRecord) -> bool {
+    match record.state {
         PasskeyState::Invited | PasskeyState::Registered => true,
         PasskeyState::Expired | PasskeyState::Removed => false,
-    });
-    Ok(records)
+    }
 }
 
 fn describe(record: &PasskeyRecord) -> String {

@@ -354,6 +354,7 @@ pub fn event_type(kind: EventKind) -> proto::EventType {
         EventKind::ReasonAdded => proto::EventType::ReasonAdded,
         EventKind::DenialLifted => proto::EventType::DenialLifted,
         EventKind::MarkedStale => proto::EventType::MarkedStale,
+        EventKind::VerdictVoided => proto::EventType::VerdictVoided,
     }
 }
 

@@ -62,7 +62,11 @@ impl ApprovalService {
     ) -> Result<proto::LiftDenialResponse, Error> {
         let (namespace, id, reason) =
             parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
-        let command = Command::LiftDenial { approver: caller.actor(), reason };
+        let command = Command::LiftDenial {
+            approver: caller.actor(),
+            reason,
+            passkeys: caller.passkeys.clone(),
+        };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
     }

@@ -26,6 +26,7 @@ pub mod evidence;
 pub mod log;
 pub mod passkeys;
 pub mod postgres;
+pub mod removed_passkeys;
 mod request_groups;
 pub mod schema;
 pub mod sessions;

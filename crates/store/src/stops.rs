@@ -23,6 +23,7 @@ use super::{
         transaction::Transaction,
     },
     log::append::LockedLog,
+    removed_passkeys,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
@@ -168,16 +169,28 @@ impl Store {
         Ok(Stop { stop_time: time, ..stop })
     }
 
-    /// Resumes a stop. Fails with [`Error::StopNotFound`] if it is no longer active.
-    pub async fn resume(&self, stop: &Stop, actor: &Principal, reason: Text) -> Result<(), Error> {
+    /// Resumes a stop. Fails with [`Error::StopNotFound`] if it is no longer active, and with
+    /// [`Error::Unauthenticated`] if one of the actor's passkeys was removed.
+    pub async fn resume(
+        &self,
+        stop: &Stop,
+        actor: &Principal,
+        passkeys: &[Uuid],
+        reason: Text,
+    ) -> Result<(), Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let (tx, time) = (&log.tx, log.now);
+        if !removed_passkeys::among(tx, passkeys.to_vec()).await?.is_empty() {
+            log.tx.rollback().await?;
+            return Err(Error::Unauthenticated);
+        }
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
         if tx.with_timeout(tx.execute(RESUME, &parameters)).await? == 0 {
             log.tx.rollback().await?;
             return Err(Error::StopNotFound);
         }
-        let event = StopEvent { resumes: true, actor: actor.clone(), reason, time, ..stop.event() };
+        let (actor, passkeys) = (actor.clone(), passkeys.to_vec());
+        let event = StopEvent { resumes: true, actor, passkeys, reason, time, ..stop.event() };
         Ok(log.commit(Entry::Stop(event)).await?)
     }
 

@@ -184,7 +184,7 @@ impl CurrentUser {
             return Err(sign_in_first(parts));
         };
         let access = inbox.service.access.borrow().clone();
-        let caller = match access.signed_in(identity(&session), now) {
+        let mut caller = match access.signed_in(identity(&session), now) {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
                 // The session stays deleted even if the rights are restored.
@@ -195,6 +195,7 @@ impl CurrentUser {
                 });
             }
         };
+        caller.passkeys.extend(session.passkey);
         let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
         let namespace = fields.namespace().map_err(|why| {
             let text = format!("The namespace {why}.");

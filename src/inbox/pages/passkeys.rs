@@ -184,7 +184,12 @@ async fn check_answer(
     let checked =
         passkeys.authenticate(&inbox.sessions, purpose, Some(&caller.principal), answer).await;
     match checked {
-        Ok((_, signatures)) => Ok((caller.logged_in_at(Some(Timestamp::now())), signatures)),
+        Ok((key, signatures)) => {
+            let mut caller = caller.logged_in_at(Some(Timestamp::now()));
+            caller.passkeys.push(key.id);
+            caller.passkeys.dedup();
+            Ok((caller, signatures))
+        }
         Err(error) => {
             if let PasskeyError::Store(failure) = &error {
                 failure.log("cannot check a passkey");

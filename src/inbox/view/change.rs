@@ -128,8 +128,8 @@ pub(in crate::inbox) async fn call(
             (ApprovalChange::Revoke, reason().map(|reason| Command::Revoke { approver, reason }))
         }
         "lift" => {
-            let approver = caller.actor();
-            let command = reason().map(|reason| Command::LiftDenial { approver, reason });
+            let (approver, passkeys) = (caller.actor(), caller.passkeys.clone());
+            let command = reason().map(|reason| Command::LiftDenial { approver, reason, passkeys });
             (ApprovalChange::LiftDenial, command)
         }
         "failed" => (ApprovalChange::Report, report(OperationResult::Failed)),
@@ -145,7 +145,11 @@ pub(in crate::inbox) async fn call(
 
 /// Whether the denial is in its cooldown, and the caller was not the requester.
 fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
-    let command = Command::LiftDenial { approver: caller.actor(), reason: Text::empty() };
+    let command = Command::LiftDenial {
+        approver: caller.actor(),
+        reason: Text::empty(),
+        passkeys: Vec::new(),
+    };
     let effect = apply(approval, &command, &[], caller.policy.people(), now);
     caller.may_approve && !effect.events.is_empty()
 }

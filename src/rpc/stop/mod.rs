@@ -130,7 +130,8 @@ impl ApprovalService {
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
-        let resume = || self.store.resume(&stop, &caller.principal, reason.clone());
+        let resume =
+            || self.store.resume(&stop, &caller.principal, &caller.passkeys, reason.clone());
         commit(caller, resume).await?;
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;

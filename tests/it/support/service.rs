@@ -93,6 +93,7 @@ impl Service {
             allow_retry: false,
             groups: Vec::new(),
             signature: None,
+            passkeys: Vec::new(),
         };
         let (namespace, rights) = (Namespace::default_namespace(), CommitRights::default());
         self.executor.command(&namespace, id, verdict, rights).await

@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    Approval, ApprovalKey, Entry, Event, EventKind,
+    Approval, ApprovalKey, Entry, Event, EventKind, Verdict,
     budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
     gate::{self, Allowance, Permission, Require, RequireInputs},
@@ -27,6 +27,7 @@ use super::{
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
     transition::{self, Command, Outcome},
+    voiding,
 };
 use crate::error::Error;
 
@@ -43,6 +44,8 @@ pub struct Snapshot {
     pub series: BTreeMap<SeriesKey, Series>,
     /// For each approval that a step withdraws: the active stops that cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
+    /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
+    pub removed_passkeys: BTreeSet<Uuid>,
     /// The time of all events of the batch.
     pub now: Timestamp,
 }
@@ -130,6 +133,9 @@ impl Batch {
         new_id: Uuid,
     ) -> Answer {
         self.end_stopped_for_others(call, &inputs.stops, people);
+        if let Some(open) = &inputs.open {
+            self.void_removed_passkeys(&open.key(), people);
+        }
         self.update_inputs(call, &mut inputs);
         let Outcome { events, answer } =
             gate::require(call, &inputs, people, new_id, self.state.now);
@@ -255,6 +261,11 @@ impl Batch {
         people: &People,
     ) -> Result<Approval, Error> {
         let now = self.state.now;
+        // The caller's session was checked before the log was locked.
+        if command.passkeys().iter().any(|id| self.state.removed_passkeys.contains(id)) {
+            return Err(Error::Unauthenticated);
+        }
+        self.void_removed_passkeys(key, people);
         // A withdrawal starts no block, so it must not overtake the sweep of a stop.
         if let (Command::Withdraw { .. }, Some(stops)) = (command, self.state.stops.get(key)) {
             let ended = end_if_stopped(&self.approval(key)?, stops, people, now);
@@ -271,6 +282,22 @@ impl Batch {
         }
         self.record(events);
         answer
+    }
+
+    /// Voids the verdicts of removed passkeys, before a step can count them.
+    fn void_removed_passkeys(&mut self, key: &ApprovalKey, people: &People) {
+        let removed = &self.state.removed_passkeys;
+        if removed.is_empty() {
+            return;
+        }
+        let Ok(approval) = self.approval(key) else { return };
+        let is_void = |verdict: &Verdict| verdict.passkeys.iter().any(|id| removed.contains(id));
+        let reason = "an approver's passkey was removed";
+        let event = voiding::void(&approval, is_void, reason, people, self.state.now);
+        let Some(event) = event else { return };
+        let used = approval.status.verdicts.iter().flat_map(|verdict| &verdict.passkeys);
+        let passkeys = used.copied().filter(|id| removed.contains(id)).collect();
+        self.record(vec![Event { passkeys, ..event }]);
     }
 
     fn apply_deadlines(

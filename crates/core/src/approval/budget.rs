@@ -66,6 +66,7 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
         | EventKind::ResultReported
         | EventKind::ReasonAdded
         | EventKind::DenialLifted
-        | EventKind::MarkedStale => None,
+        | EventKind::MarkedStale
+        | EventKind::VerdictVoided => None,
     }
 }

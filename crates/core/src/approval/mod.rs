@@ -12,6 +12,7 @@ pub mod quorum;
 pub mod series;
 pub mod stop;
 pub mod transition;
+mod voiding;
 
 #[cfg(test)]
 mod model_tests;

@@ -162,6 +162,7 @@ impl Approval {
             path: Vec::new(),
             groups: groups.to_vec(),
             signature: None,
+            passkeys: Vec::new(),
         };
         let verdicts = [&self.status.verdicts[..], &[verdict]].concat();
         missing(&self.request, &verdicts, people).people < self.missing(people).people

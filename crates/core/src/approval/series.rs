@@ -142,7 +142,8 @@ impl Series {
             | EventKind::Consumed
             | EventKind::ReasonAdded
             | EventKind::DenialLifted
-            | EventKind::MarkedStale => {}
+            | EventKind::MarkedStale
+            | EventKind::VerdictVoided => {}
         }
     }
 

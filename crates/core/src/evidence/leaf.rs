@@ -142,6 +142,9 @@ pub struct Private<'a> {
     /// The actor's reason, where no verdict holds it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<Cow<'a, str>>,
+    /// The passkeys with which a denial was lifted, or whose removal caused the event.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passkeys: Vec<Uuid>,
     /// The principal that consumed the approval.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub consumed_by: Option<Cow<'a, str>>,
@@ -160,10 +163,12 @@ impl Private<'_> {
     /// Whether every field is as `erase` leaves it.
     pub fn is_erased(&self) -> bool {
         let is_erased = |name: &str| name.starts_with(ERASED);
-        let Self { salt, actor, note, consumed_by, consumed_key, verdicts, request } = self;
+        let Self { salt, actor, note, passkeys, consumed_by, consumed_key, verdicts, request } =
+            self;
         let names = [actor, consumed_by].into_iter().flatten();
         salt.is_none()
             && note.is_none()
+            && passkeys.is_empty()
             && consumed_key.is_none()
             && names.into_iter().all(|name| is_erased(name))
             && verdicts.iter().all(|verdict| {
@@ -172,6 +177,7 @@ impl Private<'_> {
                     && verdict.reason.is_empty()
                     && verdict.path.is_empty()
                     && verdict.groups.is_empty()
+                    && verdict.passkeys.is_empty()
                     && verdict.signature.is_none()
             })
             && request.as_ref().is_none_or(|asked| {
@@ -203,6 +209,9 @@ pub struct StoredVerdict<'a> {
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Cow<'a, str>>,
+    /// The passkey of the approver's session, and the one that signed if that is another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passkeys: Vec<Uuid>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Box<Signature>>,
 }
@@ -250,6 +259,8 @@ pub struct PlainLeaf<'a> {
     pub stop_aliases: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub passkeys: Option<Vec<Uuid>>,
     #[serde(serialize_with = "jiff::fmt::serde::timestamp::microsecond::required::serialize")]
     pub event_time: Timestamp,
     pub actor: Option<&'a str>,
@@ -272,6 +283,7 @@ impl<'a> PlainLeaf<'a> {
             Entry::Approval(event) => Self {
                 stop_id: event.approval.stop_id(),
                 note: event.note.as_ref().map(Text::as_str),
+                passkeys: Some(event.passkeys.clone()).filter(|ids| !ids.is_empty()),
                 ..plain(event.kind.as_str(), event.actor.as_ref(), event.time)
             },
             Entry::Workspace(event) => Self {
@@ -290,6 +302,7 @@ impl<'a> PlainLeaf<'a> {
                 stop_aliases: Some(event.aliases.clone()).filter(|aliases| !aliases.is_empty()),
                 requester: event.requester.as_ref().map(OnBehalfOf::as_str),
                 note: Some(event.reason.as_str()),
+                passkeys: Some(event.passkeys.clone()).filter(|ids| !ids.is_empty()),
                 ..plain(event.type_name(), Some(&event.actor), event.time)
             },
         }
@@ -364,6 +377,7 @@ fn private<'a>(event: &'a Event, salt: &Salt) -> Private<'a> {
         salt: Some(Hex(*salt)),
         actor: event.actor.as_ref().map(|actor| actor.as_str().into()),
         note: event.note.as_ref().map(|note| note.as_str().into()),
+        passkeys: event.passkeys.clone(),
         consumed_by: consumption.map(|by| by.by.as_str().into()),
         consumed_key: key
             .filter(|_| event.kind == EventKind::Consumed)
@@ -383,6 +397,7 @@ impl<'a> From<&'a Verdict> for StoredVerdict<'a> {
             verdict_time: verdict.time.as_microsecond(),
             path: verdict.path.iter().map(|workspace| workspace.as_str().into()).collect(),
             groups: verdict.groups.iter().map(|group| Principal::as_str(group).into()).collect(),
+            passkeys: verdict.passkeys.clone(),
             signature: verdict.signature.clone(),
         }
     }

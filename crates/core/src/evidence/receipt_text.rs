@@ -134,6 +134,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(Private {
         consumed_key,
+        passkeys,
         request,
         salt: _,
         actor: _,
@@ -144,6 +145,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
     {
         lines.extend(request.iter().flat_map(operation_details));
         lines.extend(consumed_key.iter().map(|key| format!("idempotency key: {}", quoted(key))));
+        lines.extend(passkeys.iter().map(|id| format!("passkey: {id}")));
     }
     lines.extend(verdict(leaf, private).into_iter().flat_map(verdict_details));
     if *kind == EventKind::Requested {
@@ -254,6 +256,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         approver_alias,
         path,
         groups,
+        passkeys,
         approver: _,
         decision: _,
         reason: _,
@@ -265,6 +268,7 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
         (!path.is_empty()).then(|| format!("as an approver of {path}")),
         (!groups.is_empty()).then(|| format!("as a member of {groups}")),
+        passkeys.first().map(|id| format!("in a session of the passkey {id}")),
     ];
     lines.into_iter().flatten()
 }

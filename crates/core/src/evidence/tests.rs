@@ -93,6 +93,7 @@ fn events() -> Vec<Event> {
         },
         actor: Some(principal(actor)),
         note: None,
+        passkeys: Vec::new(),
         time: at(seconds),
     };
     let requested = event(EventKind::Requested, "tokens:backend", 0, &status);

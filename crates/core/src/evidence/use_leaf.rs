@@ -85,6 +85,7 @@ pub fn texts(
         moved_from: None,
         stop_id: None,
         stop_aliases: None,
+        passkeys: None,
         requester,
         budget_use: Some(used),
         note,

@@ -174,6 +174,9 @@ pub struct Verdict {
     /// The required groups that the approver belongs to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub groups: Vec<Principal>,
+    /// The passkey of the approver's session, and the one that signed if that is another.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub passkeys: Vec<Uuid>,
     /// Set if the approver confirmed it with a passkey.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signature: Option<Box<Signature>>,

@@ -4,6 +4,7 @@ use approval_api::names::{Principal, Text, WorkspaceId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
+use uuid::Uuid;
 
 use super::{
     approval::{Approval, Verdict},
@@ -81,6 +82,8 @@ event_kinds! {
         "Denial lifted", "lifted the denial";
     MarkedStale: [Pending] -> Pending,
         "Now stale", "marked it as stale and voided its verdicts, because another operation ran";
+    VerdictVoided: [Pending] -> Pending,
+        "Approval needed again", "voided a verdict";
 }
 
 impl EventKind {
@@ -108,7 +111,8 @@ impl EventKind {
             | Self::Cancelled
             | Self::ResultReported
             | Self::DenialLifted
-            | Self::MarkedStale => true,
+            | Self::MarkedStale
+            | Self::VerdictVoided => true,
         }
     }
 }
@@ -125,6 +129,8 @@ pub struct Event {
     pub actor: Option<Principal>,
     /// The actor's reason, if no verdict holds it.
     pub note: Option<Text>,
+    /// The passkeys with which a denial was lifted, or whose removal caused the event.
+    pub passkeys: Vec<Uuid>,
     pub time: Timestamp,
 }
 
@@ -150,7 +156,8 @@ impl Event {
             | EventKind::ResultReported
             | EventKind::ReasonAdded
             | EventKind::DenialLifted
-            | EventKind::MarkedStale => None,
+            | EventKind::MarkedStale
+            | EventKind::VerdictVoided => None,
         }
     }
 

@@ -41,6 +41,8 @@ pub struct StopEvent {
     pub resumes: bool,
     /// The principal that did it.
     pub actor: Principal,
+    /// The passkeys with which the actor resumed it.
+    pub passkeys: Vec<Uuid>,
     pub time: Timestamp,
 }
 
@@ -74,6 +76,7 @@ impl Stop {
             reason: self.reason.clone(),
             resumes: false,
             actor: self.stopped_by.clone(),
+            passkeys: Vec::new(),
             time: self.stop_time,
         }
     }

@@ -131,6 +131,7 @@ impl Approval {
                 path: Vec::new(),
                 groups: Vec::new(),
                 signature: None,
+                passkeys: Vec::new(),
             });
         }
         approval

@@ -198,6 +198,7 @@ impl Access {
             may_approve,
             login_time,
             no_groups,
+            passkeys: Vec::new(),
             grants,
             policy,
             commits,
@@ -230,6 +231,8 @@ pub struct Caller {
     pub login_time: Option<Timestamp>,
     /// Why its token names no groups.
     pub no_groups: Option<String>,
+    /// On the inbox page: the passkey of its session, and another that has confirmed its call.
+    pub passkeys: Vec<uuid::Uuid>,
     /// The grants that permit its call.
     pub grants: &'static [Grant],
     /// The policy that gives it roles.
@@ -287,7 +290,7 @@ impl Caller {
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
         let renewed = access.caller(self.credential.clone(), identity, self.grants);
-        let renewed = Self { call: self.call.clone(), ..renewed };
+        let renewed = Self { call: self.call.clone(), passkeys: self.passkeys.clone(), ..renewed };
         if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
     }
 
@@ -349,6 +352,7 @@ impl Caller {
             groups,
             allow_retry,
             signature,
+            passkeys: self.passkeys.clone(),
         }
     }
 

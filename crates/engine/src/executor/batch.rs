@@ -209,6 +209,7 @@ async fn begin(
             .map(|(index, _)| index)
             .collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
+        passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };
     loop {
         match store.lock_and_read(&subjects, locks).await {

@@ -123,6 +123,14 @@ impl Job {
         }
     }
 
+    /// The passkeys that the command depends on.
+    pub(super) fn passkeys(&self) -> &[Uuid] {
+        match &self.task {
+            Task::Command(_, command, _) => command.passkeys(),
+            Task::Require(..) | Task::Deadlines(..) => &[],
+        }
+    }
+
     /// Whether it denies an approval.
     pub(super) fn denies(&self) -> bool {
         matches!(&self.task, Task::Command(_, Command::Decide { decision: Decision::Deny, .. }, _))

@@ -37,6 +37,7 @@ mod in_doubt;
 mod job;
 mod log_lengths;
 mod queue;
+mod removed_passkeys;
 mod seen_operations;
 
 use job::{Effect, Job, Reply, Task, abandoned};

@@ -44,7 +44,7 @@ macro_rules! erased_verdicts {
 const ERASE_EVENTS: &str = concat!(
     "-- erase_events(): the hashes of the private parts stay
 UPDATE approval_authority.events AS e
-SET salt = NULL, private_hash = n.private_hash, note = NULL,
+SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL,
     actor = CASE WHEN e.actor IS NOT NULL THEN 'erased:erased' END,
     consumed_by = CASE WHEN e.consumed_by IS NOT NULL THEN 'erased:erased' END,
     verdicts = ",

@@ -81,8 +81,8 @@ JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q
 );
 
 const APPROVED_BY: &str =
-    "-- approved_by(): a chunk of the open approvals, and which of them rest on some principals
-SELECT o.approval_id, a.state = 'APPROVED' AND a.verdicts @> ANY($4::jsonb[]) FROM (
+    "-- approved_by(): a chunk of the open approvals, and which of them have certain verdicts
+SELECT o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
 ) AS o
@@ -131,13 +131,22 @@ impl Store {
     ) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
         let verdict = |approver| json!([{ "approver": approver, "decision": Decision::Approve }]);
         let verdicts: Vec<Value> = principals.iter().map(verdict).collect();
+        self.open_with_verdict(&verdicts, &["APPROVED"]).await
+    }
+
+    /// The open approvals in one of `states` whose verdicts contain one of the JSON patterns.
+    pub(crate) async fn open_with_verdict(
+        &self,
+        verdicts: &[Value],
+        states: &[&str],
+    ) -> Result<Vec<ApprovalKey>, StoreError> {
         let mut approved = Vec::new();
         for namespace in self.namespaces().await? {
             let (mut last, mut is_complete) = (Uuid::nil(), false);
             while !is_complete {
                 let lease = self.reading_connection().await?;
-                let parameters: [&(dyn ToSql + Sync); 4] =
-                    [&namespace.as_str(), &last, &CHUNK_SIZE, &verdicts];
+                let parameters: [&(dyn ToSql + Sync); 5] =
+                    [&namespace.as_str(), &last, &CHUNK_SIZE, &verdicts, &states];
                 let rows = lease.rows(APPROVED_BY, &parameters).await?;
                 for row in &rows {
                     let mut columns = Columns::of(row);

@@ -13,6 +13,7 @@ use approval_core::approval::{
     series::SeriesKey,
 };
 use tokio_postgres::Statement;
+use uuid::Uuid;
 
 use self::related::Relation;
 use super::{
@@ -23,7 +24,7 @@ use super::{
         self,
         append::{APPEND, NewEvents},
     },
-    stops,
+    removed_passkeys, stops,
 };
 
 pub(super) mod budgets;
@@ -59,6 +60,8 @@ pub struct Subjects<'a> {
     pub using: BTreeSet<usize>,
     /// The approvals that their lookups have found.
     pub found: BTreeSet<ApprovalKey>,
+    /// The passkeys that the commands depend on.
+    pub passkeys: Vec<Uuid>,
 }
 
 impl Subjects<'_> {
@@ -85,6 +88,13 @@ impl Subjects<'_> {
             }
         }
         related::find(tx, relations).await
+    }
+
+    /// The passkeys of the commands, and of the verdicts of some approvals.
+    fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, Approval>) -> Vec<Uuid> {
+        let open = approvals.values().filter(|approval| approval.state().is_open());
+        let verdicts = open.flat_map(|approval| &approval.status.verdicts);
+        verdicts.flat_map(|verdict| &verdict.passkeys).chain(&self.passkeys).copied().collect()
     }
 
     /// The series of the calls and of some approvals, each with the operation's denial hash.
@@ -165,6 +175,8 @@ impl Store {
             let BatchReads { snapshot, inputs, paths, .. } = &mut found;
             *paths = due::paths(&tx, &subjects.with_path).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
+            snapshot.removed_passkeys =
+                removed_passkeys::among(&tx, subjects.passkeys(&snapshot.approvals)).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
             lookup::add_other_spellings(&tx, &subjects.calls, inputs).await?;
             stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
@@ -219,8 +231,13 @@ impl Store {
         };
         let (calls, using) = (subjects.calls.len(), &subjects.using);
         let inputs = lookup::inputs(&looked_up, stops, counts, calls, using)?;
-        let mut snapshot =
-            Snapshot { approvals, series: BTreeMap::new(), stops: BTreeMap::new(), now };
+        let mut snapshot = Snapshot {
+            approvals,
+            series: BTreeMap::new(),
+            stops: BTreeMap::new(),
+            removed_passkeys: BTreeSet::new(),
+            now,
+        };
         if is_stopped {
             let withdrawn = subjects.withdrawn.iter().filter_map(|key| snapshot.approvals.get(key));
             let withdrawn: Vec<&Approval> = withdrawn.collect();

@@ -17,13 +17,14 @@ use tokio_postgres::{
     Row,
     types::{FromSql, Json, Type, accepts},
 };
+use uuid::Uuid;
 
 use crate::{StoreError, approvals::columns, client::rows::Columns};
 
 /// The events of the approvals in a range of ids.
 pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
 SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
-    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.event_time, e.stale_time, e.stop_id, e.batch_id
+    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.stop_id, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
 ORDER BY e.namespace, e.approval_id, e.version";
@@ -31,7 +32,7 @@ ORDER BY e.namespace, e.approval_id, e.version";
 /// The columns of `events AS e` that `plain_event` reads.
 macro_rules! plain_columns {
     () => {
-        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.event_time, e.actor, e.batch_id,
+        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
     e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
         e.stale_time)"
@@ -120,6 +121,8 @@ struct JsonVerdict<'a> {
     path: Vec<Cow<'a, str>>,
     #[serde(borrow, default)]
     groups: Vec<Cow<'a, str>>,
+    #[serde(default)]
+    passkeys: Vec<Uuid>,
     signature: Option<Box<Signature>>,
 }
 
@@ -133,6 +136,7 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
             verdict_time: verdict.time.as_microsecond(),
             path: verdict.path,
             groups: verdict.groups,
+            passkeys: verdict.passkeys,
             signature: verdict.signature,
         }
     }
@@ -169,6 +173,7 @@ pub(crate) fn event<'a>(
     let cooldown_end = optional_time(columns)?;
     let result = columns.optional_name(str::parse::<OperationResult>)?;
     let (actor, note) = (optional_text(columns)?, optional_text(columns)?);
+    let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
     let event_time = time(columns)?;
     let first = approval.filter(|_| r#type == EventKind::Requested);
     let leaf = Leaf {
@@ -194,6 +199,7 @@ pub(crate) fn event<'a>(
         salt: salt.map(Hex),
         actor,
         note,
+        passkeys: passkeys.map(|Json(ids)| ids).unwrap_or_default(),
         consumed_by,
         consumed_key: approval
             .filter(|_| r#type == EventKind::Consumed)
@@ -220,6 +226,7 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         budget_use: columns.next::<Option<Json<_>>>()?.map(|Json(used)| used),
         stop_aliases: columns.next::<Option<Json<_>>>()?.map(|Json(aliases)| aliases),
         note: columns.next()?,
+        passkeys: columns.next::<Option<Json<_>>>()?.map(|Json(ids)| ids),
         event_time: columns.next()?,
         actor: columns.next()?,
         batch_id: columns.next()?,

@@ -89,7 +89,7 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 const EVENTS_AFTER: &str = concat!(
     "-- events_after(): a page of the log
 SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, ",
+    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, ",
     columns::request!("a."),
     ", ",
     columns::status_after_event!(),
@@ -255,6 +255,8 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
     let budget_use: Option<Json<_>> = columns.next()?;
     let aliases: Option<Json<_>> = columns.next()?;
+    let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
+    let passkeys = passkeys.map(|Json(ids)| ids).unwrap_or_default();
     let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::resumes(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
@@ -270,6 +272,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 reason,
                 resumes,
                 actor,
+                passkeys,
                 time,
             })
         }
@@ -295,7 +298,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
         (None, None) => {
             let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
             let approval = approval_with_last_run(&mut columns)?;
-            Entry::Approval(Event { kind, workspace_id, approval, actor, note, time })
+            Entry::Approval(Event { kind, workspace_id, approval, actor, note, passkeys, time })
         }
     };
     let path = [entry.workspace_id().clone()].into();

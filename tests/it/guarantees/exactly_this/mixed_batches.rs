@@ -51,6 +51,7 @@ async fn decide(
         groups: Vec::new(),
         allow_retry: false,
         signature: None,
+        passkeys: Vec::new(),
     };
     service.executor.command(&namespace(number), id, verdict, CommitRights::default()).await
 }

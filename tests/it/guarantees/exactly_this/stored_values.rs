@@ -68,6 +68,7 @@ async fn an_approval_is_read_as_it_was_written() {
             allow_retry: false,
             groups: Vec::new(),
             signature: None,
+            passkeys: Vec::new(),
         };
         let rights = CommitRights::default();
         let approved = service.executor.command(&namespace, pending.id(), verdict, rights).await;

@@ -193,7 +193,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
     let stop = service.store.stop(everything, &[]).await.expect("stopped");
     let refused = service.require(call()).await;
     assert!(matches!(refused, Err(Error::Stopped { .. })), "{refused:?}");
-    service.store.resume(&stop, &principal("alice"), Text::empty()).await.expect("lifted");
+    service.store.resume(&stop, &principal("alice"), &[], Text::empty()).await.expect("lifted");
     let named = Require { consumes: Consumes::Only(id), ..call() };
     let refused = service.require(named).await;
     assert!(refused.is_err(), "{refused:?}");

@@ -56,7 +56,8 @@ impl HistoryBuilder {
             | EventKind::Escalated
             | EventKind::Reviewed
             | EventKind::ReasonAdded
-            | EventKind::MarkedStale => State::Pending,
+            | EventKind::MarkedStale
+            | EventKind::VerdictVoided => State::Pending,
             EventKind::Approved => State::Approved,
             EventKind::Denied | EventKind::DenialLifted => State::Denied,
             EventKind::Consumed | EventKind::ResultReported => State::Consumed,

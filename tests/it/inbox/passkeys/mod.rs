@@ -2,6 +2,7 @@
 
 mod confirmations;
 mod invitations;
+mod removal;
 mod signatures;
 mod signing_in;
 

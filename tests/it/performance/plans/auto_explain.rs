@@ -8,7 +8,7 @@ use tokio::sync::{Mutex, MutexGuard};
 use crate::database::Database;
 
 /// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
-/// Or they are of `audit`, which reads everything, and of `erase`.
+/// Or they are of `audit`, which reads everything, of `erase` and of `passkeys remove`.
 pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "applied",
     "check_server",
@@ -32,6 +32,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "namespaces",
     "new_epoch",
     "open_approvals",
+    "passkey_effects",
     "ping",
     "record_restore",
     "release_budgets",

@@ -15,7 +15,13 @@ use approval_core::{
         routes::observe::{Count, FieldNames, Group, Outcome},
     },
 };
-use approval_store::{Store, endpoints::LEASE, passkeys::PasskeyUse, sessions::Session};
+use approval_store::{
+    Store,
+    batch::{Locks, Subjects},
+    endpoints::LEASE,
+    passkeys::PasskeyUse,
+    sessions::Session,
+};
 
 use super::proofs::proofs;
 use crate::{
@@ -227,6 +233,11 @@ async fn passkeys(database: &Database) {
     };
     store.use_passkey(&used).await.expect("used");
     owner.remove_passkeys(&[id]).await.expect("removed");
+    let namespaces = [Namespace::default_namespace()].into();
+    let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
+    let (tx, found) = store.lock_and_read(&subjects, Locks::Awaited).await.expect("locked");
+    assert!(found.snapshot.removed_passkeys.contains(&id));
+    tx.rollback().await.expect("rolled back");
     owner.end_restored_logins().await.expect("ended");
 }
 

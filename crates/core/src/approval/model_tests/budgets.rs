@@ -91,6 +91,7 @@ impl RefundState {
                     allow_retry: false,
                     groups: Vec::new(),
                     signature: None,
+                    passkeys: Vec::new(),
                 };
                 self.world.apply(count - 1, &verdict);
             }

@@ -180,6 +180,7 @@ impl System {
             allow_retry: matches!(call, DenyAndAllowRetry(_)),
             groups: Vec::new(),
             signature: None,
+            passkeys: Vec::new(),
         };
         let (on, command) = match call {
             Deploy(..) | Deadlines(_) => return None,
@@ -187,7 +188,7 @@ impl System {
                 (on, decide(by, Decision::Approve, self.view(missed).map(|(_, time)| time)))
             }
             Deny(on) | DenyAndAllowRetry(on) => (on, decide("alice", Decision::Deny, None)),
-            Lift(on) => (on, Command::LiftDenial { approver: alice, reason }),
+            Lift(on) => (on, Command::LiftDenial { approver: alice, reason, passkeys: Vec::new() }),
             Revoke(on) => (on, Command::Revoke { approver: alice.principal, reason }),
             Withdraw(on) => {
                 (on, Command::Withdraw { requester: example_principal("backend"), reason })

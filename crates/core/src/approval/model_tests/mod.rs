@@ -29,6 +29,7 @@ mod budgets;
 mod examples;
 mod interactions;
 mod observer;
+mod stolen_passkeys;
 #[cfg(test)]
 mod world;
 
@@ -250,6 +251,7 @@ impl Model for Approvals {
                     allow_retry: false,
                     groups,
                     signature: None,
+                    passkeys: Vec::new(),
                 };
                 let decided = after.world.apply(on, &verdict);
                 if let (Ok(approval), Decision::Approve) = (decided.answer, decision) {

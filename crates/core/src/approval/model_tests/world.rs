@@ -1,7 +1,7 @@
 //! A namespace in memory, for tests. It stands in for the store: it reads the inputs of a batch and
 //! writes its changes. The rules are the real ones, in [`batch::decide`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
@@ -30,6 +30,7 @@ pub(super) struct World {
     pub(super) uses: Vec<BudgetUseEvent>,
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
+    pub(super) removed_passkeys: BTreeSet<Uuid>,
 }
 
 /// A command. Approvals are named by their index in [`World::approvals`].
@@ -48,6 +49,7 @@ impl World {
             uses: Vec::new(),
             blocks: BTreeMap::new(),
             series: BTreeMap::new(),
+            removed_passkeys: BTreeSet::new(),
         }
     }
 
@@ -91,6 +93,7 @@ impl World {
             approvals: approvals.collect(),
             series: self.series.clone(),
             stops: stops.collect(),
+            removed_passkeys: self.removed_passkeys.clone(),
             now: self.now,
         };
         let (answers, changes) = batch::decide(snapshot, steps.collect());

@@ -6,6 +6,7 @@ use approval_api::{
     names::{Principal, Text, WorkspaceId},
 };
 use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
 
 use super::{
     Approval, ApprovalStatus, Closing, Decision, Event, EventKind, OperationResult, State, Verdict,
@@ -34,6 +35,8 @@ pub enum Command {
         /// Denies without a cooldown, so the operation can be requested again immediately. Only
         /// someone who could approve may set this. Ignored when approving.
         allow_retry: bool,
+        /// As in [`Verdict::passkeys`].
+        passkeys: Vec<Uuid>,
         /// The caller has verified it.
         signature: Option<Box<Signature>>,
     },
@@ -42,7 +45,7 @@ pub enum Command {
     /// An approver revokes an unused approval.
     Revoke { approver: Principal, reason: Text },
     /// An approver lifts a denial's cooldown, so that the operation can be requested again.
-    LiftDenial { approver: Actor, reason: Text },
+    LiftDenial { approver: Actor, reason: Text, passkeys: Vec<Uuid> },
     /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
     Report {
         /// The consumer, or an approver of the action.
@@ -52,11 +55,23 @@ pub enum Command {
     },
     /// Cancels an open approval.
     Cancel(CancelCause),
-    /// Counts the verdicts again, because the policy has changed.
+    /// Counts the verdicts again, because the policy has changed or a passkey was removed.
     Recount,
 }
 
 impl Command {
+    /// The passkeys that it depends on. It is refused if one was removed.
+    pub fn passkeys(&self) -> &[Uuid] {
+        match self {
+            Self::Decide { passkeys, .. } | Self::LiftDenial { passkeys, .. } => passkeys,
+            Self::Withdraw { .. }
+            | Self::Revoke { .. }
+            | Self::Report { .. }
+            | Self::Cancel(_)
+            | Self::Recount => &[],
+        }
+    }
+
     /// Whether it needs the confirmation that the policy requires for a decision.
     pub fn needs_confirmation(&self) -> bool {
         match self {
@@ -124,6 +139,7 @@ pub fn apply(
             last_run,
             groups,
             allow_retry,
+            passkeys,
             signature,
         } => {
             let Actor { principal, alias } = approver.clone();
@@ -144,14 +160,16 @@ pub fn apply(
                 time: now,
                 path: path.to_vec(),
                 groups: needed.filter(|group| shown.contains(group)).cloned().collect(),
+                passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
             decide(approval, verdict, *request_hash, *last_run, *allow_retry, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
         Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
-        Command::LiftDenial { approver, reason } => {
-            lift_denial(approval, approver, reason, people, now)
+        Command::LiftDenial { approver, reason, passkeys } => {
+            let lifted = lift_denial(approval, approver, reason, people, now);
+            lifted.map(|event| event.map(|event| Event { passkeys: passkeys.clone(), ..event }))
         }
         Command::Report { reporter, result, detail } => {
             report(approval, reporter, *result, detail, now)
@@ -443,6 +461,7 @@ pub(super) fn change(
         approval: after,
         actor: actor.cloned(),
         note: None,
+        passkeys: Vec::new(),
         time: now,
     }
 }

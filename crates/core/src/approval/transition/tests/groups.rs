@@ -14,6 +14,7 @@ fn approve_in(login: &str, groups: &[&str]) -> Command {
         allow_retry: false,
         groups: groups.iter().map(|group| principal(group)).collect(),
         signature: None,
+        passkeys: Vec::new(),
     }
 }
 

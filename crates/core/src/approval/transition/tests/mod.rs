@@ -28,6 +28,7 @@ fn decide(approver: &str, decision: Decision) -> Command {
         allow_retry: false,
         groups: Vec::new(),
         signature: None,
+        passkeys: Vec::new(),
     }
 }
 
@@ -74,7 +75,11 @@ fn on_behalf_of(name: &str) -> Approval {
 }
 
 fn lift(approver: &str) -> Command {
-    Command::LiftDenial { approver: Actor::example(approver), reason: text("A mistake") }
+    Command::LiftDenial {
+        approver: Actor::example(approver),
+        reason: text("A mistake"),
+        passkeys: Vec::new(),
+    }
 }
 
 #[test]
@@ -204,6 +209,7 @@ fn nobody_approves_with_two_logins() {
         allow_retry: false,
         groups: Vec::new(),
         signature: None,
+        passkeys: Vec::new(),
     };
     let other_login = login("corp:Alice@corp.example", Decision::Approve);
     let own = requiring(2).with_request(|request| {
@@ -240,6 +246,7 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         allow_retry: false,
         groups: Vec::new(),
         signature: None,
+        passkeys: Vec::new(),
     };
     let reviewed = after_all(requiring(2), &[approve(email("a1"))]);
     assert_eq!(after_all(reviewed.clone(), &[approve(email("a2"))]).state(), State::Pending);
@@ -300,6 +307,7 @@ fn a_verdict_on_another_request_is_refused() {
         allow_retry: false,
         groups: Vec::new(),
         signature: None,
+        passkeys: Vec::new(),
     };
     let approval = Approval::example();
     let other = RequestHash::from_bytes(&[7; 32]).unwrap();
