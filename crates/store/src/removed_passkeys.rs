@@ -29,8 +29,8 @@ ORDER BY e.event_time DESC, e.revision DESC";
 #[derive(Clone, Debug)]
 pub struct PasskeyEffect {
     pub namespace: Namespace,
-    /// A verdict was voided, an approval was revoked or consumed, a denial was lifted, or a stop was
-    /// resumed. Or an approval was approved, and is still open.
+    /// A verdict was voided, an approval was revoked or consumed, a denial was lifted, or a stop
+    /// was resumed. `Approved`: the approval is unused, and has its quorum without the passkey.
     pub kind: EntryKind,
     /// The approval or the stop.
     pub id: Uuid,

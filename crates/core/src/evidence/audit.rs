@@ -212,6 +212,7 @@ impl Audit {
             (Some(approval), Some(first)) => {
                 self.tables.add_approval(approval, first.revision);
                 self.replay(approval, events);
+                let events = events.iter().map(|one| (one.revision, &one.leaf, &one.private));
                 self.verdicts.check(approval, events, &mut self.counts);
             }
         }

@@ -11,7 +11,11 @@ use super::{
 };
 use crate::{
     approval::{Approval, Operation},
-    evidence::{VerifyError, audit::StoredEvent, counts::Counts},
+    evidence::{
+        VerifyError,
+        counts::Counts,
+        leaf::{Leaf, Private},
+    },
 };
 
 /// How many forged verdicts an audit names. It counts the others.
@@ -63,11 +67,11 @@ impl VerdictAudit {
         self.forged.extend(part.forged);
     }
 
-    /// Checks the verdicts in all events of an approval, oldest first.
-    pub(in crate::evidence) fn check(
+    /// Checks the verdicts in all events of an approval, oldest first, each with its revision.
+    pub(in crate::evidence) fn check<'a>(
         &mut self,
         approval: &Approval,
-        events: &[StoredEvent<'_>],
+        events: impl Iterator<Item = (u64, &'a Leaf<'a>, &'a Private<'a>)> + Clone,
         counts: &mut Counts,
     ) {
         let Operation { workspace_id, action, context, request_hash, .. } =
@@ -75,14 +79,14 @@ impl VerdictAudit {
         // Only the row says that it was erased: the service's login can write an event that looks
         // erased, but no call finds an approval without a hash.
         let is_erased = *request_hash.as_bytes() == [0; 32];
-        let first = events.iter().find(|event| !event.private.verdicts.is_empty());
-        let Some(first) = first.filter(|_| !is_erased) else { return };
+        let first = events.clone().find(|(_, _, private)| !private.verdicts.is_empty());
+        let Some((first, ..)) = first.filter(|_| !is_erased) else { return };
         let id = approval.id();
         // The gate finds an approval by its hash, so a forger could name an action without
         // `confirm` beside the hash of one with it.
         if RequestHash::of(workspace_id, action, context) != *request_hash {
             let why = format!("the request_hash of approval {id} is not that of its operation");
-            return self.forged.push((first.revision, why));
+            return self.forged.push((first, why));
         }
         let subject = Subject {
             namespace: approval.request.namespace.as_str(),
@@ -91,7 +95,7 @@ impl VerdictAudit {
         };
         let requirements = &*self.requirements;
         let mut verdicts = Verdicts::new(Some(subject), Some(&requirements.passkeys));
-        for StoredEvent { revision, leaf, private, .. } in events {
+        for (revision, leaf, private) in events {
             for NewVerdict { verdict, time, proof } in verdicts.add(leaf, private) {
                 let why = match proof {
                     Err(VerifyError::Altered(why) | VerifyError::CannotVerify(why)) => why,
@@ -109,7 +113,7 @@ impl VerdictAudit {
                     }
                 };
                 self.forged
-                    .push((*revision, format!("revision {revision} of approval {id}: {why}")));
+                    .push((revision, format!("revision {revision} of approval {id}: {why}")));
             }
         }
     }
