@@ -1,4 +1,4 @@
-# Envoy in front of a backend. It asks the approval authority about every request.
+# Envoy in front of an HTTP backend and etcd. It asks the approval authority about every request.
 static_resources:
   listeners:
   - address: { socket_address: { address: 127.0.0.1, port_value: 10000 } }
@@ -34,6 +34,19 @@ static_resources:
             - name: all
               domains: ["*"]
               routes:
+              # A stream cannot wait for its body. The authority gets none here, so it refuses gated methods.
+              - match: { prefix: /etcdserverpb.Watch/, grpc: {} }
+                route: { cluster: etcd, timeout: 0s }
+                typed_per_filter_config:
+                  envoy.filters.http.ext_authz:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+                    check_settings: { context_extensions: { backend: etcd }, disable_request_body_buffering: true }
+              - match: { prefix: /etcdserverpb., grpc: {} }
+                route: { cluster: etcd, timeout: 0s }
+                typed_per_filter_config:
+                  envoy.filters.http.ext_authz:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+                    check_settings: { context_extensions: { backend: etcd } }
               - match: { prefix: / }
                 # No retries: the filter would not be asked about them.
                 # No timeout: after Envoy's default of 15 s, the client gets 504 while an approved call still runs.
@@ -55,3 +68,13 @@ static_resources:
       endpoints:
       - lb_endpoints:
         - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 50051 } } }
+  - name: etcd
+    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http2_protocol_options: {} }
+    load_assignment:
+      cluster_name: etcd
+      endpoints:
+      - lb_endpoints:
+        - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 2379 } } }

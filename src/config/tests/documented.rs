@@ -69,9 +69,18 @@ fn every_key_is_documented() {
     }
 }
 
+/// Whatever descriptors a policy names, it gets those of the Envoy example.
+fn parse_policy(text: &str) -> Result<policy::Policy, Vec<FileError>> {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy");
+    policy::file::parse_with(text, &|_: &str| {
+        let set = protox::compile(["etcd.proto"], [&example]).expect("a valid proto");
+        Ok(prost::Message::encode_to_vec(&set))
+    })
+}
+
 /// The warnings of `policy check`, if `text` is a policy.
 fn warnings(text: &str) -> Vec<FileError> {
-    let policy = policy::file::parse(text).ok();
+    let policy = parse_policy(text).ok();
     policy.map(|policy| policy::file::warnings(text, &policy, |_| false)).unwrap_or_default()
 }
 
@@ -102,7 +111,7 @@ fn every_example_is_valid() {
             let (text, _) = text.split_once("```").expect("its end");
             let errors = [
                 read(text, &[]).err(),
-                policy::file::parse(text).err().map(join_errors),
+                parse_policy(text).err().map(join_errors),
                 Tokens::parse(text).err().map(join_errors),
             ];
             let valid = errors.iter().any(Option::is_none);

@@ -218,3 +218,18 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let is_key = |name: &str| name.starts_with("outside/") && name.ends_with("/redaction-key");
     assert!(listed.lines().any(is_key), "{listed}");
 }
+
+#[tokio::test]
+async fn descriptors_of_the_policy_are_saved_and_restored() {
+    let site = Installation::new(&[]).await;
+    let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";
+    fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).expect("written");
+    let (file, descriptors) = (site.dir.join("etcd.binpb"), crate::grpc::etcd_descriptors());
+    fs::write(&file, &descriptors).expect("written");
+    site.succeeds(&["migrate"]).await;
+    site.succeeds(&["backup", ARCHIVE]).await;
+    fs::remove_file(&file).expect("removed");
+    fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
+    site.succeeds(&["restore", ARCHIVE]).await;
+    assert_eq!(fs::read(file).expect("restored"), descriptors);
+}
