@@ -91,6 +91,12 @@ impl Style {
     }
 }
 
+/// An approval as a message may show it.
+fn summary(approval: &approval::Approval, policy: &Policy) -> Approval {
+    let title = policy.message_title(&approval.request.operation);
+    Approval { title, ..convert::summary(approval, policy) }
+}
+
 impl Notice {
     /// The notice for an event. `earlier` is the last approved request for the same workspace and
     /// action. `breadcrumbs` has the names of the workspace and its ancestors, from the root.
@@ -102,7 +108,7 @@ impl Notice {
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
-        let approval = convert::summary(&event.approval, policy);
+        let approval = summary(&event.approval, policy);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
         // Until it is decided, the requester's reason matters.
         let (by, why) = match approval.state() {
@@ -158,7 +164,7 @@ impl Notice {
 
     /// A short notice for the approvers that a request was decided or closed.
     pub(super) fn of_decision(event: &Event, policy: &Policy) -> Self {
-        let approval = convert::summary(&event.approval, policy);
+        let approval = summary(&event.approval, policy);
         let by = event.actor.as_ref().map_or("", Principal::as_str);
         Self {
             heading: format!("{}: {}", heading(event), escape(&approval.title)),

@@ -4,6 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::{names::BackendName, proto};
 use approval_core::{
+    approval::{Operation, State},
     error::Error,
     policy::{
         Policy,
@@ -12,10 +13,14 @@ use approval_core::{
     },
 };
 use approval_engine::auth::Caller;
+use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;
 
 use super::ApprovalService;
 use crate::proto::{convert, fields::FieldParser};
+
+/// How many of the latest denials keep their requests from being suggested for an `allow` route.
+const MAX_DENIALS: usize = 1_000;
 
 impl ApprovalService {
     pub(super) async fn traffic_report(
@@ -46,8 +51,12 @@ impl ApprovalService {
                 stored.push((index, counts));
             }
         }
+        let filter = Filter { states: vec![State::Denied], ..Filter::default() };
+        let denied = store.approvals(&namespace, &filter, None, MAX_DENIALS).await?.approvals;
+        let denied: Vec<Operation> =
+            denied.iter().map(|approval| approval.request.operation.clone()).collect();
         // Trying the suggestions against a large policy takes a while.
-        let backends = tokio::task::spawn_blocking(move || reports(&policy, stored)).await;
+        let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
         caller.check_again()?;
         Ok(proto::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
     }
@@ -64,11 +73,12 @@ fn since(max_age: Option<prost_types::Duration>) -> Result<Timestamp, String> {
 fn reports(
     policy: &Policy,
     stored: Vec<(usize, Vec<(Group, Count)>)>,
+    denied: &[Operation],
 ) -> Vec<proto::BackendTraffic> {
     let all: Vec<&Backend> = policy.backends().iter().collect();
     let backends: Vec<&Backend> = stored.iter().map(|(index, _)| all[*index]).collect();
     let counts = stored.into_iter().map(|(_, counts)| counts);
-    let reports = observe::reports(policy, backends.iter().copied().zip(counts).collect());
+    let reports = observe::reports(policy, backends.iter().copied().zip(counts).collect(), denied);
     backends.into_iter().zip(reports).map(|(backend, report)| traffic(backend, report)).collect()
 }
 
@@ -82,6 +92,7 @@ fn traffic(backend: &Backend, report: Report) -> proto::BackendTraffic {
         request_count: int64(report.requests),
         ungrouped_count: int64(report.ungrouped_requests),
         refusals: report.refusals.into_iter().map(group).collect(),
+        held: report.held.into_iter().map(group).collect(),
         actions: report.actions.into_iter().map(action).collect(),
         wildcard_writes: without_advice(report.wildcard_writes),
         unmatched_routes: report.unmatched,

@@ -11,7 +11,7 @@ use super::{
     output::{self, Output, describe::after, times},
 };
 
-/// Maximum number of unmatched routes to print. A drafted policy has hundreds.
+/// Maximum number of unmatched routes to print.
 const MAX_UNMATCHED_LINES: usize = 20;
 
 #[derive(Args)]
@@ -103,6 +103,14 @@ fn describe(backend: &BackendTraffic) -> String {
         false => "Refusals",
     };
     text += &section(heading, backend.refusals.iter().map(refusal));
+    let held = if backend.observed { "Would be held" } else { "Held" };
+    let held = match backend.held.iter().any(|group| !group.suggested_toml.is_empty()) {
+        true => {
+            format!("{held}. Their sender chose these paths, so uncomment only harmless routes")
+        }
+        false => held.to_owned(),
+    };
+    text += &section(&held, backend.held.iter().map(held_request));
     let asks = if backend.observed { "would have asked" } else { "asked" };
     text += &section(
         &format!("How often each action {asks} people"),
@@ -134,6 +142,14 @@ fn refusal(group: &RequestGroup) -> String {
     }
     text.extend(group.suggested_toml.lines().map(|line| format!("{}\n", Sentence(line))));
     text
+}
+
+fn held_request(group: &RequestGroup) -> String {
+    let advice = after(". ", &group.advice);
+    let heading = comment(&format!("{}: {}{advice}", request(group), frequency(group)));
+    // The route stays a comment, whatever the server sends.
+    let route = group.suggested_toml.lines().map(|line| comment(line.trim_start_matches("# ")));
+    format!("\n{heading}{}", route.collect::<String>())
 }
 
 fn action(action: &ActionTraffic) -> String {
@@ -192,6 +208,7 @@ mod tests {
         };
         let text = describe(&BackendTraffic {
             refusals: vec![group.clone()],
+            held: vec![RequestGroup { suggested_toml: hostile(), ..group.clone() }],
             wildcard_writes: vec![group],
             actions: vec![ActionTraffic { action: hostile(), ..Default::default() }],
             ..Default::default()

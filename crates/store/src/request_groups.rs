@@ -39,7 +39,7 @@ const EVICT: &str = "-- evict_request_groups()
 DELETE FROM approval_authority.request_groups AS g
 WHERE g.namespace = $1 AND g.backend = $2 AND g.key = ANY (ARRAY(
     SELECT o.key FROM approval_authority.request_groups AS o WHERE o.namespace = $1 AND o.backend = $2 AND o.method <> ''
-    ORDER BY o.action = '', o.last_time DESC, o.key OFFSET $3))
+    ORDER BY o.action = '' OR o.target <> '', o.last_time DESC, o.key OFFSET $3))
 RETURNING g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count, g.first_time, g.last_time";
 
 const LIST: &str = "-- request_groups()

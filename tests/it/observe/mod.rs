@@ -147,7 +147,7 @@ pub async fn traffic(viewer: &Caller) -> BackendTraffic {
 
 /// `COUNT OUTCOME` for each group that is not a wildcard write, with the rule of a refusal.
 pub fn outcomes(traffic: &BackendTraffic) -> Vec<String> {
-    let groups = traffic.refusals.iter().chain(&traffic.other_groups);
+    let groups = traffic.refusals.iter().chain(&traffic.held).chain(&traffic.other_groups);
     let lines = groups.map(|one| format!("{} {} {}", one.request_count, one.outcome, one.rule));
     let mut lines: Vec<String> = lines.map(|line| line.trim().to_owned()).collect();
     lines.sort();

@@ -158,7 +158,7 @@ fn backend(backend: &Backend) -> String {
 fn requests(routes: &Routes) -> String {
     let mut table =
         Table::new(["REQUEST", "ACTION", "NAMESPACE", "WORKSPACE", "CONTEXT", "OPTIONS"]);
-    for route in &routes.routes {
+    for route in routes.in_order() {
         let mut row = request_row(route.request.to_string(), route.gate.as_ref());
         if route.websocket {
             let [.., options] = &mut row;

@@ -39,7 +39,7 @@ Examples:
   approvalctl policy explain --policy new.toml DELETE /workspaces/w1
   approvalctl policy explain POST /mcp --body @call.json")]
     Explain(Box<explain::ExplainArgs>),
-    /// Print a backend for the policy, from an OpenAPI description or the tools of an MCP server.
+    /// Print a backend for the policy that allows reads and holds writes.
     Draft(draft::DraftArgs),
     /// List past requests that a new policy would treat differently.
     Compare(Box<compare::Compare>),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use approval_api::names::{Action, Principal, WorkspaceId};
 
-use super::{Binding, Policy, Role, Rule, UnlistedActions};
+use super::{Binding, Policy, Role, Rule, UnlistedActions, backend::Backend, routes::GateRule};
 use crate::approval::{
     Approval,
     people::{Actor, People},
@@ -75,6 +75,58 @@ impl Policy {
         let gated = listed.chain(gates_others.then_some((None, self.defaults())));
         let needs_all = gated.filter(|(action, rule)| self.needs_all(*action, rule));
         needs_all.map(|(action, rule)| (action, rule.approvals_required)).collect()
+    }
+
+    /// Warnings about gated routes and tools that nobody may request, or nobody may approve. Each
+    /// names the first one of its backend and workspace. A policy without bindings has none.
+    pub(super) fn unusable_routes(&self) -> Vec<String> {
+        let (mut warnings, mut seen) = (Vec::new(), BTreeSet::new());
+        for backend in self.backends().iter().filter(|_| !self.bindings().is_empty()) {
+            let routes =
+                backend.routes.routes.iter().map(|one| (one.request.to_string(), &one.gate));
+            let tools = backend.routes.tools.iter();
+            let tools = tools.map(|one| (format!("the tool {:?}", one.tool), &one.gate));
+            for (name, gate) in routes.chain(tools) {
+                let Some(gate) = gate else { continue };
+                let workspace = gate.workspace_id.constant();
+                for (role, verb) in [(Role::Requester, "request"), (Role::Approver, "approve")] {
+                    if !self.is_granted(role, backend, gate)
+                        && seen.insert((backend.label(), workspace, role))
+                    {
+                        let of = backend.name.iter().map(|name| format!(" of the backend {name}"));
+                        let place = workspace.iter().map(|workspace| {
+                            format!(" and the workspace {workspace:?} or an ancestor")
+                        });
+                        warnings.push(format!(
+                            "nobody may {verb} {name}{}: add a binding with role = \"{}\" for {}{}",
+                            of.collect::<String>(),
+                            role.as_str(),
+                            gate.action,
+                            place.collect::<String>(),
+                        ));
+                    }
+                }
+            }
+        }
+        warnings
+    }
+
+    /// Whether anybody has the role for a rule, in its own workspace if that is fixed.
+    fn is_granted(&self, role: Role, backend: &Backend, gate: &GateRule) -> bool {
+        let workspace = gate.workspace_id.constant().and_then(|one| WorkspaceId::parse(one).ok());
+        let is_able = |principal: &Principal| match role {
+            Role::Requester => backend.principals.selects(principal),
+            Role::Approver | Role::Viewer | Role::Admin => {
+                !self.people().distrusted.contains(principal)
+            }
+        };
+        self.bindings().iter().any(|binding| {
+            binding.role == role
+                && binding.namespaces.selects(&gate.namespace)
+                && workspace.as_ref().is_none_or(|one| binding.workspaces.selects(one))
+                && (role == Role::Requester || binding.actions.selects(&gate.action))
+                && (!binding.groups.is_empty() || binding.principals.iter().any(is_able))
+        })
     }
 
     fn needs_all(&self, action: Option<&Action>, rule: &Rule) -> bool {
@@ -161,6 +213,38 @@ mod tests {
         let (principals, groups) = policy.remaining_approvers(&request("corp:alice"), &path);
         let names: Vec<&str> = principals.iter().chain(&groups).map(|one| one.as_str()).collect();
         assert_eq!(names, ["corp:bob", "corp:sre"]);
+    }
+
+    #[test]
+    fn route_that_nobody_may_request_or_approve_is_found() {
+        let found = |backend: &str, approver: &str| {
+            let route = |method| {
+                format!(
+                    "[[backends.shop.routes]]\nrequest = \"{method} /a\"\naction = \"write\"\n\
+                     workspace_id = \"shop\"\n"
+                )
+            };
+            let text = format!(
+                "[actions.write]\n[actions.other]\n[backends.shop]\n{backend}\n{}{}\
+                 [[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:agent\"]\n\
+                 workspaces = [\"shop\"]\n\
+                 [[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:sam\"]\n{approver}\n",
+                route("PUT"),
+                route("POST")
+            );
+            let warnings = file::warnings(&text, &file::parse(&text).unwrap(), |_| false);
+            let starts = warnings.iter().filter_map(|one| one.message.split(" of the").next());
+            starts.collect::<Vec<_>>().join(", ")
+        };
+        let all = "workspaces = [\"*\"]\nactions = [\"*\"]";
+        assert_eq!(found("", all), "");
+        assert_eq!(found("principals = [\"tokens:proxy\"]", all), "nobody may request PUT /a");
+        for approver in [
+            "workspaces = [\"sam\"]\nactions = [\"*\"]",
+            "workspaces = [\"*\"]\nactions = [\"other\"]",
+        ] {
+            assert_eq!(found("", approver), "nobody may approve PUT /a");
+        }
     }
 
     #[test]

@@ -444,9 +444,9 @@ impl Policy {
             max_pending: rule.max_pending,
             self_approval: rule.self_approval,
             charges: Vec::new(),
-            series: rule
-                .series_hash(operation)
-                .map(|series| Arc::new(Membership { series, title: self.title(operation) })),
+            series: rule.series_hash(operation).map(|series| {
+                Arc::new(Membership { series, title: self.message_title(operation) })
+            }),
             policy_digest: self.digest.clone(),
         }
     }

@@ -10,21 +10,73 @@ use approval_api::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Policy, context_fields};
+use super::{
+    Policy, context_fields,
+    routes::{HttpRequest, REQUEST_FIELD, observe::FieldNames, without_hidden_values},
+};
 use crate::approval::Operation;
 
 /// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
 
 /// Longest title in a policy.
-const MAX_TITLE_CHARS: usize = 100;
+pub(super) const MAX_TITLE_CHARS: usize = 100;
 
 /// Maximum length of a value in a title. The page shows the complete value.
 const MAX_VALUE_CHARS: usize = 60;
 
-/// How much of a longer value's start is kept. The rest goes to its end, because commands and paths
-/// often start alike.
-const VALUE_START_CHARS: usize = 20;
+/// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
+const MAX_PATH_CHARS: usize = 180;
+
+/// How much of an operation a title shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    All,
+    /// Like `All`, but only the field names of a query.
+    QueryNames,
+    /// Each context field is replaced with `…`.
+    Workspace,
+}
+
+/// The HTTP request of an operation that a route has made.
+#[derive(Deserialize)]
+pub(super) struct RequestLine {
+    pub(super) method: String,
+    pub(super) path: String,
+    #[serde(default)]
+    query: String,
+    /// Empty for the default backend.
+    #[serde(default)]
+    pub(super) backend: String,
+}
+
+impl RequestLine {
+    pub(super) fn of(operation: &Operation) -> Option<Self> {
+        Self::deserialize(context_fields(operation).get(REQUEST_FIELD)?).ok()
+    }
+
+    /// The path and the query are shortened separately, so that padding hides nothing of the path.
+    fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
+        let Self { method, path, query, .. } = self;
+        let method = abbreviate(method, MAX_VALUE_CHARS, name);
+        let line = format!("{method} {}", abbreviate(path, MAX_PATH_CHARS, name));
+        if query.is_empty() {
+            return line;
+        }
+        // A query has no spaces, except where a hidden value was removed.
+        let query = without_hidden_values(query).replace(' ', "…");
+        let query = match detail {
+            Detail::All => query,
+            Detail::QueryNames | Detail::Workspace => {
+                let target = format!("?{query}");
+                let request = HttpRequest { target: &target, ..HttpRequest::default() };
+                FieldNames::of(&request).query.join("&")
+            }
+        };
+        let query = if query.is_empty() { "…" } else { &query };
+        format!("{line}?{}", abbreviate(query, MAX_VALUE_CHARS, name))
+    }
+}
 
 /// What an action does, such as `Delete workspace {workspace}`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -42,23 +94,27 @@ impl Title {
         &self.0
     }
 
-    /// The context fields that it names.
+    /// The context fields that it names. `{request}` does not count, because it shows only a part.
     pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.placeholders().filter(|name| *name != REQUEST_FIELD)
+    }
+
+    /// Its placeholders, except `{workspace}`.
+    fn placeholders(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
         names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
     }
 
-    /// Renders the title of one operation, formatting values with `name`. Unless `fields` is set,
-    /// each context field is replaced with `…`.
+    /// Renders the title of one operation, formatting values with `name`.
     fn render(
         &self,
         operation: &Operation,
         money: &BTreeMap<String, Money>,
         name: fn(&str) -> String,
-        fields: bool,
+        detail: Detail,
     ) -> String {
         // Most titles need no context, which can be large.
-        let context = match fields && self.fields().next().is_some() {
+        let context = match detail != Detail::Workspace && self.placeholders().next().is_some() {
             true => context_fields(operation),
             false => serde_json::Map::new(),
         };
@@ -66,13 +122,16 @@ impl Title {
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (field, words) in parts.filter_map(|part| part.split_once('}')) {
             let amount = money.get(field).and_then(|money| money.format(field, &context));
-            title += &match (field, amount, context.get(field)) {
+            let request = context.get(field).filter(|_| field == REQUEST_FIELD);
+            let request = request.and_then(|request| RequestLine::deserialize(request).ok());
+            let formatted = request.map(|request| request.render(name, detail)).or(amount);
+            title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
-                (_, Some(amount), _) => amount,
-                (.., None) => "…".to_owned(),
+                (_, Some(formatted), _) => formatted,
+                (.., None) | (REQUEST_FIELD, _, Some(Value::Object(_))) => "…".to_owned(),
                 (.., Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
-                (.., Some(Value::String(text))) => abbreviate(text, name),
-                (.., Some(value)) => abbreviate(&value.to_string(), name),
+                (.., Some(Value::String(text))) => abbreviate(text, MAX_VALUE_CHARS, name),
+                (.., Some(value)) => abbreviate(&value.to_string(), MAX_VALUE_CHARS, name),
             };
             title += words;
         }
@@ -80,14 +139,15 @@ impl Title {
     }
 }
 
-/// Shortens a long value in the middle.
-fn abbreviate(text: &str, name: fn(&str) -> String) -> String {
+/// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
+/// start alike.
+fn abbreviate(text: &str, max_chars: usize, name: fn(&str) -> String) -> String {
     let length = text.chars().count();
-    if length <= MAX_VALUE_CHARS {
+    if length <= max_chars {
         return name(text);
     }
-    let start = text.chars().take(VALUE_START_CHARS);
-    let end = text.chars().skip(length - (MAX_VALUE_CHARS - VALUE_START_CHARS - 1));
+    let start = text.chars().take(max_chars / 3);
+    let end = text.chars().skip(length - (max_chars - max_chars / 3 - 1));
     name(&start.chain(['…']).chain(end).collect::<String>())
 }
 
@@ -109,12 +169,24 @@ impl Policy {
     /// Like `title`, but formats values with `name`.
     pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
         let money = &self.rule(&operation.action).money;
-        self.title_of(&operation.action).render(operation, money, name, true)
+        self.title_of(&operation.action).render(operation, money, name, Detail::All)
+    }
+
+    /// Like `title`, but without the values in the query of `{request}`. A message leaves the
+    /// service, and a query can hold a secret under any name.
+    pub fn message_title(&self, operation: &Operation) -> String {
+        let money = &self.rule(&operation.action).money;
+        self.title_of(&operation.action).render(operation, money, quoted, Detail::QueryNames)
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).render(operation, &BTreeMap::new(), quoted, false)
+        self.title_of(&operation.action).render(
+            operation,
+            &BTreeMap::new(),
+            quoted,
+            Detail::Workspace,
+        )
     }
 
     fn title_of(&self, action: &Action) -> Title {
@@ -149,9 +221,8 @@ impl TryFrom<String> for Title {
             part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
         };
         if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
-            return Err(
-                "a title's placeholders must be workspace or a field in `fields`".to_owned()
-            );
+            return Err("a title's placeholders must be workspace, request or a field in `fields`"
+                .to_owned());
         }
         Ok(Self(text))
     }
@@ -172,7 +243,8 @@ mod tests {
             context: Context::from_canonical(&context.to_string()),
             ..Operation::example()
         };
-        [true, false].map(|fields| title.render(&operation, &BTreeMap::new(), quoted, fields))
+        [Detail::All, Detail::Workspace]
+            .map(|detail| title.render(&operation, &BTreeMap::new(), quoted, detail))
     }
 
     #[test]
@@ -215,6 +287,35 @@ mod tests {
         );
         let longest = "é".repeat(MAX_VALUE_CHARS);
         assert_eq!(run(&longest), format!("Run {longest} on w1"));
+    }
+
+    #[test]
+    fn request_shows_its_path_whatever_the_query() {
+        let title = Title::try_from("{request} on {workspace}".to_owned()).expect("a title");
+        let render = |path: &str, query: &str| {
+            let request = json!({"method": "DELETE", "path": path, "query": query, "body": "x"});
+            let context = Context::from_canonical(&json!({"request": request}).to_string());
+            let operation = Operation { context, ..Operation::example() };
+            [Detail::All, Detail::QueryNames, Detail::Workspace]
+                .map(|detail| title.render(&operation, &BTreeMap::new(), quoted, detail))
+        };
+        assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
+        assert_eq!(
+            render("/a", &format!("token=hidden {}&force=yes&abareandlongsecret", "0f".repeat(16))),
+            [
+                "DELETE /a?token=…&force=yes&abareandlongsecret on w1",
+                "DELETE /a?force&token on w1",
+                "… on w1"
+            ]
+        );
+        let path = "/deep".repeat(30);
+        let [padded, ..] = render(&path, &"x=1&".repeat(500));
+        assert!(
+            padded.starts_with(&format!("DELETE {path}?x=1")) && padded.len() < 240,
+            "{padded}"
+        );
+        assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.\\n\" on w1");
+        assert_eq!(title.fields().count(), 0, "a list must still show the body");
     }
 
     #[test]

@@ -1,10 +1,14 @@
 //! Loads an API description from a file or a URL.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::escape::Sentence;
-use reqwest::{Client, Url, header, redirect};
+use reqwest::{
+    Client, Url,
+    header::{self, HeaderMap, HeaderName, HeaderValue},
+    redirect,
+};
 use serde_json::Value;
 use tokio::{fs::File, io::AsyncReadExt};
 
@@ -16,10 +20,31 @@ const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// is too low for large APIs.
 const MAX_YAML_NODES: usize = 4_000_000;
 
+/// Parses `NAME: VALUE`, or `@FILE` with such lines. Errors never include a header.
+pub(super) fn headers(arguments: &[String]) -> Result<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for argument in arguments {
+        let text = match argument.strip_prefix('@') {
+            Some(file) => fs::read_to_string(file)
+                .with_context(|| format!("cannot read {}", Sentence(file)))?,
+            None => argument.clone(),
+        };
+        for line in text.lines().filter(|line| !line.trim().is_empty()) {
+            let parsed = line.split_once(':').and_then(|(name, value)| {
+                HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value.trim()).ok())
+            });
+            let (name, mut value) = parsed.context("a header must have the form NAME: VALUE")?;
+            value.set_sensitive(true);
+            headers.try_append(name, value).context("there are too many headers")?;
+        }
+    }
+    Ok(headers)
+}
+
 /// Errors never include the URL, which can hold a credential.
-pub(super) async fn load(location: &str) -> Result<Value> {
+pub(super) async fn load(location: &str, headers: HeaderMap) -> Result<Value> {
     let bytes = if location.starts_with("http://") || location.starts_with("https://") {
-        download(Url::parse(location).context("invalid URL")?).await?
+        download(Url::parse(location).context("invalid URL")?, headers).await?
     } else {
         read(location).await.with_context(|| format!("cannot read {}", Sentence(location)))?
     };
@@ -39,7 +64,7 @@ async fn read(path: &str) -> Result<Vec<u8>> {
 }
 
 /// Stops after the first chunk beyond the limit.
-async fn download(url: Url) -> Result<Vec<u8>> {
+async fn download(url: Url, headers: HeaderMap) -> Result<Vec<u8>> {
     let mut client = Client::builder()
         .redirect(redirect::Policy::none())
         .user_agent(concat!("approvalctl/", env!("CARGO_PKG_VERSION")));
@@ -47,7 +72,7 @@ async fn download(url: Url) -> Result<Vec<u8>> {
         // The URL is usually local, and root certificates may not be installed.
         client = client.no_proxy().tls_certs_only([]);
     }
-    let request = client.build()?.get(url).timeout(DOWNLOAD_TIMEOUT);
+    let request = client.build()?.get(url).headers(headers).timeout(DOWNLOAD_TIMEOUT);
     let mut response = request.send().await.map_err(reqwest::Error::without_url)?;
     let status = response.status();
     if status.is_redirection() && response.headers().contains_key(header::LOCATION) {

@@ -1,4 +1,4 @@
-//! `policy draft`: prints a backend for the policy, from an OpenAPI description or an MCP server.
+//! `policy draft`: prints a backend for the policy, for an HTTP API or an MCP server.
 
 use std::{
     ffi::OsString,
@@ -6,8 +6,8 @@ use std::{
 };
 
 use anyhow::{Context, Error, Result};
-use approval_api::names::BackendName;
-use approval_core::policy::draft::{self, Draft};
+use approval_api::names::{BackendName, WorkspaceId};
+use approval_core::policy::draft::{self, Draft, Options};
 
 mod description;
 mod tool_list;
@@ -20,42 +20,62 @@ const MAX_PRINTED_WARNINGS: usize = 10;
 
 #[derive(clap::Args)]
 #[command(
-    group(clap::ArgGroup::new("input").required(true).args(["openapi", "mcp"])),
+    group(clap::ArgGroup::new("input").args(["openapi", "mcp"])),
     after_help = "\
 The draft allows reads, holds every write, and starts in observe mode. Review it before you enforce it.
 
+It grants no role.
+
 Examples:
+  approvalctl policy draft --backend shop >> policy.toml
   approvalctl policy draft --backend gitea \\
     --openapi http://127.0.0.1:3000/swagger.v1.json >> policy.toml
-  approvalctl policy draft --backend git --mcp -- uvx mcp-server-git \\
-    >> policy.toml"
+  approvalctl policy draft --backend git --workspace alice --self-approval \\
+    --mcp -- uvx mcp-server-git >> policy.toml"
 )]
 pub(crate) struct DraftArgs {
-    /// The backend's name. It is also the workspace, and starts the name of each action.
+    /// The backend's name. It starts the name of each action.
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]
     backend: BackendName,
-    /// An OpenAPI 3 or Swagger 2 description, in JSON or YAML.
+    /// The workspace of held requests. The proxy or agent must be a requester there [default: the
+    /// backend's name]
+    #[arg(long, value_name = "ID", value_parser = |id: &str| WorkspaceId::parse(id))]
+    workspace: Option<WorkspaceId>,
+    /// Let people approve what their own agent requests.
+    #[arg(long)]
+    self_approval: bool,
+    /// An OpenAPI 3 or Swagger 2 description, in JSON or YAML, to find GETs that write, POSTs that
+    /// read, and secret fields.
     #[arg(long, value_name = "FILE|URL")]
     openapi: Option<String>,
+    /// A header for fetching the description, or @FILE with one on each line. Can be repeated.
+    #[arg(long, value_name = "NAME: VALUE", conflicts_with = "mcp")]
+    header: Vec<String>,
     /// The prefix of all paths, such as /admin/realms [default: the description's]
-    #[arg(long, value_name = "PATH", conflicts_with = "mcp")]
+    #[arg(long, value_name = "PATH", requires = "openapi", conflicts_with = "mcp")]
     base_path: Option<String>,
     /// Start COMMAND as an MCP server that speaks stdio, and list its tools. No tool is called.
     #[arg(long, requires = "command")]
     mcp: bool,
     /// The server's command and its arguments.
-    #[arg(last = true, value_name = "COMMAND", conflicts_with = "openapi")]
+    #[arg(last = true, value_name = "COMMAND", requires = "mcp", conflicts_with = "openapi")]
     command: Vec<OsString>,
 }
 
 pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
-    let DraftArgs { backend, openapi, base_path, command, .. } = arguments;
+    let DraftArgs { backend, workspace, self_approval, openapi, header, base_path, mcp, command } =
+        arguments;
+    let options = Options { backend, workspace, self_approval };
+    let headers = description::headers(&header).context("--header")?;
     let draft = match openapi {
         Some(location) => {
-            let document = description::load(&location).await.context("--openapi")?;
-            draft::from_openapi(&document, &backend, base_path.as_deref())
+            let document = description::load(&location, headers).await.context("--openapi")?;
+            draft::from_openapi(&document, &options, base_path.as_deref())
         }
-        None => draft::from_tools(&tool_list::fetch(&command).await.context("--mcp")?, &backend),
+        None if mcp => {
+            draft::from_tools(&tool_list::fetch(&command).await.context("--mcp")?, &options)
+        }
+        None => draft::without_description(&options),
     };
     let Draft { text, warnings, held, allowed } = draft.map_err(Error::msg)?;
     io::stdout().write_all(text.as_bytes()).context("cannot write the draft")?;
@@ -66,6 +86,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         let more = warnings.len() - MAX_PRINTED_WARNINGS;
         eprintln!("warning: and {more} more, in the comments at the top of the draft");
     }
+    let backend = options.backend;
     eprintln!("Drafted the backend {backend} in observe mode: {held} held, {allowed} allowed.");
     Ok(())
 }

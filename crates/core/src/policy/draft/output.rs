@@ -1,163 +1,191 @@
 //! Writes a draft as TOML, and escapes everything that came from the description.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
-use approval_api::{
-    escape::{Sentence, is_invisible},
-    names::BackendName,
-};
+use approval_api::escape::{Sentence, is_invisible};
 
-use super::{Class, Draft, Entry};
+use super::{Draft, Options, words};
+use crate::policy::{routes::Source, title::MAX_TITLE_CHARS};
 
-const MAX_ACTION_CHARS: usize = 64;
+/// Action names start with the backend's name, and need room for more.
+const MAX_BACKEND_NAME_CHARS: usize = 32;
 
-/// Room in an action's name for a number that makes it unique, such as `_4999`.
-const COUNTER_CHARS: usize = 5;
+/// Leaves room for a number, such as `_4999`, within the 64 characters of an action.
+const MAX_ACTION_STEM_CHARS: usize = 59;
 
-/// A title has at most 100 characters, and ends with ` in {workspace}`.
-const MAX_SUMMARY_CHARS: usize = 85;
-
+const MAX_COMMENT_CHARS: usize = 100;
 const MAX_WARNING_CHARS: usize = 400;
 
-/// Whether the entries are routes or tools.
-#[derive(Clone, Copy)]
-pub(super) enum Kind {
-    Routes,
-    Tools,
-}
-
-impl Kind {
-    /// The name of the list, and the key that identifies an entry.
-    fn keys(self) -> (&'static str, &'static str) {
-        match self {
-            Self::Routes => ("routes", "request"),
-            Self::Tools => ("tools", "tool"),
-        }
-    }
-
-    fn introduction(self) -> &'static str {
-        match self {
-            Self::Routes => {
-                "\
-# Drafted from an OpenAPI description. It holds every write and allows every read. Before you enforce it:
-# - Review the titles. They are the description's own summaries, and approvers will trust them.
-# - To let a harmless write pass, replace its `action` and `workspace_id` with `allow = true`.
-# - Add `redact` for other secrets than passwords, and hold the reads that return secrets.
-# Writes that sound destructive come first. Keep the order of overlapping routes: the first match counts.
-"
-            }
-            Self::Tools => {
-                "\
-# Drafted from the tools of an MCP server. It allows those with readOnlyHint and holds the rest. Before you enforce it:
-# - Review each allowed tool and each title. Hints are the server's own claim, and nothing verifies them.
-# - To let a harmless tool pass, replace its `action` and `workspace_id` with `allow = true`.
-# - Add `redact` for other secrets than passwords.
-# Tools that sound destructive come first.
-"
-            }
-        }
-    }
-}
-
-/// Writes the entries in their order. `warnings` may contain unescaped text.
-pub(super) fn write(
-    backend: &BackendName,
-    kind: Kind,
-    entries: &[Entry],
+/// A draft in progress. Routes and tools appear in the order in which they are added.
+pub(super) struct Writer<'a> {
+    options: &'a Options,
+    introduction: &'a str,
+    /// The lines of the backend's own table.
+    keys: String,
+    tables: String,
+    actions: HashSet<String>,
+    /// The methods that have an action.
+    methods: HashSet<String>,
     warnings: Vec<String>,
-) -> Draft {
-    let suspects = entries.iter().filter(|entry| entry.class == Class::SuspectRead);
-    let suspects =
-        suspects.map(|entry| format!("{} is allowed, but sounds like a write", entry.target));
-    let warnings: Vec<String> = suspects.chain(warnings).map(|text| printable(&text)).collect();
+    held: usize,
+    allowed: usize,
+}
 
-    // The empty line ends the last line of a policy that has no final newline.
-    let mut text = format!("\n{}", kind.introduction());
-    text.extend(warnings.iter().map(|warning| format!("# WARNING: {warning}\n")));
-    text += &format!(
-        "[backends.{backend}]\n\
-         mode = \"observe\"    # every request passes; remove this line to enforce the rules below\n"
-    );
-    let mut actions = HashSet::new();
-    for entry in entries {
-        text += &match entry.class.is_held() {
-            true => held(backend, kind, entry, &action_name(backend, entry, &mut actions)),
-            false => allowed(backend, kind, entry),
-        };
+impl<'a> Writer<'a> {
+    /// `introduction`: complete comment lines. Fails if the options would make the draft invalid.
+    pub(super) fn new(options: &'a Options, introduction: &'a str) -> Result<Self, String> {
+        if options.backend.as_str().len() > MAX_BACKEND_NAME_CHARS {
+            return Err(format!(
+                "the backend's name starts each action's name, so it can have at most \
+                 {MAX_BACKEND_NAME_CHARS} characters"
+            ));
+        }
+        let source = Source::try_from(workspace(options).to_owned());
+        if !source.is_ok_and(|source| source.constant().is_some()) {
+            return Err("the workspace must be a plain name, without {field} or query:".to_owned());
+        }
+        Ok(Self {
+            options,
+            introduction,
+            keys: String::new(),
+            tables: String::new(),
+            actions: HashSet::new(),
+            methods: HashSet::new(),
+            warnings: Vec::new(),
+            held: 0,
+            allowed: 0,
+        })
     }
-    Draft { text, warnings, held: actions.len(), allowed: entries.len() - actions.len() }
-}
 
-fn allowed(backend: &BackendName, kind: Kind, entry: &Entry) -> String {
-    let flag = match entry.class {
-        Class::SuspectRead => "# REVIEW: this sounds like a write. If it is one, hold it.\n",
-        _ => "",
-    };
-    format!("\n{}{flag}{}allow = true\n", summaries(entry), table(backend, kind, entry))
-}
-
-fn held(backend: &BackendName, kind: Kind, entry: &Entry, action: &str) -> String {
-    // The title of one operation would mislead approvers about the others.
-    let (comments, summary) = match &entry.summaries[..] {
-        [summary] => (String::new(), summary),
-        _ => (summaries(entry), &entry.target),
-    };
-    let candidates = [summary.as_str(), entry.target.as_str(), action].map(plain);
-    let summary = candidates.into_iter().find(|text| !text.is_empty());
-    let title = quote(&format!("{} in {{workspace}}", summary.unwrap_or_default()));
-    let table = table(backend, kind, entry);
-    let mut text =
-        format!("\n{comments}{table}action = \"{action}\"\nworkspace_id = \"{backend}\"\n");
-    if !entry.redact.is_empty() {
-        let sources: Vec<String> = entry.redact.iter().map(|source| quote(source)).collect();
-        text += &format!("redact = [{}]\n", sources.join(", "));
+    pub(super) fn warn(&mut self, text: &str) {
+        self.warnings.push(printable(text));
     }
-    text += &format!("[actions.{action}]\ntitle = {title}\n");
-    if entry.class == Class::DestructiveWrite {
-        text += "# severity = \"high\"\n";
+
+    /// Adds a line to the backend's table. It must already be escaped.
+    pub(super) fn key(&mut self, line: &str) {
+        self.keys += &format!("{line}\n");
     }
-    text
-}
 
-fn table(backend: &BackendName, kind: Kind, entry: &Entry) -> String {
-    let (list, key) = kind.keys();
-    format!("[[backends.{backend}.{list}]]\n{key} = {}\n", quote(&entry.target))
-}
-
-fn summaries(entry: &Entry) -> String {
-    let summaries = entry.summaries.iter().map(|summary| plain(summary));
-    summaries.filter(|summary| !summary.is_empty()).map(|line| format!("# {line}\n")).collect()
-}
-
-/// A name that is not yet `taken`. Long names drop words after the first, because operation ids
-/// have their verb at the start or at the end.
-fn action_name(backend: &BackendName, entry: &Entry, taken: &mut HashSet<String>) -> String {
-    let room = MAX_ACTION_CHARS - COUNTER_CHARS - backend.as_str().len() - 1;
-    let first = entry.name.first().map_or("call", String::as_str);
-    let mut rest = entry.name.get(1..).unwrap_or_default();
-    let mut length = first.len() + rest.iter().map(|word| word.len() + 1).sum::<usize>();
-    while let ([dropped, _, ..], true) = (rest, length > room) {
-        length -= dropped.len() + 1;
-        rest = &rest[1..];
+    /// Lists the fields whose values approvers must not see.
+    pub(super) fn redact(&mut self, names: &BTreeSet<String>) {
+        if !names.is_empty() {
+            let names: Vec<String> = names.iter().map(|name| quote(name)).collect();
+            self.key(&format!("secret_fields = [{}]", names.join(", ")));
+        }
     }
-    let words = rest.iter().fold(first.to_owned(), |words, word| words + "_" + word);
-    let base = format!("{backend}_{}", &words[..words.len().min(room)]);
-    let (mut name, mut counter) = (base.clone(), 1);
-    while !taken.insert(name.clone()) {
-        counter += 1;
-        name = format!("{base}_{counter}");
+
+    /// Adds lines that are already escaped.
+    pub(super) fn raw(&mut self, lines: &str) {
+        self.tables += lines;
     }
-    name
+
+    /// Starts a table in one of the backend's lists, such as `routes`. It must be followed by
+    /// [`allowed`](Self::allowed) or [`gate`](Self::gate).
+    pub(super) fn table(&mut self, comment: &str, list: &str, key: &str, value: &str) {
+        let (comment, backend) = (comment_line(comment), &self.options.backend);
+        self.raw(&format!("\n{comment}[[backends.{backend}.{list}]]\n{key} = {}\n", quote(value)));
+    }
+
+    /// Ends a table whose requests pass.
+    pub(super) fn allowed(&mut self) {
+        self.allowed += 1;
+        self.raw("allow = true\n");
+    }
+
+    /// Ends a table whose requests are held, with a new action. Its title is `subject`, followed by
+    /// the place. `subject` and the further lines for the table and for the action must be escaped.
+    pub(super) fn gate(&mut self, name: &str, subject: &str, keys: &str, action_keys: &str) {
+        let name = words::split(name).join("_");
+        let stem = format!("{}_{name}", self.options.backend);
+        let stem: String = stem.chars().take(MAX_ACTION_STEM_CHARS).collect();
+        let (mut action, mut counter) = (stem.clone(), 1);
+        while !self.actions.insert(action.clone()) {
+            counter += 1;
+            action = format!("{stem}_{counter}");
+        }
+        self.use_action(&action);
+        let title = quote(&format!("{subject}{}", self.place()));
+        self.raw(&format!("{keys}[actions.{action}]\ntitle = {title}\n{action_keys}"));
+        if self.options.self_approval {
+            self.raw("self_approval = true\n");
+        }
+    }
+
+    fn use_action(&mut self, action: &str) {
+        self.held += 1;
+        let workspace = quote(workspace(self.options));
+        self.raw(&format!("action = \"{action}\"\nworkspace_id = {workspace}\n"));
+    }
+
+    /// The end of each title.
+    fn place(&self) -> String {
+        match self.options.backend.as_str() {
+            backend if backend == workspace(self.options) => " on {workspace}".to_owned(),
+            backend => format!(" on {backend} in {{workspace}}"),
+        }
+    }
+
+    /// How many characters of a title are left for its subject. At least 49.
+    pub(super) fn subject_chars(&self) -> usize {
+        MAX_TITLE_CHARS - self.place().len()
+    }
+
+    pub(super) fn allow(&mut self, comment: &str, request: &str) {
+        self.table(comment, "routes", "request", request);
+        self.allowed();
+    }
+
+    /// Holds a route with the action of its method, such as `shop_post`.
+    pub(super) fn hold(&mut self, comment: &str, request: &str) {
+        self.table(comment, "routes", "request", request);
+        let method = request.split(' ').next().unwrap_or_default().to_ascii_lowercase();
+        match self.methods.insert(method.clone()) {
+            true => self.gate(&method, "{request}", "", ""),
+            false => self.use_action(&format!("{}_{method}", self.options.backend)),
+        }
+    }
+
+    /// Adds an `allow` route that is commented out.
+    pub(super) fn offer(&mut self, comment: &str, request: &str) {
+        let (comment, backend) = (plain(comment), &self.options.backend);
+        let comment = if comment.is_empty() { comment } else { format!("    # {comment}") };
+        self.raw(&format!(
+            "\n# [[backends.{backend}.routes]]{comment}\n# request = {}\n# allow = true\n",
+            quote(request)
+        ));
+    }
+
+    pub(super) fn finish(self) -> Draft {
+        let Self { options, introduction, keys, tables, warnings, held, allowed, .. } = self;
+        // The empty line ends the last line of a policy that has no final newline.
+        let mut text = format!("\n{introduction}");
+        text.extend(warnings.iter().map(|warning| format!("# WARNING: {warning}\n")));
+        text += &format!(
+            "[backends.{}]\n\
+             mode = \"observe\"    # every request passes; remove this line to enforce the rules below\n\
+             {keys}{tables}",
+            options.backend
+        );
+        Draft { text, warnings, held, allowed }
+    }
 }
 
-/// The first line of a summary, shortened, without hidden characters, and without the braces that
-/// would be placeholders in a title.
-fn plain(summary: &str) -> String {
-    let line = summary.trim_start().lines().next().unwrap_or_default();
-    let is_dropped = |c: char| c.is_control() || is_invisible(c) || c == '{' || c == '}';
+fn workspace(options: &Options) -> &str {
+    options.workspace.as_ref().map_or(options.backend.as_str(), |workspace| workspace.as_str())
+}
+
+fn comment_line(text: &str) -> String {
+    let text = plain(text);
+    if text.is_empty() { text } else { format!("# {text}\n") }
+}
+
+/// The first line of a text, shortened, and without hidden characters.
+pub(super) fn plain(text: &str) -> String {
+    let line = text.trim_start().lines().next().unwrap_or_default();
+    let is_dropped = |c: char| c.is_control() || is_invisible(c);
     let words = line.split_whitespace().map(|word| word.replace(is_dropped, ""));
     let words: Vec<String> = words.filter(|word| !word.is_empty()).collect();
-    shorten(words.join(" ").trim_end_matches(['.', ' ']), MAX_SUMMARY_CHARS)
+    shorten(&words.join(" "), MAX_COMMENT_CHARS)
 }
 
 /// One line that is safe in a comment and in a terminal.
@@ -165,7 +193,8 @@ pub(super) fn printable(text: &str) -> String {
     Sentence(&shorten(text, MAX_WARNING_CHARS)).to_string()
 }
 
-fn shorten(text: &str, max_chars: usize) -> String {
+/// `max_chars` must be positive.
+pub(super) fn shorten(text: &str, max_chars: usize) -> String {
     match text.chars().nth(max_chars) {
         Some(_) => text.chars().take(max_chars - 1).chain(['…']).collect(),
         None => text.to_owned(),
@@ -173,7 +202,7 @@ fn shorten(text: &str, max_chars: usize) -> String {
 }
 
 /// A TOML string. The `toml` crate would leave C1 controls and bidirectional overrides unescaped.
-fn quote(text: &str) -> String {
+pub(super) fn quote(text: &str) -> String {
     let escape = |c: char| match c {
         '"' | '\\' => format!("\\{c}"),
         c if c.is_control() || is_invisible(c) => format!("\\U{:08X}", u32::from(c)),

@@ -25,23 +25,28 @@ pub(super) enum Shape {
 
 impl RoutePath {
     /// `multi_segment`: the parameters whose values can contain slashes.
-    pub(super) fn parse(path: &str, multi_segment: &[&str]) -> Result<Self, String> {
-        // AWS descriptions append the query that selects an operation, as in `/{Bucket}#cors`.
-        let path = path.split(['#', '?']).next().unwrap_or_default();
-        let path = path.strip_prefix('/').ok_or("the path does not start with a slash")?;
-        let path = path.strip_suffix('/').unwrap_or(path);
+    pub(super) fn parse(path: &str, multi_segment: &[&str]) -> Self {
         let mut names = HashSet::new();
-        let segments = path.split('/').filter(|_| !path.is_empty()).enumerate();
+        let segments = path.split('/').filter(|text| !text.is_empty()).enumerate();
         let segments = segments.map(|(at, text)| {
-            let mut segment = Segment::parse(text, multi_segment)?;
+            let mut segment = Segment::parse(text, multi_segment);
             if let Segment::Field { name, .. } = &mut segment {
                 while name.is_empty() || !names.insert(name.clone()) {
                     *name += &format!("_{at}");
                 }
             }
-            Ok(segment)
+            segment
         });
-        segments.collect::<Result<_, String>>().map(Self)
+        Self(segments.collect())
+    }
+
+    /// A path that matches.
+    pub(super) fn example(&self) -> String {
+        let segments = self.0.iter().map(|segment| match segment {
+            Segment::Literal(text) => text.clone(),
+            Segment::Field { suffix, .. } => format!("x1{suffix}"),
+        });
+        format!("/{}", segments.collect::<Vec<_>>().join("/"))
     }
 
     /// Equal for paths that differ only in field names, in case, or in where slashes can be.
@@ -67,31 +72,48 @@ impl RoutePath {
     }
 }
 
-/// Whether one request may match both paths. Suffixes are ignored, so it errs towards yes.
+/// The last segment of a described path that has fixed text, without its fields. An extension, as
+/// in `{id}.json`, does not count.
+pub(super) fn last_literal(path: &str) -> String {
+    let mut literals = path.rsplit('/').map(|segment| {
+        let parts = segment.split('{').map(|part| part.rsplit('}').next().unwrap_or_default());
+        parts.collect::<String>()
+    });
+    literals.find(|text| !text.is_empty() && !text.starts_with('.')).unwrap_or_default()
+}
+
+/// Whether a route for one path may also match the requests of the other.
 pub(super) fn may_overlap(one: &[Shape], other: &[Shape]) -> bool {
     let has_rest = |path: &[Shape]| matches!(path.last(), Some(Shape::Rest(..)));
-    let conflicts =
-        |pair: (&Shape, &Shape)| matches!(pair, (Shape::Literal(a), Shape::Literal(b)) if a != b);
+    let conflicts = |pair: (&Shape, &Shape)| match pair {
+        (Shape::Literal(one), Shape::Literal(other)) => one != other,
+        (Shape::Field(_, suffix), Shape::Literal(other) | Shape::Field(_, other))
+        | (Shape::Rest(_, suffix), Shape::Rest(_, other)) => !other.ends_with(suffix.as_str()),
+        // Backends prefer a fixed segment to a field.
+        (Shape::Literal(_), Shape::Field(..) | Shape::Rest(..)) => true,
+        (Shape::Field(..), Shape::Rest(..)) | (Shape::Rest(..), _) => false,
+    };
     (one.len() == other.len() || has_rest(one) || has_rest(other))
         && !one.iter().zip(other).any(conflicts)
 }
 
 impl Segment {
-    fn parse(text: &str, multi_segment: &[&str]) -> Result<Self, String> {
+    fn parse(text: &str, multi_segment: &[&str]) -> Self {
         if !text.contains(['{', '}']) {
-            return Ok(Self::Literal(text.to_owned()));
+            return Self::Literal(text.to_owned());
         }
-        let field = text.strip_prefix('{').and_then(|rest| rest.split_once('}'));
-        let (written, rest) = field.ok_or("a route can only have a field at a segment's start")?;
+        // A route has fields only at the start of a segment, so `users({id})` becomes `{id})`.
+        let field = text.split_once('{').and_then(|(_, rest)| rest.split_once('}'));
+        let (written, rest) = field.unwrap_or_default();
         // One field stands for several, as in `{index}.{format}`.
         let suffix = rest.rsplit('}').next().unwrap_or_default();
         // `{+name}` is from RFC 6570, `{name+}` from AWS, and `{*name}` from web frameworks.
         let name = written.trim_matches(['+', '*']);
-        Ok(Self::Field {
+        Self::Field {
             name: name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '-', "_"),
             suffix: suffix.to_owned(),
             has_slashes: name != written || multi_segment.contains(&name),
-        })
+        }
     }
 
     fn shape(&self, is_last: bool) -> Shape {

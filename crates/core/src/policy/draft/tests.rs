@@ -1,4 +1,4 @@
-use approval_api::escape::is_misleading;
+use approval_api::{escape::is_misleading, names::Principal};
 use aws_lc_rs::hmac;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
@@ -9,12 +9,12 @@ use crate::policy::{
     routes::{HttpRequest, Settings, Treatment},
 };
 
-fn backend() -> BackendName {
-    BackendName::parse("shop").unwrap()
+fn options() -> Options {
+    Options { backend: BackendName::parse("shop").unwrap(), workspace: None, self_approval: false }
 }
 
 fn draft(document: &Value) -> Draft {
-    from_openapi(document, &backend(), None).unwrap()
+    from_openapi(document, &options(), None).unwrap()
 }
 
 fn with_paths(paths: Value) -> Draft {
@@ -48,195 +48,266 @@ fn assert_treats(draft: &Draft, expected: &[(&str, &str)]) {
     }
 }
 
-fn call(draft: &Draft, tool: &str) -> String {
-    let line = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool}});
-    brief(treatment(draft, &HttpRequest::stdio(line.to_string().as_bytes())))
+/// The title of a held request, or what else happens to it.
+fn title(draft: &Draft, request: &HttpRequest<'_>) -> String {
+    match treatment(draft, request) {
+        Treatment::Gated(gated) => {
+            policy(draft).title(&gated.operation(Principal::parse("tokens:agent").unwrap(), None))
+        }
+        other => brief(other),
+    }
+}
+
+fn call(draft: &Draft, tool: &str, arguments: &Value) -> String {
+    let params = json!({"name": tool, "arguments": arguments});
+    let line = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
+    title(draft, &HttpRequest::stdio(line.to_string().as_bytes()))
 }
 
 fn id(id: &str) -> Value {
     json!({"operationId": id})
 }
 
+/// The draft with its offered routes.
+fn uncommented(draft: &Draft) -> Draft {
+    let starts = ["[[", "request = ", "allow = "];
+    let text = starts.iter().fold(draft.text.clone(), |text, start| {
+        text.replace(&format!("\n# {start}"), &format!("\n{start}"))
+    });
+    Draft { text, ..draft.clone() }
+}
+
 #[test]
-fn method_alone_decides_and_words_only_sort_and_flag() {
+fn draft_without_a_description_has_one_action_for_each_write() {
+    let draft = without_description(&options()).unwrap();
+    assert_treats(
+        &draft,
+        &[
+            ("GET /a", "allow"),
+            ("HEAD /a", "allow"),
+            ("OPTIONS /", "allow"),
+            ("LIST /a/b/", "allow"),
+            ("POST /", "shop_post"),
+            ("PUT /a", "shop_put"),
+            ("PATCH /a", "shop_patch"),
+            ("DELETE /a/b%2Fc", "shop_delete"),
+            ("GET /a?_method=DELETE", "refuse"),
+            ("PURGE /a", "refuse"),
+        ],
+    );
+    assert!(draft.warnings[0].contains("cannot find GET requests that write"));
+    assert!(draft.text.lines().count() <= 50, "{}", draft.text);
+    let target = "/repos/agent/demo?force=1&token=s3cret";
+    let request = HttpRequest { method: "DELETE", target, ..Default::default() };
+    assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo?force=1&token=… on shop");
+}
+
+#[test]
+fn appended_routes_are_tried_before_the_held_wildcard() {
+    let mut draft = without_description(&options()).unwrap();
+    let route = |request: &str, keys: &str| {
+        format!("[[backends.shop.routes]]\nrequest = \"{request}\"\n{keys}\n")
+    };
+    let gate = "action = \"named\"\nworkspace_id = \"shop\"";
+    draft.text += "[actions.named]\n";
+    draft.text += &(route("POST /{index}/_search", "allow = true") + &route("PUT /a/{b}", gate));
+    draft.text += &(route("PUT /{rest...}:get", "allow = true") + &route("GET /deploy", gate));
+    assert_treats(
+        &draft,
+        &[
+            ("POST /logs/_search", "allow"),
+            ("POST /logs/_delete_by_query", "shop_post"),
+            ("PUT /a/1", "named"),
+            ("PUT /b/1:get", "allow"),
+            ("GET /deploy", "named"),
+        ],
+    );
+    for keys in ["allow = true", gate] {
+        let errors = file::parse(&(draft.text.clone() + &route("POST /{all...}", keys)));
+        assert!(errors.unwrap_err()[0].message.contains("unreachable"));
+    }
+}
+
+#[test]
+fn options_set_the_workspace_and_self_approval_but_grant_no_role() {
+    let with = |workspace: &str| Options {
+        workspace: WorkspaceId::parse(workspace).ok(),
+        self_approval: true,
+        ..options()
+    };
+    let draft = without_description(&with("alice")).unwrap();
+    let request = HttpRequest { method: "PUT", target: "/a", ..Default::default() };
+    assert_eq!(title(&draft, &request), "PUT /a on shop in alice");
+    let policy = policy(&draft);
+    assert!(policy.bindings().is_empty() && policy.actions().values().all(|one| one.self_approval));
+    for chosen_by_the_sender in ["{rest}", "query:team"] {
+        assert!(without_description(&with(chosen_by_the_sender)).is_err());
+    }
+}
+
+#[test]
+fn get_that_sounds_like_a_write_is_held() {
+    for (path, summary, id, is_held) in [
+        ("/users/{id}/delete", "Do", "do_users__id__delete_get", true),
+        ("/users/{id}", "", "deleteUserUsingGET", true),
+        ("/members/{id}/x/", "", "members_purge_retrieve", true),
+        ("/members/{id}/x/", "", "members_activate_retrieve", true),
+        ("/members/{id}/x", "", "getMembersPurge", true),
+        ("/deploy", "", "", true),
+        ("/apps/{id}/restart.{format}", "Get it running", "", true),
+        ("/auth.revoke", "", "", true),
+        ("/keys/{id}:destroy", "", "", true),
+        ("/removeUser/{id}", "", "", true),
+        ("/users({id})/x", "Disables a user", "", true),
+        ("/orders", "", "listDeletedOrders", false),
+        ("/deploy_keys", "", "deploy_keys_list", false),
+        ("/deploy-keys/{id}", "Get a deploy key", "getDeployKey", false),
+        ("/transfers/{id}", "", "getTransfer", false),
+        ("/members/{id}", "", "members_retrieve", false),
+    ] {
+        let draft = with_paths(json!({path: {"get": {"summary": summary, "operationId": id}}}));
+        let line = format!("GET {}", path.replace(['{', '}'], ""));
+        assert_treats(&draft, &[(&line, if is_held { "shop_get" } else { "allow" })]);
+    }
+}
+
+#[test]
+fn described_read_that_resembles_a_held_get_still_passes() {
     let draft = with_paths(json!({
-        "/a/search": {"post": id("searchOrders"), "options": {}},
-        "/auth.revoke": {"get": id("auth_revoke")},
-        "/orders": {"get": id("listDeletedOrders"), "head": {}},
-        "/orders/{id}/purge": {"post": {"summary": "Purge an order.\nForever."}},
+        "/apps/{id}": {"get": id("removeApp")},
+        "/teams/{team}/apps/{id}": {"get": id("showApp")},
     }));
     assert_treats(
         &draft,
         &[
-            ("POST /a/search", "shop_search_orders"),
-            ("OPTIONS /a/search", "allow"),
-            ("GET /auth.revoke", "allow"),
-            ("HEAD /orders", "allow"),
-            ("DELETE /orders", "refuse"),
-        ],
-    );
-    assert_eq!(draft.warnings, ["GET /auth.revoke is allowed, but sounds like a write"]);
-    assert_eq!((draft.held, draft.allowed), (2, 3));
-    let (_, entries) = draft.text.split_once("[backends.shop]\nmode = \"observe\"").unwrap();
-    let first = "[[backends.shop.routes]]\nrequest = \"POST /orders/{id}/purge\"\n\
-                 action = \"shop_post_orders_id_purge\"\nworkspace_id = \"shop\"\n\
-                 [actions.shop_post_orders_id_purge]\ntitle = \"Purge an order in {workspace}\"\n\
-                 # severity = \"high\"";
-    assert_eq!(entries.split("\n\n").nth(1), Some(first));
-}
-
-#[test]
-fn literal_segments_precede_fields_even_if_the_field_sounds_more_dangerous() {
-    let draft = with_paths(json!({
-        "/keys/{id}": {"post": id("destroy")},
-        "/keys/{id}:sign": {"post": id("sign")},
-        "/keys/~import": {"post": id("import")},
-    }));
-    assert_treats(
-        &draft,
-        &[
-            ("POST /keys/1", "shop_destroy"),
-            ("POST /keys/1:sign", "shop_sign"),
-            ("POST /keys/~import", "shop_import"),
+            ("GET /apps/1", "shop_get"),
+            ("GET /teams/t/apps/1", "allow"),
+            ("GET /en/apps/1", "refuse"),
         ],
     );
 }
 
 #[test]
-fn merged_operations_get_a_title_that_is_true_for_all() {
+fn operations_that_share_a_path_are_held_if_any_writes() {
+    let same = with_paths(json!({"/a/{x}": {"get": id("show")}, "/a/{y}/": {"get": id("purge")}}));
+    assert_treats(&same, &[("GET /a/1", "shop_get"), ("GET /b", "allow")]);
+    let with_action = |action: &str| {
+        with_paths(json!({
+            "/#Action=DescribeDBInstances": {"get": id("GET_DescribeDBInstances")},
+            format!("/#Action={action}"): {"get": id(&format!("GET_{action}"))},
+        }))
+    };
+    for action in ["DeleteDBInstance", "FailoverDBCluster"] {
+        let draft = with_action(action);
+        assert_treats(&draft, &[("GET /?Action=X", "shop_get"), ("GET /other", "shop_get")]);
+        assert!(draft.allowed == 0 && draft.warnings[0].contains("needs a policy by hand"));
+    }
+    assert_treats(&with_action("ListTags"), &[("GET /?Action=ListTags", "allow")]);
+    let unnamed = with_paths(json!({"/a*/delete": {"get": {}}}));
+    assert_treats(&unnamed, &[("GET /ab/delete", "shop_get")]);
+}
+
+#[test]
+fn post_that_sounds_like_a_read_is_held_and_offered() {
     let draft = with_paths(json!({
-        "/{Bucket}#cors": {"delete": {"summary": "Delete the CORS rules"}},
-        "/{name}/": {"delete": {"summary": "Delete the bucket"}},
+        "/{index}/_search": {"post": {}},
+        "/{index}/_delete_by_query": {"post": {}},
+        "/{index}/_update_by_query": {"post": {}},
+        "/points/{id}": {"post": {"summary": "Get", "operationId": "get_points"}},
+        "/points/purge": {"post": {}},
+        "/users/{id}": {"post": id("listUserRoles")},
+        "/lists": {"post": id("createList")},
     }));
-    assert_treats(&draft, &[("DELETE /b?cors", "shop_delete_bucket")]);
-    assert!(draft.text.contains("# Delete the CORS rules\n# Delete the bucket\n"));
-    assert!(draft.text.contains("title = \"DELETE /Bucket in {workspace}\""), "{}", draft.text);
+    let offered = ["POST /logs/_search", "POST /users/1"];
+    assert_treats(&draft, &offered.map(|line| (line, "shop_post")));
+    let draft = uncommented(&draft);
+    assert_treats(&draft, &offered.map(|line| (line, "allow")));
+    let held = [
+        "POST /a/_delete_by_query",
+        "POST /a/_update_by_query",
+        "POST /points/purge",
+        "POST /lists",
+    ];
+    assert_treats(&draft, &held.map(|line| (line, "shop_post")));
 }
 
 #[test]
 fn base_path_comes_from_the_closest_server_or_the_option() {
-    let paths = json!({"/a": {"get": {}, "put": {"servers": [{"url": "//up.example/files/"}]}}});
+    let paths = json!({"/purge": {"get": {}}, "/drop": {"get": {"servers": [{"url": "//h/up/"}]}}});
     let server = json!({"url": "https://{host}/api/{v}", "variables": {"v": {"default": "v2"}}});
     let document = json!({"openapi": "3.0.3", "servers": [server, {"url": "/"}], "paths": paths});
     let described = draft(&document);
-    assert_treats(&described, &[("GET /api/v2/a", "allow"), ("PUT /files/a", "shop_put_files_a")]);
+    assert_treats(&described, &[("GET /api/v2/purge", "shop_get"), ("GET /up/drop", "shop_get")]);
     assert!(described.warnings[0].contains("different base paths"));
-    let chosen = from_openapi(&document, &backend(), Some("/admin/")).unwrap();
-    assert_treats(&chosen, &[("GET /admin/a", "allow"), ("GET /api/v2/a", "refuse")]);
-    let swagger = json!({"swagger": 2.0, "basePath": "/v1", "paths": {"/a": {"get": {}}}});
-    assert_treats(&draft(&swagger), &[("GET /v1/a", "allow"), ("GET /a", "refuse")]);
+    let chosen = from_openapi(&document, &options(), Some("/admin/")).unwrap();
+    assert_treats(&chosen, &[("GET /admin/purge", "shop_get")]);
+    let swagger = json!({"swagger": 2.0, "basePath": "/v1", "paths": {"/purge": {"get": {}}}});
+    assert_treats(&draft(&swagger), &[("GET /v1/purge", "shop_get")]);
 }
 
 #[test]
 fn multi_segment_fields_take_slashes() {
-    let parameters = json!([{"$ref": "#/components/parameters/ref"}]);
-    let draft = draft(&json!({
-        "openapi": "3.0.3",
-        "components": {"parameters": {"ref": {"name": "ref", "in": "path", "x-multi-segment": true}}},
-        "paths": {
-            "/refs/{ref}": {"parameters": parameters, "delete": id("deleteRef")},
-            "/refs/{ref}/lock": {"delete": {"operationId": "unlock", "parameters": parameters}},
-            "/files/{key+}": {"get": {}},
-            "/pulls/{pull.id}.{format}": {"get": {}},
-        },
-    }));
-    assert_treats(
-        &draft,
-        &[
-            ("DELETE /refs/heads/a", "shop_delete_ref"),
-            ("DELETE /refs/heads%2Fa/lock", "shop_unlock"),
-            ("GET /files/a/b", "allow"),
-            ("GET /pulls/1.diff", "allow"),
-        ],
-    );
-}
-
-#[test]
-fn inexpressible_operation_becomes_a_comment_and_a_warning() {
+    let parameters = json!([{"name": "ref", "in": "path", "x-multi-segment": true}]);
     let draft = with_paths(json!({
-        "/a": {"get": {}},
-        "/elsewhere": {"$ref": "https://example.com/paths.json#/a"},
-        "/ping": {"head": {}},
-        "/users('{id}')": {"delete": {}},
+        "/drop/{ref}": {"parameters": parameters, "get": {}},
+        "/purge/{key+}": {"get": {}},
     }));
-    let starts = ["left out DELETE /users('{id}')", "left out HEAD /ping", "the external $ref"];
-    assert_eq!(draft.warnings.len(), starts.len());
-    for (warning, start) in draft.warnings.iter().zip(starts) {
-        assert!(warning.starts_with(start), "{warning}");
-        assert!(draft.text.contains(&format!("\n# WARNING: {warning}\n")));
-    }
-    assert_treats(&draft, &[("DELETE /users('1')", "refuse"), ("GET /ping", "refuse")]);
+    assert_treats(&draft, &[("GET /drop/heads/a", "shop_get"), ("GET /purge/a/b", "shop_get")]);
 }
 
 #[test]
-fn passwords_and_write_only_fields_are_hidden() {
-    let user = json!({"$ref": "#/components/schemas/User"});
+fn external_operations_are_reported_and_no_credential_is_copied() {
+    let external = json!({"$ref": "https://sam:s3cret@example.com/a.json?key=s3cret#/a"});
+    let servers = json!([
+        {"url": "https://sam:a/s3cret@h/bot{token}?key=s3cret", "variables": {"token": {"default": "s3cret"}}},
+        {"url": "/"},
+    ]);
+    let body = json!({"content": {"application/json": {"schema": external}}});
+    let paths = json!({
+        "/a": external,
+        "/purge?key=s3cret": {"get": external},
+        "/b": {"put": {"requestBody": body}},
+    });
+    let draft = draft(&json!({"openapi": "3.0.3", "servers": servers, "paths": paths}));
+    assert!(draft.warnings[0].starts_with("2 of the operations and paths are only an external"));
+    assert!(draft.warnings[1].contains("its secrets are not listed"));
+    assert!(!draft.text.contains("s3cret"), "{}", draft.text);
+    assert_treats(&draft, &[("GET /bot123/purge", "shop_get")]);
+}
+
+#[test]
+fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
+    let (user, string) = (json!({"$ref": "#/components/schemas/User"}), json!({"type": "string"}));
     let properties = json!({
-        "adminPassword": {"type": ["string", "null"]},
-        "must_change_password": {"type": "boolean"},
-        "keys": {"items": {"properties": {"pem": {"writeOnly": true}}}},
-        "a/b": {"allOf": [{"format": "password"}]},
+        "pin": {"allOf": [{"format": "password"}]},
+        "hooks": {"items": {"properties": {"webhookSecret": {"type": ["string", "null"]}}}},
+        "has_secret": {"type": "boolean"},
+        "authorized_keys": {"type": "string", "writeOnly": true},
+        "nextPageToken": string,
+        "continuation_token": string,
         "manager": user,
     });
     let draft = draft(&json!({
         "openapi": "3.0.3",
         "components": {"schemas": {"User": {"allOf": [user, {"properties": properties}]}}},
         "paths": {"/users": {"post": {
-            "parameters": [{"name": "pin", "in": "query", "schema": {"format": "password"}}],
+            "parameters": [{"name": "bot_token", "in": "formData", "type": "string"}],
             "requestBody": {"content": {"application/json": {"schema": user}}},
         }}},
     }));
-    let body = json!({
-        "adminPassword": "s3cret", "keys": [{"pem": "s3cret"}], "a/b": "s3cret",
-        "manager": {"adminPassword": "s3cret", "name": "kim"}, "must_change_password": false,
-    });
-    let (body, headers) = (body.to_string(), &[("content-type", "application/json")]);
-    let (method, target, body) = ("POST", "/users?pin=s3cret", body.as_bytes());
-    let request = HttpRequest { method, target, headers, body, ..Default::default() };
-    let Treatment::Gated(gated) = treatment(&draft, &request) else { panic!("not held") };
-    let shown = gated.context.as_str();
-    assert!(
-        !shown.contains("s3cret") && shown.contains("kim") && shown.contains("false"),
-        "{shown}"
-    );
-}
-
-#[test]
-fn lists_and_maps_of_passwords_are_hidden() {
-    let password = json!({"type": "string", "format": "password"});
-    let schema = json!({"properties": {
-        "codes": {"type": "array", "items": password},
-        "labels": {"additionalProperties": {"type": "string"}},
-        "logins": {"additionalProperties": password},
-        "users": {"additionalProperties": {"properties": {"pin": password}}},
-    }});
-    let draft =
-        with_paths(json!({"/a": {"post": {"parameters": [{"in": "body", "schema": schema}]}}}));
-    assert!(draft.text.contains("redact = [\"body:/codes\", \"body:/logins\"]"), "{}", draft.text);
-    assert_eq!(draft.warnings.len(), 1, "{:?}", draft.warnings);
-    assert!(draft.warnings[0].starts_with("the secret /pin in a map"), "{:?}", draft.warnings);
-}
-
-#[test]
-fn swagger_bodies_and_forms_hide_passwords() {
-    let body = json!({"in": "body", "schema": {"properties": {"password": {"type": "string"}}}});
-    let form = json!({"in": "formData", "name": "pin", "type": "string", "format": "password"});
-    let paths = json!({"/a": {"post": {"parameters": [body, form]}}});
-    let draft = draft(&json!({"swagger": "2.0", "paths": paths}));
-    assert!(draft.text.contains("redact = [\"body:/password\", \"body:/pin\"]"), "{}", draft.text);
+    assert!(draft.text.contains(r#" = ["bot_token", "pin", "webhookSecret"]"#), "{}", draft.text);
 }
 
 #[test]
 fn broken_or_huge_description_is_an_error() {
-    let many = (0..=MAX_OPERATIONS).map(|number| (format!("/{number}"), json!({"get": {}})));
+    let many = (0..=openapi::MAX_OPERATIONS).map(|at| (format!("/{at}"), json!({"get": {}})));
     for (document, why) in [
         (json!([]), "neither OpenAPI 3 nor Swagger 2"),
         (json!({"openapi": "30", "paths": {}}), "neither OpenAPI 3 nor Swagger 2"),
         (json!({"openapi": "3.0.0", "paths": []}), "no `paths`"),
-        (json!({"openapi": "3.0.0", "paths": {"/a*": {"get": {}}}}), "left out GET /a*"),
-        (json!({"openapi": "3.0.0", "paths": many.collect::<Value>()}), "more than 5000"),
+        (json!({"openapi": "3.0.0", "paths": many.collect::<Value>()}), "more than 20000"),
     ] {
-        let error = from_openapi(&document, &backend(), None).unwrap_err();
+        let error = from_openapi(&document, &options(), None).unwrap_err();
         assert!(error.contains(why), "{error}");
     }
 }
@@ -244,30 +315,43 @@ fn broken_or_huge_description_is_an_error() {
 #[test]
 fn only_tools_with_the_read_only_hint_are_allowed() {
     let tool = |name: &str, annotations: Value| json!({"name": name, "annotations": annotations});
-    let (reads, schema) = (json!({"readOnlyHint": true}), json!({"pin": {"writeOnly": true}}));
+    let (reads, schema) = (json!({"readOnlyHint": true}), json!({"properties": {"filename": {}}}));
     let tools = [
         tool("status", reads.clone()),
         tool("get_log", json!({"destructiveHint": false, "readOnlyHint": "true"})),
         tool("drop_table", reads.clone()),
         tool("*", reads.clone()),
+        json!({"name": "snapshot", "annotations": reads, "inputSchema": schema}),
         // The gate cannot tell these two apart.
         tool("Sync", reads),
-        json!({"name": "sync", "inputSchema": {"properties": schema}}),
+        json!({"name": "sync"}),
     ];
-    let draft = from_tools(&tools, &backend()).unwrap();
-    let treated = ["status", "get_log", "drop_table", "Sync", "other"].map(|one| call(&draft, one));
-    assert_eq!(treated, ["allow", "shop_get_log", "allow", "shop_sync", "refuse"]);
-    assert_eq!(draft.warnings.len(), 2, "{:?}", draft.warnings);
-    assert!(draft.text.contains("the server's own claim"));
-    assert!(draft.text.contains("redact = [\"arguments:/pin\"]"));
+    let draft = from_tools(&tools, &options()).unwrap();
+    let treated = ["status", "get_log", "drop_table", "Sync", "other"]
+        .map(|one| call(&draft, one, &json!({})));
+    assert_eq!(treated, ["allow", "Call get_log on shop", "allow", "Call Sync on shop", "refuse"]);
+    let flagged =
+        ["drop_table", "snapshot"].map(|one| format!("{one} is allowed, but sounds like a write"));
+    assert_eq!(draft.warnings[1..], flagged);
 }
 
 #[test]
-fn read_only_tool_with_an_output_file_is_flagged() {
-    let (hints, schema) = (json!({"readOnlyHint": true}), json!({"properties": {"filename": {}}}));
-    let tool = json!({"name": "snapshot", "annotations": hints, "inputSchema": schema});
-    let draft = from_tools(&[tool], &backend()).unwrap();
-    assert_eq!(draft.warnings, ["snapshot is allowed, but sounds like a write"]);
+fn title_of_a_tool_shows_its_main_string_argument() {
+    let cases = [
+        ("execute_sql", ["project", "name", "query"], "Call execute_sql QUERY on shop"),
+        ("drop_branch", ["project", "name", "branch"], "Call drop_branch BRANCH on shop"),
+        ("log_in", ["api_key", "value", "user"], "Call log_in USER on shop"),
+    ];
+    let tools = cases.map(|(name, required, _)| {
+        let strings = required.iter().chain(&["sql"]).map(|one| (*one, json!({"type": "string"})));
+        let schema = json!({"properties": strings.collect::<Value>(), "required": required});
+        json!({"name": name, "inputSchema": schema})
+    });
+    let draft = from_tools(&tools, &options()).unwrap();
+    for (name, required, expected) in cases {
+        let arguments: Value = required.iter().map(|one| (*one, one.to_uppercase())).collect();
+        assert_eq!(call(&draft, name, &arguments), expected);
+    }
 }
 
 /// Text that tries to break out of its string, comment or line.
@@ -315,38 +399,42 @@ fn assert_is_harmless(draft: &Draft) {
     let routes = &policy.backends().get(Some("shop")).unwrap().routes;
     assert_eq!(routes.routes.len() + routes.tools.len(), draft.held + draft.allowed);
     assert_eq!(routes.gate_rules().count(), draft.held);
-    for route in &routes.routes {
-        assert_eq!(route.gate.is_none(), route.request.to_string().starts_with("GET "));
-    }
-    for title in policy.actions().values().filter_map(|rule| rule.title.as_ref()) {
-        assert_eq!(title.as_str().matches('{').count(), 1, "{title:?}");
+    for route in routes.routes.iter().filter(|route| route.gate.is_none()) {
+        assert!(["GET", "OPTIONS", "LIST"].iter().any(|read| route.request.is_for(read)));
     }
 }
 
 proptest! {
     #[test]
     fn no_description_injects_anything_or_breaks_the_policy(
-        operations in vec((path(), select(&["get", "post", "head"][..]), hostile_text()), 0..12),
+        operations in vec(
+            (path(), select(&["get", "post"][..]), select(&["Purge", "List"][..]), hostile_text()),
+            0..12,
+        ),
     ) {
         let mut document = json!({"openapi": "3.0.0", "paths": {"/ok": {"put": {}}}});
-        for (path, method, text) in operations {
-            let schema = json!({"properties": {&text: {"writeOnly": true}}});
-            let query = json!({"in": "query", "name": text, "format": "password"});
-            let parameters = json!([{"in": "body", "schema": schema}, query, {"$ref": text}]);
+        for (path, method, verb, text) in operations {
+            let schema = json!({"properties": {&text: {"format": "password"}}});
+            let parameters = json!([{"in": "body", "schema": schema}, {"$ref": text}]);
+            let summary = format!("{verb} {text}");
             document["paths"][path][method] =
-                json!({"summary": text, "operationId": text, "parameters": parameters});
+                json!({"summary": summary, "operationId": text, "parameters": parameters});
         }
-        assert_is_harmless(&draft(&document));
+        let draft = draft(&document);
+        assert_is_harmless(&draft);
+        policy(&uncommented(&draft));
     }
 
     #[test]
     fn no_tool_injects_anything_or_breaks_the_policy(
         tools in vec((hostile_text(), hostile_text(), any::<bool>()), 0..8),
     ) {
-        let tools = tools.into_iter().map(|(name, title, reads)| {
-            json!({"name": format!("{name}."), "title": title, "annotations": {"readOnlyHint": reads}})
+        let tools = tools.into_iter().map(|(name, argument, reads)| {
+            let schema = json!({"properties": {&argument: {"type": "string"}}, "required": [argument]});
+            let hints = json!({"readOnlyHint": reads});
+            json!({"name": format!("{name}."), "inputSchema": schema, "annotations": hints})
         });
         let tools: Vec<Value> = tools.chain([json!({"name": "ok"})]).collect();
-        assert_is_harmless(&from_tools(&tools, &backend()).unwrap());
+        assert_is_harmless(&from_tools(&tools, &options()).unwrap());
     }
 }

@@ -1,63 +1,124 @@
 //! Drafts tools from the result of MCP's `tools/list`.
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use approval_api::names::BackendName;
 use serde_json::Value;
 
 use super::{
-    Class, Draft, Entry, MAX_OPERATIONS, check_backend_name,
-    output::{self, Kind},
-    secrets::SecretFinder,
-    words,
+    Draft, Options,
+    output::{Writer, plain, shorten},
+    secrets::{SecretFinder, may_be_secret},
+    words::{self, Wording},
 };
 use crate::approval::case_fold::fold;
+
+const INTRODUCTION: &str = "\
+# Tools with readOnlyHint pass, and the others are held. Before you enforce this, review each allowed
+# tool: hints are the server's own claim, and nothing verifies them.
+";
+
+/// Nobody would review more, and policy load time is quadratic in the number of tools.
+const MAX_TOOLS: usize = 5_000;
+
+/// The arguments that say most about a call, best first.
+const MAIN_ARGUMENTS: [&str; 8] =
+    ["sql", "query", "statement", "command", "cmd", "script", "code", "path"];
+
+/// Titles reach notifications, so they name no payload. `request` and `workspace` are reserved.
+const UNTITLED_ARGUMENTS: &str = "value content contents body data text request workspace";
+
+/// Leaves room for the tool's name in a title.
+const MAX_ARGUMENT_CHARS: usize = 24;
 
 /// Drafts a backend that allows the tools with `readOnlyHint`, and holds all others. It ignores
 /// `destructiveHint`, which servers set inconsistently.
 ///
-/// Fails if there are more than [`MAX_OPERATIONS`] tools, or none that a policy can name.
-pub fn from_tools(tools: &[Value], backend: &BackendName) -> Result<Draft, String> {
-    check_backend_name(backend)?;
-    if tools.len() > MAX_OPERATIONS {
-        return Err(format!("the server has more than {MAX_OPERATIONS} tools"));
+/// Fails if the options are invalid, if there are more than 5,000 tools, or if a policy can name
+/// none of them.
+pub fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, String> {
+    let mut draft = Writer::new(options, INTRODUCTION)?;
+    if tools.len() > MAX_TOOLS {
+        return Err(format!("the server has more than {MAX_TOOLS} tools"));
     }
-    let (mut entries, mut warnings) = (BTreeMap::<String, Entry>::new(), Vec::new());
+    // The gate compares folded names, so it cannot tell some tools apart.
+    let mut by_name = BTreeMap::<String, (&str, Vec<&Value>)>::new();
+    let (mut secrets, mut uses) = (BTreeSet::new(), HashMap::<&str, usize>::new());
     for tool in tools {
         let name = tool["name"].as_str().filter(|name| !name.is_empty());
         let name = name.ok_or("the server lists a tool without a name")?;
-        // The gate compares names in this form.
-        let folded = fold(name);
-        if folded.contains('*') {
-            warnings.push(format!("left out the tool {name}: in a policy, * is a wildcard"));
+        if fold(name).contains('*') {
+            draft.warn(&format!("left out the tool {name}: in a policy, * is a wildcard"));
             continue;
         }
-        let entry = entry(name, tool, &mut warnings)?;
-        match entries.entry(folded) {
-            btree_map::Entry::Occupied(mut same) => same.get_mut().merge(entry),
-            btree_map::Entry::Vacant(place) => drop(place.insert(entry)),
-        }
+        by_name.entry(fold(name)).or_insert((name, Vec::new())).1.push(tool);
+        let mut finder = SecretFinder::new(&tool["inputSchema"]);
+        finder.search(&tool["inputSchema"]);
+        secrets.extend(finder.names);
+        required_strings(tool).for_each(|argument| *uses.entry(argument).or_default() += 1);
     }
-    let mut entries: Vec<Entry> = entries.into_values().collect();
-    if entries.is_empty() {
+    if by_name.is_empty() {
         return Err("the server lists no tools that a policy can name".to_owned());
     }
-    entries.sort_by_key(|entry| entry.class);
-    Ok(output::write(backend, Kind::Tools, &entries, warnings))
+    draft.redact(&secrets);
+    let only_reads = |tool: &&Value| tool["annotations"]["readOnlyHint"] == true;
+    let (allowed, held): (Vec<_>, Vec<_>) =
+        by_name.into_values().partition(|(_, same)| same.iter().all(only_reads));
+    for (name, same) in held {
+        let argument = match same[..] {
+            [tool] => main_argument(tool, &secrets, &uses),
+            _ => None,
+        };
+        hold(&mut draft, name, argument);
+    }
+    for (name, same) in allowed {
+        let schemas = same.iter().filter_map(|tool| tool["inputSchema"]["properties"].as_object());
+        let has_output = schemas.flatten().any(|(argument, _)| words::is_output(argument));
+        if has_output || Wording::new("GET", "", "", name).is_write() {
+            draft.warn(&format!("{name} is allowed, but sounds like a write"));
+        }
+        draft.table("", "tools", "tool", name);
+        draft.allowed();
+    }
+    Ok(draft.finish())
 }
 
-fn entry(name: &str, tool: &Value, warnings: &mut Vec<String>) -> Result<Entry, String> {
-    let (annotations, schema) = (&tool["annotations"], &tool["inputSchema"]);
-    let title = tool["title"].as_str().or(annotations["title"].as_str());
-    let words = words::split(name);
-    let mut arguments = schema["properties"].as_object().into_iter().flatten();
-    let class = match words::classify(annotations["readOnlyHint"] == true, &words, "") {
-        Class::Read if arguments.any(|(name, _)| words::is_output(name)) => Class::SuspectRead,
-        class => class,
+fn hold(draft: &mut Writer<'_>, name: &str, argument: Option<&str>) {
+    let [placeholder, keys, action_keys] = argument.map_or_else(Default::default, |argument| {
+        [
+            format!(" {{{argument}}}"),
+            format!("context = {{ {argument} = \"arguments:/{argument}\" }}\n"),
+            format!("fields = {{ {argument} = \"string\" }}\n"),
+        ]
+    });
+    // Braces would be placeholders.
+    let shown = format!("Call {}", plain(&name.replace(['{', '}'], "")));
+    let subject = shorten(&shown, draft.subject_chars() - placeholder.len()) + &placeholder;
+    draft.table("", "tools", "tool", name);
+    draft.gate(name, &subject, &keys, &action_keys);
+}
+
+/// The argument for the title. The action requires it, so the tool must, too. Unless one has a
+/// known name, it is the one that fewest tools have: `branch` says more than `project_id`.
+fn main_argument<'a>(
+    tool: &'a Value,
+    secrets: &BTreeSet<String>,
+    uses: &HashMap<&str, usize>,
+) -> Option<&'a str> {
+    let is_shown = |name: &&str| {
+        name.len() <= MAX_ARGUMENT_CHARS
+            && name.starts_with(|c: char| c.is_ascii_alphabetic())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+            && !(secrets.contains(*name) || may_be_secret(name))
+            && !words::is_in(UNTITLED_ARGUMENTS, name)
     };
-    let mut finder = SecretFinder::new(schema);
-    let redact: BTreeSet<String> = finder.sources("arguments", schema)?.into_iter().collect();
-    warnings.extend(finder.warnings.iter().map(|warning| format!("the tool {name}: {warning}")));
-    let summary = title.map_or_else(|| format!("Call {name}"), str::to_owned);
-    Ok(Entry { target: name.to_owned(), summaries: vec![summary], name: words, class, redact })
+    required_strings(tool).filter(is_shown).min_by_key(|name| {
+        let rank = MAIN_ARGUMENTS.iter().position(|main| main == name);
+        (rank.unwrap_or(usize::MAX), uses.get(*name).copied())
+    })
+}
+
+fn required_strings(tool: &Value) -> impl Iterator<Item = &str> {
+    let schema = &tool["inputSchema"];
+    let required = schema["required"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    required.filter(move |name| schema["properties"][*name]["type"] == "string")
 }

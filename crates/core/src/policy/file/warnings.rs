@@ -35,5 +35,6 @@ pub fn warnings(
             warnings.add(&Spanned::span(&groups), message);
         }
     }
+    policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
     warnings.finish().err().unwrap_or_default()
 }

@@ -72,7 +72,9 @@ impl Routes {
 
     /// Whether no request would reach a route that is added at the end.
     pub fn shadows(&self, later: &Template) -> bool {
-        self.routes.iter().any(|Route { request, gate, .. }| match gate {
+        let mut earlier =
+            self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
+        earlier.any(|Route { request, gate, .. }| match gate {
             Some(_) => request.includes(later),
             None => request.covers(later),
         })

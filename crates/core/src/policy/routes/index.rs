@@ -32,7 +32,20 @@ pub(super) struct RouteIndex {
     pub(super) words: HashSet<String>,
 }
 
+impl Route {
+    /// Whether it is a held `METHOD /{rest...}`. Such a route is tried last, wherever it stands, so
+    /// that routes can be appended to a policy.
+    pub fn is_fallback(&self) -> bool {
+        self.gate.is_some() && self.request.is_catch_all()
+    }
+}
+
 impl Routes {
+    /// The routes in the order in which they are tried.
+    pub fn in_order(&self) -> Vec<&Route> {
+        fallbacks_last(self.routes.iter().collect())
+    }
+
     pub(in crate::policy) fn add_route(&mut self, route: Route) {
         let (index, at) = (&mut self.index, self.routes.len());
         // Other literals can be equal to a segment although they fold differently.
@@ -78,7 +91,7 @@ impl Routes {
     }
 
     /// The routes that a backend may match under some interpretation of these paths, or in the name
-    /// or value of a field. They are in the order of the file.
+    /// or value of a field. They are in the order in which they are tried.
     pub(super) fn candidates<'r>(
         &self,
         paths: impl Iterator<Item = &'r Path<'r>>,
@@ -88,7 +101,7 @@ impl Routes {
         let mut found = BTreeSet::new();
         for path in paths.flat_map(Path::readings) {
             // Such a path can mean anything.
-            let Some(segments) = &path.segments else { return self.routes.iter().collect() };
+            let Some(segments) = &path.segments else { return self.in_order() };
             for segment in segments {
                 index.add_literals_in(segment, &mut found);
                 index.add_literals_between_slashes(segment, &mut found);
@@ -100,8 +113,13 @@ impl Routes {
         let indexed = found.into_iter().flat_map(|literal| &index.by_literal[literal]);
         let mut routes: Vec<usize> = indexed.chain(&index.unindexed_routes).copied().collect();
         routes.sort_unstable();
-        routes.into_iter().map(|at| &self.routes[at]).collect()
+        fallbacks_last(routes.into_iter().map(|at| &self.routes[at]).collect())
     }
+}
+
+fn fallbacks_last(mut routes: Vec<&Route>) -> Vec<&Route> {
+    routes.sort_by_key(|route| route.is_fallback());
+    routes
 }
 
 impl RouteIndex {

@@ -87,7 +87,7 @@ pub struct Settings {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Routes {
-    /// In file order. The first match wins.
+    /// In file order. The first match wins, but [fallbacks](Route::is_fallback) come last.
     pub routes: Vec<Route>,
     pub tools: Vec<Tool>,
     /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
@@ -224,7 +224,7 @@ impl Routes {
 struct ParsedRequest<'a> {
     policy: &'a Routes,
     settings: &'a Settings,
-    /// The routes that a backend may match for the request, in file order.
+    /// The routes that a backend may match for the request, in the order in which they are tried.
     routes: Vec<&'a Route>,
     /// The gated ones among them, and the paths of the MCP server.
     gates: Vec<&'a Template>,

@@ -199,7 +199,7 @@ impl Source {
     }
 
     /// The value, if it is the same for every request.
-    pub(super) fn constant(&self) -> Option<&str> {
+    pub(in crate::policy) fn constant(&self) -> Option<&str> {
         let SourceKind::Text(pieces) = &self.kind else { return None };
         match &pieces[..] {
             [Piece::Plain(text)] => Some(text),

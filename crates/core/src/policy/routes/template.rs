@@ -81,7 +81,7 @@ impl Template {
     pub(super) fn matches(&self, path: &Path<'_>) -> bool {
         let Some(segments) = &path.segments else {
             // Such a path is ambiguous, so only a catch-all template matches it.
-            return self.method == "GET" && min_segments(&self.path) == 0 && has_rest(&self.path);
+            return self.method == "GET" && self.is_catch_all();
         };
         let part_matches = |part: &Segment, segment: &str| match part.kind {
             SegmentKind::Fixed => is_same(&part.name, segment),
@@ -184,6 +184,11 @@ impl Template {
     /// Whether it ends with `{name...}`.
     pub(super) fn is_wildcard(&self) -> bool {
         has_rest(&self.path)
+    }
+
+    /// Whether its path is just `/{name...}`.
+    pub(in crate::policy) fn is_catch_all(&self) -> bool {
+        min_segments(&self.path) == 0 && has_rest(&self.path)
     }
 
     /// The fixed segments and the suffixes.

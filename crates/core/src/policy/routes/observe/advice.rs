@@ -10,6 +10,7 @@ use approval_api::names::Action;
 use super::{
     Group, RefusalRule,
     group::{READS, is_name},
+    held::check_is_harmless,
     path_template::{ID, example_path},
 };
 use crate::policy::{
@@ -24,6 +25,8 @@ const MAX_SUGGESTIONS: usize = 200;
 /// Leaves room for a number within the 64 characters of an action.
 const MAX_ACTION_STEM_CHARS: usize = 58;
 
+const ALLOW_INSTEAD: &str =
+    "# allow = true  # instead of action and workspace_id, if it needs no approval\n";
 const NOW_LISTED: &str = "The policy now lists this.";
 const SUGGESTED_ABOVE: &str = "A suggestion above covers this.";
 const TOO_MANY: &str = "Too many suggestions: apply those above, reload, and look again.";
@@ -37,7 +40,7 @@ pub struct Advice {
 }
 
 impl Advice {
-    fn text(text: impl Into<String>) -> Self {
+    pub(super) fn text(text: impl Into<String>) -> Self {
         Self { text: text.into(), toml: String::new() }
     }
 }
@@ -140,6 +143,7 @@ impl<'a> Adviser<'a> {
         }
         let path = Path::read(&example);
         let gated = backend.routes.routes.iter().filter(|route| route.gate.is_some());
+        let gated = gated.filter(|route| !route.is_fallback());
         let warning =
             gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
                 format!(" Careful: some backends treat this path as the gated route {gate}.")
@@ -197,7 +201,7 @@ impl<'a> Adviser<'a> {
             });
         }
         let table = route_table(backend, &route.request);
-        let advice = match &route.gate {
+        let mut advice = match &route.gate {
             Some(gate) if is_read => {
                 let text = "No route lists this read, and it could reach a gated one.";
                 self.hold(backend, text, &table, gate)
@@ -208,6 +212,12 @@ impl<'a> Adviser<'a> {
                 toml: table + "allow = true\n",
             },
         };
+        if route.gate.is_some()
+            && warning.is_empty()
+            && check_is_harmless(method, &group.target).is_ok()
+        {
+            advice.toml += ALLOW_INSTEAD;
+        }
         Advice { text: advice.text + &warning, ..advice }
     }
 
@@ -226,7 +236,8 @@ impl<'a> Adviser<'a> {
         let gate = GateRule { enforce, ..gate };
         routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()) });
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
-        self.hold(backend, "The policy does not list this tool.", &table, &gate)
+        let advice = self.hold(backend, "The policy does not list this tool.", &table, &gate);
+        Advice { toml: advice.toml + ALLOW_INSTEAD, ..advice }
     }
 
     fn may_attempt(&mut self) -> bool {
@@ -285,7 +296,6 @@ impl<'a> Adviser<'a> {
             toml += "required_context = []\n";
         }
         toml += &format!("{table}{}", gate_keys(backend, gate));
-        toml += "# allow = true  # instead of action and workspace_id, if it needs no approval\n";
         let mut approvers = policy.bindings().iter().filter(|one| one.role == Role::Approver);
         let binding = match approvers.any(|binding| binding.actions == Selector::all()) {
             true => "",
@@ -331,7 +341,7 @@ fn may_reach_enforced(backend: &Backend, method: &str, target: &str) -> bool {
 }
 
 /// The template with a field for each `{id}`.
-fn literal_template(method: &str, target: &str) -> Option<Template> {
+pub(super) fn literal_template(method: &str, target: &str) -> Option<Template> {
     let mut fields = 0;
     let segments = target.split('/').map(|segment| {
         let Some((_, suffix)) = segment.rsplit_once(ID) else {
@@ -367,7 +377,7 @@ fn header(backend: &Backend, list: &str) -> String {
     }
 }
 
-fn route_table(backend: &Backend, request: &Template) -> String {
+pub(super) fn route_table(backend: &Backend, request: &Template) -> String {
     format!("{}request = {}\n", header(backend, "routes"), string(request))
 }
 

@@ -14,7 +14,7 @@ impl Routes {
     pub(in crate::policy) fn only_enforced(&self) -> Option<Self> {
         let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
         let mut copy = Self::default();
-        for Route { request, gate, .. } in &self.routes {
+        for Route { request, gate, .. } in self.in_order() {
             copy.add_route(Route {
                 request: request.clone(),
                 gate: enforced(gate),

@@ -21,8 +21,8 @@ const MCP_MESSAGE: &str = "(mcp)";
 /// Stands for a method or a tool whose name is not kept.
 const OTHER: &str = "(other)";
 
-/// Methods that change nothing (RFC 9110, section 9.2.1).
-pub(super) const READS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
+/// Methods that change nothing (RFC 9110, section 9.2.1), and Vault's `LIST`.
+pub(super) const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "LIST"];
 
 const MAX_METHOD_BYTES: usize = 16;
 const MAX_NAME_BYTES: usize = 64;
@@ -131,8 +131,8 @@ pub struct Group {
     pub route: String,
     /// Its action. Empty unless it is gated.
     pub action: String,
-    /// The template of the path, or the tool's name. Only for refusals outside gated routes, and
-    /// for writes that a wildcard allowed.
+    /// The template of the path, or the tool's name. Only for refusals outside gated routes, for
+    /// writes that a wildcard allowed, and for requests that a fallback gated.
     pub target: String,
 }
 
@@ -243,6 +243,9 @@ impl ParsedRequest<'_> {
                     group.target = self.policy.path_template(&self.path);
                 }
                 None => {}
+            }
+            if route.is_some_and(Route::is_fallback) {
+                group.target = self.policy.held_template(&self.path);
             }
             if let Some(method) = self.grpc_method_beyond(route) {
                 group.target = method.to_owned();

@@ -18,6 +18,7 @@ mod advice;
 mod enforced;
 mod group;
 mod grpc_method;
+mod held;
 mod path_template;
 mod report;
 mod tally;

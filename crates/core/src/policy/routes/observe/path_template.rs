@@ -2,7 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::policy::routes::{Routes, path::Path};
+use crate::policy::{
+    draft::words,
+    routes::{Routes, path::Path},
+};
 
 /// Stands for a segment that is not kept.
 pub(super) const ID: &str = "{id}";
@@ -40,6 +43,16 @@ impl Routes {
         format!("/{}", kept.chain(rest).collect::<Vec<_>>().join("/"))
     }
 
+    /// The template of a request that a fallback holds. Empty if it would leave out a destructive
+    /// word, as `/{id}/confirm` does for `/deleteUser/confirm`.
+    pub(super) fn held_template(&self, path: &Path<'_>) -> String {
+        let is_destructive = |text: &str| words::is_destructive(&words::split(text));
+        let template = self.path_template(path);
+        let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
+        let hides_verb = !is_destructive(&template) && segments.any(|one| is_destructive(one));
+        if hides_verb { String::new() } else { template }
+    }
+
     fn segment_template<'s>(&self, segment: &'s str) -> Cow<'s, str> {
         let named = |text: &str| {
             let text = text.to_ascii_lowercase();
@@ -59,8 +72,9 @@ impl Routes {
     }
 }
 
-/// Lower-case letters, perhaps joined with `-` or `_`, or a version such as `v2`.
+/// Lower-case letters, perhaps joined with `-` or `_` or after a `_`, or a version such as `v2`.
 fn is_short_word(segment: &str) -> bool {
+    let segment = segment.strip_prefix('_').unwrap_or(segment);
     let is_letters = |part: &str| {
         (1..=MAX_LETTERS).contains(&part.len())
             && part.bytes().all(|byte| byte.is_ascii_lowercase())

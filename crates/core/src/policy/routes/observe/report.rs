@@ -9,8 +9,12 @@ use super::{
     Count, Group, Outcome,
     advice::{Advice, Adviser},
     group::{READS, TOOL_CALL},
+    held::Offers,
 };
-use crate::policy::{Policy, backend::Backend};
+use crate::{
+    approval::Operation,
+    policy::{Policy, backend::Backend},
+};
 
 /// The counts of a backend, sorted for reading. Each list of groups is ordered by frequency,
 /// highest first.
@@ -22,13 +26,15 @@ pub struct Report {
     pub ungrouped_requests: u64,
     /// Writes come before reads. Their TOML must be pasted in this order.
     pub refusals: Vec<(Group, Count, Advice)>,
+    /// Requests that were held, or would have been. Their TOML is commented out.
+    pub held: Vec<(Group, Count, Advice)>,
     /// The actions that need approval most often come first.
     pub actions: Vec<(String, ActionCount)>,
     /// Writes and tool calls that only a wildcard allowed.
     pub wildcard_writes: Vec<(Group, Count)>,
     /// The gated routes and tools that no request matched, in the order of the policy.
     pub unmatched: Vec<String>,
-    /// The groups that are neither refusals nor wildcard writes.
+    /// All other groups.
     pub other_groups: Vec<(Group, Count)>,
 }
 
@@ -46,15 +52,29 @@ pub struct ActionCount {
 }
 
 /// One report for each backend. The TOML of all of them can be appended to the policy together.
-pub fn reports(policy: &Policy, backends: Vec<(&Backend, Vec<(Group, Count)>)>) -> Vec<Report> {
+/// No `allow` route is offered that would cover one of the `denied` operations.
+pub fn reports(
+    policy: &Policy,
+    backends: Vec<(&Backend, Vec<(Group, Count)>)>,
+    denied: &[Operation],
+) -> Vec<Report> {
     let mut adviser = Adviser::new(policy);
-    backends.into_iter().map(|(backend, counts)| report(&mut adviser, backend, counts)).collect()
+    backends
+        .into_iter()
+        .map(|(backend, counts)| report(&mut adviser, backend, counts, denied))
+        .collect()
 }
 
-fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, Count)>) -> Report {
+fn report(
+    adviser: &mut Adviser<'_>,
+    backend: &Backend,
+    mut counts: Vec<(Group, Count)>,
+    denied: &[Operation],
+) -> Report {
     counts.sort_by_cached_key(|(group, count)| (Reverse(count.requests), group.clone()));
     let mut report = Report { unmatched: unmatched(backend, &counts), ..Report::default() };
     let (mut refusals, mut actions) = (Vec::new(), BTreeMap::<String, ActionCount>::new());
+    let mut held = Vec::new();
     for (group, count) in counts {
         report.requests = report.requests.saturating_add(count.requests);
         if group.is_overflow() {
@@ -67,7 +87,9 @@ fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, 
             if !group.action.is_empty() {
                 actions.entry(group.action.clone()).or_default().add(group.outcome, count.requests);
             }
-            report.other_groups.push((group, count));
+            let is_held = matches!(group.outcome, Outcome::Held | Outcome::WouldHold);
+            let groups = if is_held { &mut held } else { &mut report.other_groups };
+            groups.push((group, count));
         }
     }
     report.actions = actions.into_iter().collect();
@@ -79,7 +101,13 @@ fn report(adviser: &mut Adviser<'_>, backend: &Backend, mut counts: Vec<(Group, 
         let advice = adviser.advise(backend, &mut routes, &group);
         (group, count, advice)
     });
-    Report { refusals: advised.collect(), ..report }
+    report.refusals = advised.collect();
+    let mut offers = Offers::new(backend, routes, &report.other_groups, denied);
+    let held = held.into_iter().map(|(group, count)| {
+        let advice = offers.advise(&group, &count);
+        (group, count, advice)
+    });
+    Report { held: held.collect(), ..report }
 }
 
 impl ActionCount {

@@ -45,9 +45,12 @@ impl Tally {
         }
         // A sender can invent paths but not gated routes, so half of the capacity is reserved for
         // those.
-        let limit = if group.action.is_empty() { MAX_GROUPS / 2 } else { MAX_NAMED_GROUPS };
+        let is_route = !group.action.is_empty() && group.target.is_empty();
+        let limit = if is_route { MAX_NAMED_GROUPS } else { MAX_GROUPS / 2 };
         if self.0.len() < limit || group.is_overflow() {
             self.0.insert(group, count);
+        } else if !is_route && !group.action.is_empty() {
+            self.add(Group { target: String::new(), ..group }, count);
         } else {
             self.add_to_overflow(group.outcome, count);
         }

@@ -3,6 +3,7 @@ use jiff::Timestamp;
 use super::*;
 use crate::policy::{Policy, file};
 
+mod held;
 mod websockets;
 
 const POLICY: &str = r#"
@@ -107,7 +108,7 @@ fn report(policy: &Policy, decided_by: &Policy, lines: &[&str]) -> Report {
     for line in lines {
         tally.add(decide(decided_by, line).group, once());
     }
-    reports(policy, vec![(backend(policy), tally.into_counts())]).remove(0)
+    reports(policy, vec![(backend(policy), tally.into_counts())], &[]).remove(0)
 }
 
 fn once() -> Count {
@@ -344,7 +345,7 @@ fn report_sorts_requests_into_its_sections() {
     let report = report(&policy, &policy, &lines);
     let advice: Vec<&Advice> = report.refusals.iter().map(|(.., advice)| advice).collect();
     let [unlisted, ambiguous] = advice[..] else { panic!("{advice:?}") };
-    assert!(unlisted.text.contains("Careful") && unlisted.toml.contains("\n# allow = true"));
+    assert!(unlisted.text.contains("Careful") && !unlisted.toml.contains("allow = true"));
     assert!(ambiguous.text.starts_with("No policy allows this") && ambiguous.toml.is_empty());
     let held: Vec<_> = report.actions.iter().map(|(name, count)| (&**name, count.held)).collect();
     assert_eq!(held, [("write", 3), ("delete_repo", 1)]);

@@ -41,7 +41,7 @@ fn report_names_websockets_until_a_route_passes_them() {
         [(observed, "websocket = true"), (policy(&(POLICY.to_owned() + SOCKETS)), "now lists")]
     {
         let counts = vec![(group.clone(), once())];
-        let report = reports(&policy, vec![(backend(&policy), counts)]).remove(0);
+        let report = reports(&policy, vec![(backend(&policy), counts)], &[]).remove(0);
         assert!(report.refusals[0].2.text.contains(expected), "{report:?}");
     }
 }

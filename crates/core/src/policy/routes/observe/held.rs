@@ -1,0 +1,135 @@
+//! Advice for a group of held requests: the `allow` route that would let them pass.
+//!
+//! The sender chose these requests, and an allowed write is never seen again. So the route is only
+//! a comment, and there is none if it may cover more than a harmless operation.
+
+use super::{
+    Advice, Count, Group, Outcome,
+    advice::{literal_template, route_table},
+    group::TOOL_CALL,
+    path_template::example_path,
+};
+use crate::{
+    approval::Operation,
+    policy::{
+        backend::Backend,
+        draft::words,
+        routes::{HttpRequest, Route, Routes, Settings, Template, path::Path},
+        title::RequestLine,
+    },
+};
+
+/// Words of paths on which the body chooses the operation.
+const DISPATCHER_WORDS: &str = "graphql gql rpc jsonrpc xmlrpc mcp batch bulk sql exec execute \
+                                eval command";
+
+/// Query fields that choose the operation, as in AWS and MediaWiki.
+const DISPATCHER_FIELDS: &str = "action op cmd command";
+
+/// Each offer copies its backend's routes.
+const MAX_ATTEMPTS: usize = 200;
+
+/// Remembers its offers, so that all of them are valid together.
+pub(super) struct Offers<'a> {
+    backend: &'a Backend,
+    /// The backend's routes with all suggestions so far.
+    routes: Routes,
+    /// The methods and paths of denied requests.
+    denied: Vec<(String, String)>,
+    attempts: usize,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn new(
+        backend: &'a Backend,
+        routes: Routes,
+        counts: &[(Group, Count)],
+        denied: &[Operation],
+    ) -> Self {
+        let counted = counts.iter().filter(|(group, _)| group.outcome == Outcome::Denied);
+        let counted = counted.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
+        // A denial is counted only if the client tries again.
+        let stored = denied.iter().filter_map(RequestLine::of);
+        let stored = stored.filter(|line| line.backend == backend.label());
+        let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
+        Self { backend, routes, denied, attempts: 0 }
+    }
+
+    pub(super) fn advise(&mut self, group: &Group, count: &Count) -> Advice {
+        match self.offer(group, count) {
+            Ok(request) => {
+                let table = route_table(self.backend, &request) + "allow = true\n";
+                let toml = table.lines().map(|line| format!("# {line}\n")).collect();
+                Advice { text: String::new(), toml }
+            }
+            Err(why) => Advice::text(why),
+        }
+    }
+
+    fn offer(&mut self, group: &Group, count: &Count) -> Result<Template, &'static str> {
+        const NAMED: &str = "The policy names it.";
+        if group.method == TOOL_CALL || group.target.is_empty() {
+            return Err("");
+        }
+        let method = if group.method == "HEAD" { "GET" } else { &group.method };
+        let example = example_path(&group.target);
+        if self.backend.routes.allows(method, &example) {
+            return Err("The policy now allows this.");
+        } else if self.routes.allows(method, &example) {
+            return Err("A route above covers this.");
+        }
+        check_is_harmless(method, &group.target)?;
+        let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
+        if count.names.query.iter().any(is_selector) {
+            return Err("Its query seems to choose the operation.");
+        }
+        let request = literal_template(method, &group.target).ok_or("No route can name it.")?;
+        let is_covered = |(method, path): &(String, String)| {
+            request.is_for(method) && request.matches(&Path::read(path))
+        };
+        if self.denied.iter().any(is_covered) {
+            return Err("Such a request was denied.");
+        }
+        let path = Path::read(&example);
+        let names_it = |route: &Route| {
+            route.gate.is_some() && !route.is_fallback() && route.request.is_in(&path)
+        };
+        if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
+            return Err(NAMED);
+        }
+        self.attempts += 1;
+        if self.attempts > MAX_ATTEMPTS {
+            return Err("Too many suggestions: apply those above, reload, and look again.");
+        }
+        let mut extended = self.routes.clone();
+        extended.add_route(Route { request: request.clone(), gate: None, websocket: false });
+        if !extended.allows(method, &example) {
+            return Err(NAMED);
+        }
+        self.routes = extended;
+        Ok(request)
+    }
+}
+
+/// Whether an `allow` route for a path's template can be suggested, or why not.
+pub(super) fn check_is_harmless(method: &str, target: &str) -> Result<(), &'static str> {
+    let words = words::split(target);
+    if method == "DELETE" || words::is_destructive(&words) {
+        Err("It sounds destructive.")
+    } else if target == "/" || words.iter().any(|word| words::is_in(DISPATCHER_WORDS, word)) {
+        Err("This path may carry any operation.")
+    } else if target.ends_with('}') || target.contains('%') {
+        // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
+        Err("A route with this field could also match other operations.")
+    } else {
+        Ok(())
+    }
+}
+
+impl Routes {
+    fn allows(&self, method: &str, target: &str) -> bool {
+        let (request, settings) =
+            (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
+        self.parse(&request, &settings).route().is_ok_and(|route| route.gate.is_none())
+    }
+}

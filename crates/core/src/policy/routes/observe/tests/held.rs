@@ -1,0 +1,87 @@
+//! The `allow` routes that are offered for held requests.
+
+use approval_api::names::{BackendName, Principal};
+
+use super::*;
+use crate::policy::draft::{Options, without_description};
+
+fn drafted() -> String {
+    let backend = BackendName::parse("git").expect("a name");
+    let options = Options { backend, workspace: None, self_approval: false };
+    without_description(&options).expect("a draft").text
+        + "[[backends.git.routes]]\nrequest = \"POST /keys/{id}/sign\"\naction = \"git_post\"\n\
+           workspace_id = \"git\"\n"
+}
+
+/// The offered routes, without their comment signs.
+fn offered(report: &Report) -> String {
+    let lines = report.held.iter().flat_map(|(.., advice)| advice.toml.lines());
+    lines.map(|line| format!("{}\n", line.strip_prefix("# ").expect("a comment"))).collect()
+}
+
+#[test]
+fn held_requests_are_listed_by_frequency_with_routes_that_allow_them() {
+    let lines = ["PUT /v1/renew", "POST /Logs1/_search", "POST /Logs2/_search"];
+    let before = policy(&drafted());
+    let listed = report(&before, &before, &lines);
+    let held: Vec<_> = listed.held.iter().map(|(one, n, _)| (&*one.target, n.requests)).collect();
+    assert_eq!(held, [("/{id}/_search", 2), ("/v1/renew", 1)]);
+    let after = policy(&(drafted() + &offered(&listed)));
+    assert!(lines.iter().all(|line| decide(&after, line).treatment == Treatment::Ungated));
+    assert_ne!(decide(&after, "POST /Logs1/_delete_by_query").treatment, Treatment::Ungated);
+    assert_eq!(offered(&report(&after, &before, &lines)), "", "nothing is offered twice");
+}
+
+#[test]
+fn no_route_is_offered_that_may_allow_a_dangerous_request() {
+    let policy = policy(&drafted());
+    for line in [
+        "DELETE /cache",
+        "POST /logs/_delete_by_query",
+        "POST /deleteUser/confirm",
+        "POST /%64eleteUser/confirm",
+        "POST /logs/Doc1",
+        "POST /a%2Fb/search",
+        "POST /",
+        "POST /api/graphql",
+        "POST /keys/K1/sign",
+        "PUT /keys/K1/sign",
+        "POST /en/keys/K1/sign",
+    ] {
+        let report = report(&policy, &policy, &[line]);
+        assert_eq!((report.held.len(), offered(&report)), (1, String::new()), "{line}");
+    }
+}
+
+#[test]
+fn no_route_is_offered_for_a_denied_request_or_a_query_that_chooses_the_operation() {
+    let policy = policy(&drafted());
+    let Decision { treatment: Treatment::Gated(gated), group, .. } =
+        decide(&policy, "POST /Pr1/merge")
+    else {
+        panic!("not held");
+    };
+    let denied = [gated.operation(Principal::parse("tokens:proxy").expect("a name"), None)];
+    let is_offered = |counts, denied| {
+        !offered(&reports(&policy, vec![(backend(&policy), counts)], denied).remove(0)).is_empty()
+    };
+    let held = (group.clone(), once());
+    assert!(is_offered(vec![held.clone()], &[][..]));
+    assert!(!is_offered(vec![held.clone()], &denied[..]));
+    let retried = (Group { outcome: Outcome::Denied, ..group.clone() }, once());
+    assert!(!is_offered(vec![held, retried], &[][..]));
+    let names = FieldNames { query: vec!["Action".to_owned()], ..FieldNames::default() };
+    assert!(!is_offered(vec![(group, Count { names, ..once() })], &[][..]));
+}
+
+#[test]
+fn invented_paths_under_a_fallback_still_count_for_its_action() {
+    let (policy, mut tally) = (policy(&drafted()), Tally::default());
+    let held = decide(&policy, "POST /junk").group;
+    for number in 0..3_000 {
+        tally.add(Group { target: format!("/{number}"), ..held.clone() }, once());
+    }
+    let counts = tally.into_counts();
+    assert!(counts.len() <= MAX_GROUPS / 2 + 1);
+    assert!(counts.iter().all(|(group, _)| group.action == "git_post"));
+}
