@@ -226,6 +226,7 @@ CREATE TABLE approval_authority.open_approvals (
     namespace    text COLLATE "C" NOT NULL,
     approval_id  uuid        NOT NULL,
     workspace_id text COLLATE "C" NOT NULL,
+    action       text COLLATE "C" NOT NULL,
     request_hash bytea       NOT NULL,
     denial_hash  bytea,
     series_hash  bytea,
@@ -240,6 +241,7 @@ COMMENT ON TABLE approval_authority.open_approvals IS
 COMMENT ON COLUMN approval_authority.open_approvals.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS 'The approval. Its state is in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.workspace_id IS 'As in approvals';
+COMMENT ON COLUMN approval_authority.open_approvals.action IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.request_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.denial_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.series_hash IS 'As in approvals';
@@ -908,9 +910,9 @@ CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
 AS $$
 BEGIN
     INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, denial_hash,
-        series_hash, requested_by, on_behalf_of, wake_time)
+        series_hash, requested_by, on_behalf_of, action, wake_time)
     SELECT n.namespace, n.id, n.workspace_id, n.request_hash, n.denial_hash, n.series_hash, n.requested_by, n.on_behalf_of,
-        least(n.expire_time, n.escalate_time)
+        n.action, least(n.expire_time, n.escalate_time)
     FROM new_approvals AS n WHERE n.state IN ('PENDING', 'APPROVED');
     RETURN NULL;
 END
@@ -1168,8 +1170,8 @@ CROSS JOIN LATERAL (SELECT timestamptz '2026-01-01 00:00:00Z' + n * interval '1 
 CROSS JOIN LATERAL (SELECT CASE WHEN n % 100 < 80 THEN 'CONSUMED' WHEN n % 100 < 90 THEN 'DENIED'
     WHEN n % 100 < 94 THEN 'EXPIRED' WHEN n % 100 < 98 THEN 'PENDING' ELSE 'APPROVED' END AS state) AS s;
 INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, requested_by, on_behalf_of,
-    wake_time)
-SELECT '*', a.id, a.workspace_id, a.request_hash, a.requested_by, a.on_behalf_of, a.create_time
+    action, wake_time)
+SELECT '*', a.id, a.workspace_id, a.request_hash, a.requested_by, a.on_behalf_of, a.action, a.create_time
 FROM approval_authority.approvals AS a;
 INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
 SELECT '*', a.request_hash, a.id, a.workspace_id, a.action, a.create_time, a.create_time

@@ -32,12 +32,12 @@ WITH request AS MATERIALIZED (
         'nobody has used it since May', 1, 3600000, 900000, repeat('0f', 32), 0, r.opened, 'PENDING', 2,
         now() + interval '30 days', 'root', now() + interval '20 days'
     FROM request AS r WHERE r.n % 10 = 0
-    RETURNING namespace, id, workspace_id, request_hash, requested_by, on_behalf_of, escalate_time
+    RETURNING namespace, id, workspace_id, request_hash, requested_by, on_behalf_of, action, escalate_time
 ), listed AS (
     -- As the triggers do, which are switched off here.
     INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, requested_by, on_behalf_of,
-        wake_time)
-    SELECT o.namespace, o.id, o.workspace_id, o.request_hash, o.requested_by, o.on_behalf_of, o.escalate_time FROM open AS o
+        action, wake_time)
+    SELECT o.namespace, o.id, o.workspace_id, o.request_hash, o.requested_by, o.on_behalf_of, o.action, o.escalate_time FROM open AS o
 ), happened AS (
     SELECT 5 * (r.n - 1) + 2 * ((r.n - 1) / 10) + v.version AS revision, v.type, r.workspace_id, r.id, v.version, r.time
     FROM request AS r CROSS JOIN (VALUES (1, 'REQUESTED'), (2, 'ESCALATED'), (3, 'APPROVED'), (4, 'CONSUMED'),

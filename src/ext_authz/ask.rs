@@ -89,6 +89,12 @@ impl AuthorizationService {
             Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
                 return Err(Error::Stopped { by, reason }.into());
             }
+            Err(Error::RefusedAfterUse { reason }) if has_proxy_key => {
+                return Err(Error::Refused { reason }.into());
+            }
+            Err(Error::RefusedAfterUse { reason }) => {
+                format!("the policy now refuses it ({reason}), and {}", let_through("an earlier"))
+            }
             Err(Error::StoppedAfterUse { .. } | Error::IdempotencyKeySpent) => {
                 let_through("an earlier")
             }

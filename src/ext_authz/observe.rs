@@ -130,6 +130,7 @@ impl AuthorizationService {
             Ok(Requirement::Approval(terms)) if terms.charges.is_empty() => {
                 (Outcome::WouldHold, None)
             }
+            Ok(Requirement::Refused(_)) => (Outcome::WouldRefuse, Some(RefusalRule::Policy)),
             Ok(Requirement::Approval(_)) => (Outcome::WouldUseBudget, None),
             Err(error) => match refusing_rule(&error) {
                 Some(rule) => (Outcome::WouldRefuse, Some(rule)),
@@ -196,6 +197,7 @@ pub(super) fn gate_outcome(
 fn refusing_rule(error: &Error) -> Option<RefusalRule> {
     match error {
         Error::Invalid(_) | Error::ActionUnknown => Some(RefusalRule::InvalidOperation),
+        Error::Refused { .. } | Error::RefusedAfterUse { .. } => Some(RefusalRule::Policy),
         Error::RoleMissing => Some(RefusalRule::RoleMissing),
         Error::TooManyPending { .. } => Some(RefusalRule::TooManyPending),
         Error::IdempotencyKeyReused

@@ -142,6 +142,11 @@ impl ParsedRequire {
         Ok(Self { namespace, operation, reason, key, consumes, wait })
     }
 
+    /// A refused call still goes to the gate, which knows whether its key was allowed before.
+    fn refused_terms(&self, caller: &Caller, reason: String) -> Terms {
+        Terms { refusal: Some(reason), ..caller.policy.terms_of(&self.operation) }
+    }
+
     /// The command for the executor.
     fn call(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, reason, key, consumes, .. } = self.clone();
@@ -199,6 +204,7 @@ impl ApprovalService {
         let stored = self.store.use_aliases(&caller.actor());
         let terms = match requirement(&caller, &self.store, parsed).await? {
             Requirement::Approval(terms) => terms,
+            Requirement::Refused(reason) => parsed.refused_terms(&caller, reason),
             Requirement::Nothing => {
                 return self.not_required(&caller, parsed, &METRICS.gate_not_required).await;
             }
@@ -214,11 +220,24 @@ impl ApprovalService {
             None => {
                 self.executor
                     .require(parsed.call(&caller, terms), caller.commit_rights(), disconnected)
-                    .await?
+                    .await
             }
             // Boxed, so that calls without a wait need no memory for it.
-            Some(until) => Box::pin(self.wait(&caller, parsed, until, disconnected)).await?,
+            Some(until) => Box::pin(self.wait(&caller, parsed, until, disconnected)).await,
         };
+        if let Err(Error::Refused { reason } | Error::RefusedAfterUse { reason }) = &permission {
+            METRICS.gate_refused.inc();
+            let Operation { workspace_id, action, requested_by, .. } = &parsed.operation;
+            tracing::info!(
+                namespace = %parsed.namespace,
+                workspace = %workspace_id,
+                %action,
+                principal = %requested_by,
+                %reason,
+                "the policy refused an operation"
+            );
+        }
+        let permission = permission?;
         match &permission {
             Permission::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
             Permission::Approved { replayed: true, .. } => METRICS.gate_repeated.inc(),
@@ -238,16 +257,13 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<Permission, Error> {
         let once = |caller: Caller| async move {
-            match requirement(&caller, &self.store, parsed).await? {
-                Requirement::Approval(terms) => {
-                    let call = parsed.call(&caller, terms);
-                    self.executor
-                        .require(call, caller.commit_rights(), disconnected)
-                        .await
-                        .map(Some)
-                }
-                Requirement::Nothing | Requirement::Exempt => Ok(None),
-            }
+            let terms = match requirement(&caller, &self.store, parsed).await? {
+                Requirement::Approval(terms) => terms,
+                Requirement::Refused(reason) => parsed.refused_terms(&caller, reason),
+                Requirement::Nothing | Requirement::Exempt => return Ok(None),
+            };
+            let call = parsed.call(&caller, terms);
+            self.executor.require(call, caller.commit_rights(), disconnected).await.map(Some)
         };
         let ask = || async move { self.with_current_rights(self.renewed(caller)?, once).await };
         let released = async {

@@ -226,9 +226,11 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
-        ErrorReason::ActionUnknown => (Exit::Refused, ""),
+        ErrorReason::ActionUnknown | ErrorReason::RefusedByPolicy => (Exit::Refused, ""),
         ErrorReason::Stopped => (Exit::Refused, "see `approvalctl stops`"),
-        ErrorReason::StoppedAfterUse => (Exit::Refused, "check whether the operation ran"),
+        ErrorReason::StoppedAfterUse | ErrorReason::RefusedAfterUse => {
+            (Exit::Refused, "check whether the operation ran")
+        }
         ErrorReason::StopNotFound => (Exit::Failure, "see `approvalctl stops`"),
         ErrorReason::ParentNotFound => (Exit::Failure, ""),
         ErrorReason::StoreUnavailable | ErrorReason::OutcomeUnknown | ErrorReason::Internal => {

@@ -106,7 +106,8 @@ export class InvalidResponse extends CallError {
 /** The message that a model reads instead of a tool's result. */
 export function messageForModel(held: Held): string {
   const state = held instanceof Closed ? held.state : "";
-  if (state === "CONSUMED" || (held instanceof Refused && held.reason === "STOPPED_AFTER_USE")) {
+  const reason = held instanceof Refused ? held.reason : "";
+  if (state === "CONSUMED" || reason === "STOPPED_AFTER_USE" || reason === "REFUSED_AFTER_USE") {
     return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect.";
   }
   if (state === "EXPIRED") {
@@ -114,6 +115,9 @@ export function messageForModel(held: Held): string {
   }
   if (state === "CANCELLED") {
     return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to.";
+  }
+  if (reason === "REFUSED_BY_POLICY") {
+    return `Not executed: ${held.message}. Do not repeat the call or work around it.`;
   }
   const advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;

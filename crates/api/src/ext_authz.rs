@@ -64,6 +64,8 @@ pub enum RejectionKind {
     Ready,
     Denied,
     Refused,
+    /// A `refuse` in the policy matches it.
+    RefusedByPolicy,
     Repeated,
     Invalid,
     Incomplete,
@@ -79,6 +81,7 @@ impl RejectionKind {
             Self::Ready => "ready",
             Self::Denied => "denied",
             Self::Refused | Self::TooMany => "refused",
+            Self::RefusedByPolicy => "refused_by_policy",
             Self::Repeated => "repeated",
             Self::Invalid => "invalid",
             Self::Incomplete => "incomplete",

@@ -118,6 +118,17 @@ errors! {
         by: Principal,
         reason: Text,
     } => FailedPrecondition, "STOPPED_AFTER_USE";
+    /// A refusal of the action matches the operation.
+    #[error("refused by the policy: {reason}")]
+    Refused {
+        reason: String,
+    } => FailedPrecondition, "REFUSED_BY_POLICY";
+    /// The call's idempotency key was allowed before the policy refused the operation, which may
+    /// have run.
+    #[error("this attempt was allowed before and may have run; refused by the policy: {reason}")]
+    RefusedAfterUse {
+        reason: String,
+    } => FailedPrecondition, "REFUSED_AFTER_USE";
     /// The caller is itself the target of a stop.
     #[error("you cannot resume a stop that applies to you")]
     OwnStop => PermissionDenied, "OWN_STOP";
@@ -136,8 +147,8 @@ errors! {
     /// The attempt that used this idempotency key has finished.
     #[error("the idempotency key is spent: its attempt has finished or timed out")]
     IdempotencyKeySpent => Aborted, "IDEMPOTENCY_KEY_SPENT";
-    /// The workspace has too many pending approvals.
-    #[error("the workspace has reached the policy's limit of {limit} pending approvals")]
+    /// The action has too many pending approvals in the workspace.
+    #[error("the workspace has reached the policy's limit of {limit} pending approvals for this action")]
     TooManyPending {
         /// The policy's limit.
         limit: u32,

@@ -63,6 +63,10 @@ impl Rejection {
             RejectionKind::Denied => {
                 format!("A person denied this call: {reason}. Nothing was executed.{wait}")
             }
+            // The gate is not asked about a refused route, so nothing is known of earlier attempts.
+            RejectionKind::RefusedByPolicy => {
+                format!("This request was not forwarded, because the policy refuses it: {reason}")
+            }
             RejectionKind::Ready
             | RejectionKind::Refused
             | RejectionKind::Repeated

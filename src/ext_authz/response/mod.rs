@@ -71,7 +71,9 @@ fn codes(kind: RejectionKind) -> (i32, Code) {
     match kind {
         RejectionKind::Pending => (403, Code::FailedPrecondition),
         RejectionKind::Ready => (409, Code::FailedPrecondition),
-        RejectionKind::Denied | RejectionKind::Refused => (403, Code::PermissionDenied),
+        RejectionKind::Denied | RejectionKind::Refused | RejectionKind::RefusedByPolicy => {
+            (403, Code::PermissionDenied)
+        }
         RejectionKind::Repeated => (409, Code::AlreadyExists),
         RejectionKind::Invalid => (400, Code::InvalidArgument),
         RejectionKind::Incomplete => (413, Code::InvalidArgument),
@@ -411,6 +413,7 @@ impl From<Refusal> for Rejection {
         match refusal {
             Refusal::Invalid(why) => Self::plain(RejectionKind::Invalid, why),
             Refusal::Incomplete(why) => Self::plain(RejectionKind::Incomplete, why),
+            Refusal::ByPolicy(why) => Self::plain(RejectionKind::RefusedByPolicy, why),
             Refusal::Unlisted(why) => Self::plain(RejectionKind::Refused, why),
         }
     }
@@ -424,6 +427,7 @@ impl From<Error> for Rejection {
             Error::RoleMissing | Error::ActionUnknown | Error::Stopped { .. } => {
                 Self::plain(RejectionKind::Refused, why)
             }
+            Error::Refused { reason } => Self::plain(RejectionKind::RefusedByPolicy, reason),
             // These concern a call that is repeated after its approval's page was shown.
             Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {
                 Self::plain(RejectionKind::Repeated, why)

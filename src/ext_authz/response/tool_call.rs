@@ -27,6 +27,7 @@ fn outcome(kind: RejectionKind) -> ToolCallOutcome {
         RejectionKind::Ready => ToolCallOutcome::Ready,
         RejectionKind::Denied => ToolCallOutcome::Denied,
         RejectionKind::Refused
+        | RejectionKind::RefusedByPolicy
         | RejectionKind::Repeated
         | RejectionKind::Invalid
         | RejectionKind::Incomplete

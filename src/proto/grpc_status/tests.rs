@@ -84,6 +84,10 @@ table! {
         => FailedPrecondition, "STOPPED", None, false;
     Error::StoppedAfterUse { .. }, Error::StoppedAfterUse { by: Principal::parse("corp:alice").unwrap(), reason: Text::empty() }
         => FailedPrecondition, "STOPPED_AFTER_USE", None, false;
+    Error::Refused { .. }, Error::Refused { reason: "never".to_owned() }
+        => FailedPrecondition, "REFUSED_BY_POLICY", None, false;
+    Error::RefusedAfterUse { .. }, Error::RefusedAfterUse { reason: "never".to_owned() }
+        => FailedPrecondition, "REFUSED_AFTER_USE", None, false;
     Error::OwnStop, Error::OwnStop
         => PermissionDenied, "OWN_STOP", None, false;
     Error::StopNotFound, Error::StopNotFound

@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 16] = [
+const OTHER_REASONS: [(ErrorReason, &str); 17] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::WorkspaceNotFound, "no command changes workspaces"),
     (ErrorReason::ParentNotFound, "nor puts them below another"),
@@ -29,6 +29,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 16] = [
     (ErrorReason::Overloaded, "it needs the calls of many principals"),
     (ErrorReason::ApprovalStale, "the tests of series have it"),
     (ErrorReason::OperationMismatch, "the tests of paused agents have it"),
+    (ErrorReason::RefusedAfterUse, "the tests of refusals have it"),
     (ErrorReason::OwnStop, "the tests of stops have it"),
 ];
 
@@ -62,7 +63,8 @@ async fn each_error_reason_has_its_exit_code() {
             "[actions.deprovision_workspace]",
             "[actions.deprovision_workspace]\nconfirm = \"login\"",
         )
-        .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
+        .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"")
+        + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
     let limits = "[limits]\ncalls_per_principal = 8\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).config(limits).spawn().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -86,6 +88,8 @@ async fn each_error_reason_has_its_exit_code() {
     let confirm = ["approve", &confirmed.id, "--request-hash", &confirmed.request_hash];
     let revoke = ["approval", "revoke", &one.id, "--reason", "a slip"];
     let lift = ["approval", "lift-denial", &one.id, "--reason", "a slip"];
+    let second = ["require", "w1", "delete_workspace", "--context", r#"{"another":1}"#];
+    let in_prod = ["require", "prod", "delete_workspace"];
     let settle =
         ["approval", "report-result", &one.id, "--result", "failed", "--reason", "it is there"];
     runs.run_cases(&[
@@ -100,7 +104,8 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is pending"),
         (Reason::NotDenied, 6, "alice", &lift, "was not denied; it is pending"),
         (Reason::NotConsumed, 6, "alice", &settle, "was not used; it is pending"),
-        (Reason::TooManyPending, 7, "backend", &["require", "w1", "secret_write"], "1 pending"),
+        (Reason::TooManyPending, 7, "backend", &second, "1 pending"),
+        (Reason::RefusedByPolicy, 5, "backend", &in_prod, "refused by the policy: never"),
         (Reason::ActionUnknown, 5, "backend", &["require", "w1", "guess"], "not list this action"),
     ])
     .await;

@@ -6,10 +6,10 @@ use anyhow::{Context, Result, ensure};
 use approval_api::names::{Action, Principal};
 use approval_command::files;
 use approval_core::policy::{
-    Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
+    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
     backend::{Backend, Mode},
     file,
-    routes::{ClosedPath, GateRule, Routes},
+    routes::{ClosedPath, GateRule, RefuseRule, Routes},
     severity::Severity,
 };
 use jiff::SignedDuration;
@@ -74,6 +74,12 @@ fn describe(policy: &Policy) -> String {
     let listed = policy.actions().iter().flat_map(|(action, rule)| {
         rule.cases.iter().enumerate().map(move |(index, case)| (action, index + 1, case))
     });
+    for (action, rule) in policy.actions() {
+        for ActionRefusal { when, reason } in &rule.refusals {
+            let refuse = format!("(refuse) {}", name(reason));
+            cases.row([action.to_string(), EMPTY_CELL.to_owned(), refuse, when.text().to_string()]);
+        }
+    }
     for (action, number, case) in listed {
         let approvals = match &case.terms {
             CaseTerms::Allow if case.extra_fields.is_empty() => "(allow)".to_owned(),
@@ -94,7 +100,8 @@ fn describe(policy: &Policy) -> String {
             case.when.text().to_string(),
         ]);
     }
-    let has_cases = policy.actions().values().any(|rule| !rule.cases.is_empty());
+    let has_cases =
+        policy.actions().values().any(|rule| !rule.cases.is_empty() || !rule.refusals.is_empty());
     let cases = if has_cases { format!("\n{cases}") } else { String::new() };
 
     let mut bindings =
@@ -159,7 +166,8 @@ fn requests(routes: &Routes) -> String {
     let mut table =
         Table::new(["REQUEST", "ACTION", "NAMESPACE", "WORKSPACE", "CONTEXT", "OPTIONS"]);
     for route in routes.in_order() {
-        let mut row = request_row(route.request.to_string(), route.gate.as_ref());
+        let mut row =
+            request_row(route.request.to_string(), route.gate.as_ref(), route.refuse.as_ref());
         if route.websocket {
             let [.., options] = &mut row;
             "websocket".clone_into(options);
@@ -167,7 +175,11 @@ fn requests(routes: &Routes) -> String {
         table.row(row);
     }
     for tool in &routes.tools {
-        table.row(request_row(format!("tool {}", name(&tool.tool)), tool.gate.as_ref()));
+        table.row(request_row(
+            format!("tool {}", name(&tool.tool)),
+            tool.gate.as_ref(),
+            tool.refuse.as_ref(),
+        ));
     }
     for path in &routes.mcp_paths {
         let empty = EMPTY_CELL;
@@ -195,7 +207,23 @@ fn closed_paths(routes: &Routes) -> String {
     )
 }
 
-fn request_row(request: String, gate: Option<&GateRule>) -> [String; 6] {
+fn request_row(
+    request: String,
+    gate: Option<&GateRule>,
+    refuse: Option<&RefuseRule>,
+) -> [String; 6] {
+    if let Some(RefuseRule { reason, enforce }) = refuse {
+        let options = format!("{}{}", name(reason), if *enforce { ", enforce" } else { "" });
+        return [
+            request.as_str(),
+            "(refuse)",
+            EMPTY_CELL,
+            EMPTY_CELL,
+            EMPTY_CELL,
+            options.as_str(),
+        ]
+        .map(str::to_owned);
+    }
     let Some(gate) = gate else {
         return [&request, "(allow)", EMPTY_CELL, EMPTY_CELL, EMPTY_CELL, EMPTY_CELL]
             .map(str::to_owned);

@@ -85,8 +85,8 @@ impl Compare {
         );
         if policy.actions().keys().any(|action| policy.reads_path(action)) {
             text.push_str(
-                "Cases that read path were treated as not matching, because the path is not \
-                 recorded.\n",
+                "Cases that read path were treated as not matching, and such refusals as matching, \
+                 because the path is not recorded.\n",
             );
         }
         if policy.actions().values().flat_map(|rule| &rule.cases).any(|case| case.budget.is_some())
@@ -199,7 +199,7 @@ impl<'a> Recorded<'a> {
                 }
             }
             Ok(Requirement::Exempt | Requirement::Nothing) => "no approval".to_owned(),
-            Err(why) => format!("refused: {why}"),
+            Ok(Requirement::Refused(why)) | Err(why) => format!("refused: {why}"),
         }
     }
 

@@ -18,12 +18,15 @@ from .operation import Operation
 def message_for_model(held: Held) -> str:
     """The message that a model reads instead of a tool's result."""
     was_used = isinstance(held, Closed) and held.state == "CONSUMED"
-    if was_used or isinstance(held, Refused) and held.reason == "STOPPED_AFTER_USE":
+    reason = held.reason if isinstance(held, Refused) else ""
+    if was_used or reason in ("STOPPED_AFTER_USE", "REFUSED_AFTER_USE"):
         return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
     if isinstance(held, Closed) and held.state == "CANCELLED":
         return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to."
+    if reason == "REFUSED_BY_POLICY":
+        return f"Not executed: {held}. Do not repeat the call or work around it."
     # A model that reads "call again later" calls again at once.
     advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"

@@ -384,7 +384,7 @@ fn open_approvals<'a>(
 /// Adds an earlier event of the batch to the inputs of a call in the same namespace.
 fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
     let (approval, operation) = (&event.approval, &event.approval.request.operation);
-    if operation.workspace_id == call.operation.workspace_id {
+    if call.shares_limit_with(operation) {
         // Calls also close approved and expired approvals, but these do not count as pending.
         let ends_request =
             event.kind == EventKind::Cancelled && approval.status.decide_time.is_none();

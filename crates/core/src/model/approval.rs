@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use approval_api::{
     digest::RequestHash,
-    names::{Alias, IdempotencyKey, Namespace, Principal, Text, WorkspaceId},
+    names::{Action, Alias, IdempotencyKey, Namespace, Principal, Text, WorkspaceId},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -35,8 +35,13 @@ pub struct Terms {
     pub deny_cooldown: SignedDuration,
     /// When a pending request escalates to the next ancestor: ascending offsets from its creation.
     pub escalate_after: Arc<[SignedDuration]>,
-    /// Maximum number of pending approvals in the workspace.
+    /// Maximum number of pending approvals of the action in the workspace.
     pub max_pending: u32,
+    /// Set if the policy does not list the action. All actions other than these then share
+    /// `max_pending`, because requesters can invent their names.
+    pub listed_actions: Option<Arc<[Action]>>,
+    /// Why the policy refuses the operation. If set, no call requests or uses an approval.
+    pub refusal: Option<String>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.

@@ -23,16 +23,20 @@ pub mod file;
 pub mod lint;
 mod money;
 pub mod proxy_config;
+mod refusal;
 mod required;
 pub mod routes;
 mod series;
 pub mod severity;
 pub mod title;
 
-pub use self::case::{Case, CaseBudget, CaseMatch, CaseTerms};
 use self::{
     backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
     severity::Severity, title::Title,
+};
+pub use self::{
+    case::{Case, CaseBudget, CaseMatch, CaseTerms},
+    refusal::ActionRefusal,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +53,8 @@ pub struct Rule {
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub fields: FieldTypes,
+    /// Conditions under which the action is refused. They come before the cases.
+    pub refusals: Vec<ActionRefusal>,
     /// Cases with less strict terms. The first match wins.
     pub cases: Vec<Case>,
     /// How long a request may wait for a decision.
@@ -59,7 +65,7 @@ pub struct Rule {
     pub deny_cooldown: SignedDuration,
     /// When a pending request escalates to the next ancestor, counted from its creation.
     pub escalate_after: Vec<SignedDuration>,
-    /// Maximum number of pending approvals in a workspace.
+    /// Maximum number of pending approvals of the action in a workspace.
     pub max_pending: u32,
     /// Fields, or paths such as `plan.summary`, that a request's context must have. Null and blank
     /// strings count as missing.
@@ -103,6 +109,7 @@ impl Default for Rule {
             approvals_required: 1,
             approvers_from: Vec::new(),
             fields: FieldTypes::new(),
+            refusals: Vec::new(),
             cases: Vec::new(),
             pending_ttl: hours(24),
             approved_ttl: hours(1),
@@ -256,12 +263,16 @@ pub enum Requirement {
     Nothing,
     /// No approval is required, because a case allows the operation.
     Exempt,
+    /// No approval can allow the operation, for this reason.
+    Refused(String),
 }
 
 /// A validated policy. [`file::parse`] reads one from a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Policy {
     actions: BTreeMap<Action, Rule>,
+    /// The keys of `actions`.
+    action_names: Arc<[Action]>,
     defaults: Rule,
     unlisted_actions: UnlistedActions,
     unlisted_built_ins: Vec<Action>,
@@ -287,6 +298,7 @@ impl Policy {
         link_hosts: Vec<String>,
     ) -> Self {
         Self {
+            action_names: actions.keys().cloned().collect(),
             actions,
             defaults,
             unlisted_actions,
@@ -405,6 +417,9 @@ impl Policy {
         if !missing.is_empty() {
             return Err(Error::Invalid(missing));
         }
+        if let Some(reason) = rule.refusal(operation, path) {
+            return Ok(Requirement::Refused(reason));
+        }
         let (charges, case) = rule.case(operation, path);
         let terms = Terms { charges, ..self.terms(rule, operation) };
         let Some(Case { when, terms: milder, .. }) = case else {
@@ -424,10 +439,13 @@ impl Policy {
     /// Whether the terms of an action depend on the workspace's path.
     pub fn reads_path(&self, action: &Action) -> bool {
         let rule = self.actions.get(action);
-        rule.is_some_and(|rule| rule.cases.iter().any(|case| case.when.reads_path))
+        rule.is_some_and(|rule| {
+            rule.cases.iter().any(|case| case.when.reads_path)
+                || rule.refusals.iter().any(|refusal| refusal.when.reads_path)
+        })
     }
 
-    /// The terms of an operation without the cases of its action.
+    /// The terms of an operation without the cases and refusals of its action.
     pub fn terms_of(&self, operation: &Operation) -> Terms {
         self.terms(self.rule(&operation.action), operation)
     }
@@ -442,6 +460,9 @@ impl Policy {
             deny_cooldown: rule.deny_cooldown,
             escalate_after: rule.escalate_after.as_slice().into(),
             max_pending: rule.max_pending,
+            listed_actions: (!self.actions.contains_key(&operation.action))
+                .then(|| self.action_names.clone()),
+            refusal: None,
             self_approval: rule.self_approval,
             charges: Vec::new(),
             series: rule.series_hash(operation).map(|series| {

@@ -48,6 +48,7 @@ pub struct Metrics {
     pub gate_repeated: IntCounter,
     pub gate_pending: IntCounter,
     pub gate_denied: IntCounter,
+    pub gate_refused: IntCounter,
     /// In the order of [`Outcome`].
     pub proxy_requests: Vec<IntCounter>,
     /// By the backend's name in the policy.
@@ -101,11 +102,12 @@ impl Metrics {
             gate_repeated,
             gate_pending,
             gate_denied,
+            gate_refused,
         ] = counters(
             "approval_authority_gate_outcomes_total",
             "Gate responses, by outcome",
             "outcome",
-            ["not_required", "exempt", "approved", "repeated", "pending", "denied"],
+            ["not_required", "exempt", "approved", "repeated", "pending", "denied", "refused"],
         )?;
         let [unknown_commit_committed, unknown_commit_rolled_back, unknown_commit_unresolved] =
             counters(
@@ -175,6 +177,7 @@ impl Metrics {
             gate_repeated,
             gate_pending,
             gate_denied,
+            gate_refused,
             proxy_requests: Outcome::ALL
                 .iter()
                 .map(|outcome| proxy_requests.with_label_values(&[outcome.as_str()]))

@@ -72,7 +72,8 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 /// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
 /// calls for the same pair share it. It stops at a thousand denials.
 ///
-/// The states are read only if so many approvals are open that the limit may be reached.
+/// The states are read only if so many approvals are open that the limit may be reached. For an
+/// unlisted action, `listed` has the names of the listed ones, separated by spaces.
 pub(super) const REQUEST_COUNTS: &str = "-- request_counts(): what bears on new requests
 SELECT q.ordinal, (
         SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
@@ -84,11 +85,15 @@ SELECT q.ordinal, (
                     SELECT p.state FROM approval_authority.approvals AS p
                     WHERE p.namespace = o.namespace AND p.id = o.approval_id AND p.state = 'PENDING' AND p.expire_time > i.now OFFSET 0
                 ) AS p
-                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id LIMIT q.max_pending) AS counted
+                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
+                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
+                LIMIT q.max_pending) AS counted
         ) END FROM (
             SELECT count(*) AS count FROM (
                 SELECT o.namespace FROM approval_authority.open_approvals AS o
-                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id LIMIT q.few) AS counted
+                WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
+                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
+                LIMIT q.few) AS counted
         ) AS open
     ), (
         SELECT count(*) FROM (
@@ -97,8 +102,8 @@ SELECT q.ordinal, (
                 AND d.deny_time > i.now - interval '24 hours' LIMIT 1000) AS counted
     )
 FROM (SELECT approval_authority.clock() AS now) AS i
-CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[]) WITH ORDINALITY
-    AS q (namespace, workspace_id, action, max_pending, few, ordinal)";
+CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[]) WITH ORDINALITY
+    AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
 
 /// The indexes of `f.time` and of the approval's first column in `LOOKUP`.
 const TIME_COLUMN: usize = 5;
@@ -215,6 +220,7 @@ pub(super) async fn request_counts(
     let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
     // For each kind: the largest and the smallest limit.
     let (mut kinds, mut limits): (Vec<[&str; 3]>, Vec<[i64; 2]>) = (Vec::new(), Vec::new());
+    let mut listed: Vec<Option<String>> = Vec::new();
     let mut indexes = Vec::with_capacity(calls.len());
     for call in calls {
         let Operation { workspace_id, action, .. } = &call.operation;
@@ -224,6 +230,9 @@ pub(super) async fn request_counts(
         if index == kinds.len() {
             kinds.push(kind);
             limits.push([limit; 2]);
+            listed.push(call.terms.listed_actions.as_ref().map(|actions| {
+                actions.iter().map(|action| action.as_str()).collect::<Vec<_>>().join(" ")
+            }));
         }
         let [max_limit, min_limit] = limits[index];
         limits[index] = [max_limit.max(limit), min_limit.min(limit)];
@@ -240,8 +249,8 @@ pub(super) async fn request_counts(
     let few = kinds.iter().zip(&limits).map(|([namespace, workspace, _], [_, min_limit])| {
         (min_limit - in_workspace[&[*namespace, *workspace]]).max(0)
     });
-    let parameters: [&(dyn ToSql + Sync); 5] =
-        [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>()];
+    let parameters: [&(dyn ToSql + Sync); 6] =
+        [&namespaces, &workspaces, &actions, &max_limit, &few.collect::<Vec<i64>>(), &listed];
     let rows = connection.query(statement, &parameters).await?;
     let mut counts = vec![None; kinds.len()];
     for row in &rows {

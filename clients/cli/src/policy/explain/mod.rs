@@ -130,7 +130,7 @@ fn describe(policy: &Policy, gating: &Treatment) -> Result<String> {
             let (code, why) = match refusal {
                 Refusal::Invalid(why) => (400, why),
                 Refusal::Incomplete(why) => (413, why),
-                Refusal::Unlisted(why) => (403, why),
+                Refusal::Unlisted(why) | Refusal::ByPolicy(why) => (403, why),
             };
             format!("refuse: {code}, {}", Sentence(why))
         }
@@ -152,6 +152,7 @@ fn describe_gated(policy: &Policy, gated: &GatedRequest) -> Result<String> {
         Ok(Requirement::Exempt | Requirement::Nothing) => {
             return Ok(format!("allow: {what} needs no approval{case_explanation}"));
         }
+        Ok(Requirement::Refused(why)) => return Ok(format!("refuse: 403, {}", Sentence(&why))),
         Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
     };
     let context: Value = serde_json::from_str(context.as_str()).unwrap_or_default();

@@ -79,6 +79,9 @@ fn explain(
         Ok(Requirement::Nothing) => {
             return format!("allow: {what} needs no approval, because the policy does not list it");
         }
+        Ok(Requirement::Refused(why)) => {
+            return format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
+        }
         Err(Error::ActionUnknown) => {
             return format!("refuse: {what}, because the policy does not list the action");
         }

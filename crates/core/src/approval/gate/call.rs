@@ -75,6 +75,15 @@ impl Require {
     pub fn reads_other_approvals(&self) -> bool {
         !self.terms.charges.is_empty() || self.terms.series.is_some()
     }
+
+    /// Whether a pending request in its namespace counts towards its `max_pending`.
+    pub fn shares_limit_with(&self, other: &Operation) -> bool {
+        other.workspace_id == self.operation.workspace_id
+            && match &self.terms.listed_actions {
+                None => other.action == self.operation.action,
+                Some(listed) => !listed.contains(&other.action),
+            }
+    }
 }
 
 /// All stored state that affects a call. [`require`](super::require) needs a copy that was read
@@ -94,8 +103,8 @@ pub struct RequireInputs {
     pub stops: Vec<Stop>,
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
-    /// The number of unexpired pending approvals in the workspace. Well below the limit, the count
-    /// also includes approved ones.
+    /// The number of unexpired pending approvals that [share the limit](Require::shares_limit_with).
+    /// Well below the limit, the count also includes approved ones.
     pub pending: u32,
     /// Denials of the same workspace and action in the last 24 hours.
     pub recent_denials: u32,

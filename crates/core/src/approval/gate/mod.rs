@@ -1,6 +1,6 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or creates a new request. The order of the checks is: key, closed named approval, stop, denial,
-//! open request, budget.
+//! or creates a new request. The order of the checks is: key, closed named approval, stop, refusal,
+//! denial, open request, budget.
 
 use std::sync::Arc;
 
@@ -53,9 +53,15 @@ pub fn require(
     let is_active = |stop: &&Stop| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
-        return Outcome::unchanged(match (answer, stop) {
-            (Err(Error::IdempotencyKeyReused), Some(stop)) => Err(Error::stopped(stop)),
-            (answer, _) => answer,
+        return Outcome::unchanged(match (answer, stop, call.terms.refusal.clone()) {
+            (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
+            (Err(Error::IdempotencyKeyReused), None, Some(reason)) => {
+                Err(Error::Refused { reason })
+            }
+            (Ok(_) | Err(Error::IdempotencyKeySpent), _, Some(reason)) => {
+                Err(Error::RefusedAfterUse { reason })
+            }
+            (answer, _, _) => answer,
         });
     }
     if let Some(outcome) = answer_for_closed(call, inputs, now) {
@@ -64,8 +70,11 @@ pub fn require(
     if let Some(stop) = stop {
         return Outcome::unchanged(Err(Error::stopped(stop)));
     }
-    if let Some(refusal) = refusal(inputs, now) {
-        return Outcome::unchanged(Ok(refusal));
+    if let Some(reason) = call.terms.refusal.clone() {
+        return Outcome::unchanged(Err(Error::Refused { reason }));
+    }
+    if let Some(denial) = denial(inputs, now) {
+        return Outcome::unchanged(Ok(denial));
     }
     let mut events = Vec::new();
     if let Some(open) = &inputs.open {
@@ -124,14 +133,15 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
 /// Answers a call that changes nothing and is not affected by a stop, with the pending request that
 /// it joins or the denial that it finds. `None`: the call needs [`require`], with locks held.
 pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
-    if inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some() {
+    let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
+    if has_used_key || call.terms.refusal.is_some() {
         return None;
     }
     if let Some(outcome) = answer_for_closed(call, inputs, now) {
         return outcome.answer.ok();
     }
-    if let Some(refusal) = refusal(inputs, now) {
-        return Some(refusal);
+    if let Some(denial) = denial(inputs, now) {
+        return Some(denial);
     }
     let open = inputs.open.as_ref()?;
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
@@ -295,7 +305,7 @@ fn replay(
 ///
 /// Behind a proxy, a denial covers more than the request that was denied, so an approver can still
 /// approve a different one afterwards.
-fn refusal(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
+fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
     let denial = inputs.denial.as_ref()?;
     let is_exception = |open: &Approval| {
         open.state() == State::Approved

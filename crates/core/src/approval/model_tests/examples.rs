@@ -21,6 +21,8 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
             deny_cooldown: COOLDOWN,
             escalate_after: [].into(),
             max_pending: 1,
+            listed_actions: None,
+            refusal: None,
             self_approval: false,
             charges: Vec::new(),
             series: None,

@@ -254,6 +254,19 @@ impl System {
         self.observer = observer;
     }
 
+    /// Whether calls would fail, and change nothing, if a reload made the policy refuse them. So
+    /// a refusal leads to no new state, and needs no step of its own.
+    fn obeys_refusals(&self) -> bool {
+        // A stop cancels the approvals of others on the way.
+        let is_stop = |event: &Event| event.approval.state() == State::Cancelled;
+        [Backend, WithKey].into_iter().all(|caller| {
+            let mut call = self.deployment(0, caller);
+            call.terms.refusal = Some("never".to_owned());
+            let outcome = self.world.clone().require(&call);
+            outcome.answer.is_err() && outcome.events.iter().all(is_stop)
+        })
+    }
+
     /// The calls that can change something now.
     fn calls(&self) -> Vec<Call> {
         let callers = [Backend, BackendForSam, OtherBackend];
@@ -317,6 +330,10 @@ impl Model for Search {
         vec![
             Property::<Self>::always("no rule is broken", |_, system| {
                 system.observer.violation.is_none()
+            }),
+            // The call is one more step, so the last states are left out.
+            Property::<Self>::always("refusals hold", |_, system| {
+                system.left.0 == 0 || system.obeys_refusals()
             }),
             Property::<Self>::sometimes("the goal", |search, system| (search.goal)(system)),
         ]
@@ -449,5 +466,6 @@ proptest! {
             system = system.after(step);
             prop_assert_eq!(system.observer.violation, None, "after {:?}", steps);
         }
+        prop_assert!(system.obeys_refusals(), "after {:?}", steps);
     }
 }

@@ -199,7 +199,7 @@ impl World {
             named: self.approvals.iter().find(|a| Some(a.id()) == call.consumes.named()).cloned(),
             stops: self.stop.iter().cloned().collect(),
             parent: path(&operation.workspace_id).get(1).cloned(),
-            pending: self.pending_in(&operation.workspace_id),
+            pending: self.pending_with(call),
             recent_denials: denials()
                 .filter(|a| here(a) && of(a).action == operation.action)
                 .filter(|a| a.status.decide_time > Some(since))
@@ -208,10 +208,10 @@ impl World {
         }
     }
 
-    /// Pending approvals in a workspace that have not expired.
-    fn pending_in(&self, workspace: &WorkspaceId) -> u32 {
+    /// Pending approvals that count towards a call's limit.
+    fn pending_with(&self, call: &Require) -> u32 {
         let pending = self.approvals.iter().filter(|approval| {
-            approval.request.operation.workspace_id == *workspace
+            call.shares_limit_with(&approval.request.operation)
                 && approval.state() == State::Pending
                 && !approval.has_expired(self.now)
         });

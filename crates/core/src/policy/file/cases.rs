@@ -100,6 +100,15 @@ pub(super) fn cases(
     cases
 }
 
+/// For an action with a refusal that reads the path.
+pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
+    for table in tables.iter().filter(|table| table.allow) {
+        let message = "a case with allow must not follow a refusal that reads path, because an \
+             admin can move a workspace";
+        errors.add(&table.when.span(), message);
+    }
+}
+
 /// One person counts for one group, so more groups than people could never be filled.
 pub(super) fn check_groups(
     groups: &[Principal],

@@ -12,7 +12,7 @@ use toml::Spanned;
 
 use super::{
     Binding, Confirmation, Policy, Role, Rule, Selector, UnlistedActions, approvers,
-    condition::FieldTypes, routes::Source, severity::Severity, title::Title,
+    condition::FieldTypes, refusal::RefusalTable, routes::Source, severity::Severity, title::Title,
 };
 use crate::{
     approval::{
@@ -94,6 +94,7 @@ struct RuleTable {
     approvals_required: Option<Spanned<i64>>,
     approvers_from: Option<Spanned<Vec<Principal>>>,
     fields: FieldTypes,
+    refuse: Vec<RefusalTable>,
     cases: Vec<cases::CaseTable>,
     pending_ttl: Option<Spanned<HumanDuration>>,
     approved_ttl: Option<Spanned<HumanDuration>>,
@@ -145,6 +146,9 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let defaults = file.defaults.rule(&Rule::default(), &mut errors);
     if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
         errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
+    }
+    if !defaults.refusals.is_empty() {
+        errors.add(&WHOLE_FILE, "refuse belongs to one action, not to [defaults]");
     }
     if defaults.series_key.is_some() || defaults.series.is_some() {
         errors.add(&WHOLE_FILE, "series_key and series belong to one action, not to [defaults]");
@@ -302,6 +306,11 @@ impl RuleTable {
         let severity = self.severity.unwrap_or(base.severity);
         let strictest = (approvals_required, &*approvers_from, severity);
         let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
+        let refusals = self.refuse.iter().filter_map(|table| table.compile(&self.fields, errors));
+        let refusals: Vec<_> = refusals.collect();
+        if refusals.iter().any(|refusal| refusal.when.reads_path) {
+            cases::check_none_allows(&self.cases, errors);
+        }
         let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
             let Some(written) = written else { return base };
             let (HumanDuration(duration), min) =
@@ -333,6 +342,7 @@ impl RuleTable {
             approvals_required,
             approvers_from,
             fields: self.fields.clone(),
+            refusals,
             cases,
             pending_ttl,
             approved_ttl,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use approval_api::names::{Action, BackendName, Namespace};
+use approval_api::names::{Action, BackendName, Namespace, Text};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -11,8 +11,10 @@ use crate::{
     policy::{
         Rule, UnlistedActions,
         condition::FieldType,
+        refusal::check_reason,
         routes::{
-            GateRule, REQUEST_FIELD, Route, Routes, Source, Template, Tool, Wait, glob_matches,
+            GateRule, REQUEST_FIELD, RefuseRule, Route, Routes, Source, Template, Tool, Wait,
+            glob_matches,
         },
     },
 };
@@ -30,6 +32,7 @@ pub(super) struct GateTable {
     action: Option<Action>,
     #[serde(default)]
     allow: bool,
+    refuse: Option<Text>,
     namespace: Option<Namespace>,
     workspace_id: Option<Source>,
     #[serde(default)]
@@ -101,8 +104,9 @@ pub(super) fn routes(
                  sees no message on a socket";
             errors.add(&span, message);
         }
+        let refuse = table.refuse_rule(&span, errors);
         let gate = table.rule(Some(&request), defaults, actions, &span, errors);
-        read.add_route(Route { request, gate, websocket });
+        read.add_route(Route { request, gate, refuse, websocket });
     }
     for table in tools {
         let span = table.span();
@@ -127,14 +131,24 @@ pub(super) fn routes(
                 "a tool cannot wait, because MCP clients give up without disconnecting",
             );
         }
+        let refuse = table.refuse_rule(&span, errors);
         let gate = table.rule(None, defaults, actions, &span, errors);
-        read.add_tool(Tool { tool, gate });
+        read.add_tool(Tool { tool, gate, refuse });
     }
     read
 }
 
 impl GateTable {
-    /// The rule, or `None` if the requests pass without an approval.
+    fn refuse_rule(&self, span: &Range<usize>, errors: &mut FileErrors<'_>) -> Option<RefuseRule> {
+        let reason = self.refuse.clone()?;
+        check_reason(&reason, span, errors);
+        if self.action.is_some() || self.allow {
+            errors.add(span, "refuse cannot be combined with an action or allow = true");
+        }
+        Some(RefuseRule { reason, enforce: self.enforce })
+    }
+
+    /// The rule, or `None` if the requests are refused, or pass without an approval.
     fn rule(
         self,
         template: Option<&Template>,
@@ -146,6 +160,7 @@ impl GateTable {
         let Self {
             action,
             allow,
+            refuse,
             namespace,
             workspace_id,
             context,
@@ -158,6 +173,7 @@ impl GateTable {
             ..
         } = self;
         let action = match (action, allow) {
+            _ if refuse.is_some() => return None,
             (Some(action), false) => action,
             (None, true) if enforce => {
                 errors.add(span, "enforce = true needs an action: allow = true gates nothing");
@@ -165,7 +181,7 @@ impl GateTable {
             }
             (None, true) => return None,
             (Some(_), true) | (None, false) => {
-                errors.add(span, "set either an action or allow = true");
+                errors.add(span, "set either an action or allow = true, or refuse with a reason");
                 return None;
             }
         };

@@ -1,7 +1,70 @@
 //! Gated routes close their paths to wildcards, because many frameworks run one handler for all
-//! methods. This module finds the closed paths, and the routes that would open them.
+//! methods. Refused routes also close them to gated routes, so that nobody is asked about another
+//! spelling. This module finds the closed paths, and the routes that would open them.
 
-use super::{Route, Routes, Template, path::Path};
+use approval_api::names::Text;
+
+use super::{ParsedRequest, Refusal, Route, Routes, Template, Tool, path::Path};
+
+/// `refuse = "why"` on a route or a tool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefuseRule {
+    /// For the sender to read. Never blank.
+    pub reason: Text,
+    /// Whether it applies even if its backend is only observed.
+    pub enforce: bool,
+}
+
+impl RefuseRule {
+    pub(super) fn refusal(&self) -> Refusal {
+        Refusal::ByPolicy(self.reason.to_string())
+    }
+}
+
+impl Route {
+    /// Whether it is gated or refused.
+    pub fn is_guarded(&self) -> bool {
+        self.gate.is_some() || self.refuse.is_some()
+    }
+
+    /// The refusal of a request that does not match this route, but may reach its handler.
+    fn indirect_refusal(&self) -> Option<Refusal> {
+        let (reason, request) = (&self.refuse.as_ref()?.reason, &self.request);
+        Some(Refusal::ByPolicy(format!("{reason} (some backends treat it as {request})")))
+    }
+
+    /// Whether this route is refused, and closes a path to another route that matches it.
+    fn closes(&self, other: &Template, path: &Path<'_>) -> bool {
+        let refused = &self.request;
+        // A wildcard can repeat the literal segments without being meant for this path.
+        let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
+        self.refuse.is_some()
+            && may_share_handler(refused, &other.method)
+            && (refused.is_hidden_from(other, path) || is_wider_write && refused.is_in(path))
+    }
+}
+
+impl Tool {
+    /// Whether it is gated or refused.
+    pub fn is_guarded(&self) -> bool {
+        self.gate.is_some() || self.refuse.is_some()
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// The refusal that closes a path to a route that matches it.
+    pub(super) fn closing_refusal(&self, route: &Route, path: &Path<'_>) -> Option<Refusal> {
+        self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
+    }
+
+    /// The refusal of a path that matches no route, but is another spelling of a refused one.
+    pub(super) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
+        let mut refused = self.routes.iter().filter(|route| route.refuse.is_some());
+        refused
+            .find(|route| route.request.is_for(self.request.method) && route.request.is_in(path))?
+            .indirect_refusal()
+    }
+}
 
 /// Requests that a wildcard would allow if their path were not that of a gated route.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,9 +76,9 @@ pub struct ClosedPath<'a> {
 }
 
 impl Routes {
-    /// The methods that each gated route closes on its own path, in the order of the file.
+    /// The methods that each gated or refused route closes on its own path, in the file's order.
     pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
-        let gated = self.routes.iter().filter(|route| route.gate.is_some());
+        let gated = self.routes.iter().filter(|route| route.is_guarded());
         let gates: Vec<&Template> = gated.map(|route| &route.request).collect();
         let mut closed: Vec<ClosedPath<'_>> = Vec::new();
         for &gated in &gates {
@@ -24,7 +87,10 @@ impl Routes {
             let matching: Vec<&Route> =
                 self.routes.iter().filter(|route| route.request.matches(&path)).collect();
             let applies = |route: &Route| {
-                route.gate.is_some() || closing_gate(&gates, &route.request, &path).is_none()
+                let is_closed = self.routes.iter().any(|one| one.closes(&route.request, &path))
+                    || route.gate.is_none()
+                        && closing_gate(&gates, &route.request, &path).is_some();
+                route.refuse.is_some() || !is_closed
             };
             for Route { request: wildcard, .. } in &matching {
                 let method = &wildcard.method;
@@ -74,9 +140,9 @@ impl Routes {
     pub fn shadows(&self, later: &Template) -> bool {
         let mut earlier =
             self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
-        earlier.any(|Route { request, gate, .. }| match gate {
-            Some(_) => request.includes(later),
-            None => request.covers(later),
+        earlier.any(|route| match route.is_guarded() {
+            true => route.request.includes(later),
+            false => route.request.covers(later),
         })
     }
 }

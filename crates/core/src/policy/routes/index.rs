@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use approval_api::names::Namespace;
 
 use super::{
-    Route, Routes, Tool,
+    RefuseRule, Route, Routes, Tool,
     form_fields::Field,
     path::{Path, glob_matches, is_name_char},
 };
@@ -60,6 +60,8 @@ impl Routes {
         index.words.extend(route.request.words().map(str::to_ascii_lowercase));
         if let Some(gate) = &route.gate {
             index.gated_namespaces.insert(gate.namespace.clone());
+        }
+        if route.is_guarded() {
             index.gated_methods.insert(route.request.method.clone());
         }
         self.routes.push(route);
@@ -88,6 +90,18 @@ impl Routes {
         let pattern = self.index.unindexed_tools.iter().find(matches);
         let first = self.index.tools_by_name.get(&fold(name)).into_iter().chain(pattern).min()?;
         self.tools.get(*first)
+    }
+
+    /// The rule that refuses a tool. A pattern does not open the [other names](tool_names) of a
+    /// refused one.
+    pub(super) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
+        let tool = self.find_tool(name)?;
+        if tool.refuse.is_some() || !tool.tool.contains('*') {
+            return tool.refuse.as_ref();
+        }
+        // If an entry matches the name as it was sent, the earlier pattern is its exception.
+        let mut others = tool_names(name).into_iter().filter_map(|other| self.find_tool(&other));
+        others.find_map(|other| other.refuse.as_ref().filter(|_| !glob_matches(&other.tool, name)))
     }
 
     /// The routes that a backend may match under some interpretation of these paths, or in the name
@@ -120,6 +134,13 @@ impl Routes {
 fn fallbacks_last(mut routes: Vec<&Route>) -> Vec<&Route> {
     routes.sort_by_key(|route| route.is_fallback());
     routes
+}
+
+/// The names that a server may look a tool up by. Some servers ignore white space, a prefix such as
+/// `server.`, or the difference between `-` and `_`.
+pub(super) fn tool_names(name: &str) -> [String; 3] {
+    let last = name.trim().rsplit('.').next().unwrap_or_default().replace('-', "_");
+    [name.to_owned(), name.trim().to_owned(), last]
 }
 
 impl RouteIndex {
@@ -204,26 +225,29 @@ mod fuzz_tests {
         let example =
             "[[routes]]\nrequest = \"PUT /\"\naction = \"secret_write\"\nworkspace_id = \"w1\"\n";
         let gate = file::parse(example).unwrap().routes().routes[0].gate.clone();
-        let routes = vec((template(), any::<bool>()), 1..10);
+        let routes = vec((template(), 0..5), 1..10);
         let tools = vec((select(&TOOLS[..]), any::<bool>()), 0..4);
         (routes, tools).prop_map(move |(routes, tools)| {
             let mut indexed = Routes::default();
-            for (request, is_gated) in routes {
+            let refuse =
+                RefuseRule { reason: "never".to_owned().try_into().unwrap(), enforce: false };
+            for (request, kind) in routes {
                 indexed.add_route(Route {
                     request,
-                    gate: gate.clone().filter(|_| is_gated),
+                    gate: gate.clone().filter(|_| kind < 2),
+                    refuse: (kind == 2).then(|| refuse.clone()),
                     websocket: false,
                 });
             }
             for (tool, is_gated) in tools {
                 let gate = gate.clone().filter(|_| is_gated);
-                indexed.add_tool(Tool { tool: tool.to_owned(), gate });
+                indexed.add_tool(Tool { tool: tool.to_owned(), gate, refuse: None });
             }
             for method in ["GET", "POST"] {
                 let request = Template::try_from(format!("{method} /{{rest...}}")).unwrap();
-                indexed.add_route(Route { request, gate: None, websocket: false });
+                indexed.add_route(Route { request, gate: None, refuse: None, websocket: false });
             }
-            let gated = indexed.routes.iter().filter(|route| route.gate.is_some());
+            let gated = indexed.routes.iter().filter(|route| route.is_guarded());
             let index = RouteIndex {
                 unindexed_routes: (0..indexed.routes.len()).collect(),
                 unindexed_tools: (0..indexed.tools.len()).collect(),

@@ -26,7 +26,7 @@ use self::{
     tool_call::ToolCall,
 };
 pub use self::{
-    closed::ClosedPath,
+    closed::{ClosedPath, RefuseRule},
     gated::GatedRequest,
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
@@ -101,8 +101,10 @@ pub struct Routes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Route {
     pub request: Template,
-    /// `None`: its requests are allowed without approval.
+    /// Without this or `refuse`, its requests are allowed without approval.
     pub gate: Option<GateRule>,
+    /// Never set together with `gate`.
+    pub refuse: Option<RefuseRule>,
     /// Whether its requests may open a WebSocket. Never set together with `gate`.
     pub websocket: bool,
 }
@@ -112,8 +114,10 @@ pub struct Route {
 pub struct Tool {
     /// Its name, in which `*` matches any string.
     pub tool: String,
-    /// `None`: its calls are allowed without approval.
+    /// Without this or `refuse`, its calls are allowed without approval.
     pub gate: Option<GateRule>,
+    /// Never set together with `gate`.
+    pub refuse: Option<RefuseRule>,
 }
 
 /// How a request becomes an operation.
@@ -165,6 +169,8 @@ pub enum Refusal {
     Incomplete(String),
     /// The policy does not list it.
     Unlisted(String),
+    /// A route or a tool refuses it, for this reason.
+    ByPolicy(String),
 }
 
 impl Routes {
@@ -202,7 +208,7 @@ impl Routes {
             (pairs(request.query().unwrap_or_default()), request.destination());
         let routes = self
             .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
-        let gated = routes.iter().filter(|route| route.gate.is_some());
+        let gated = routes.iter().filter(|route| route.is_guarded());
         let gates = gated.map(|route| &route.request).chain(mcp).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
         ParsedRequest {
@@ -226,7 +232,7 @@ struct ParsedRequest<'a> {
     settings: &'a Settings,
     /// The routes that a backend may match for the request, in the order in which they are tried.
     routes: Vec<&'a Route>,
-    /// The gated ones among them, and the paths of the MCP server.
+    /// The gated and refused ones among them, and the paths of the MCP server.
     gates: Vec<&'a Template>,
     request: &'a HttpRequest<'a>,
     path: Path<'a>,
@@ -263,6 +269,7 @@ impl ParsedRequest<'_> {
             && self.request.is(&["GET", "POST", "DELETE"])
             && self.path.escaped_segments().next().is_none();
         match self.route() {
+            Err(refusal @ Refusal::ByPolicy(_)) => Err(refusal),
             Err(_) if is_transport => Ok(None),
             route => route.map(Some),
         }
@@ -336,8 +343,11 @@ impl ParsedRequest<'_> {
         plain.iter().chain([&self.path]).find_map(|path| closing_gate(&self.gates, template, path))
     }
 
-    /// The first tool that matches a name.
+    /// The first tool that matches a name, unless it is refused.
     fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
+        if let Some(refuse) = self.policy.tool_refusal(name) {
+            return Err(refuse.refusal());
+        }
         let tool = self.policy.find_tool(name);
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
     }
@@ -381,9 +391,20 @@ impl ParsedRequest<'_> {
     /// segments.
     fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let method = self.request.method;
-        let (mut too_narrow, mut closed_by) = (None, None);
+        let (mut too_narrow, mut closed_by, mut refused) = (None, None, None);
         let routes = self.routes.iter().copied().filter(|route| route.request.is_for(method));
         for route in routes.filter(|route| route.request.matches(path)) {
+            if let Some(refuse) = &route.refuse {
+                return Err(refuse.refusal());
+            }
+            if let Some(closed) = self.closing_refusal(route, path) {
+                // A later route may open the path, but must not allow what this one gates.
+                refused = Some(closed);
+                match route.gate {
+                    Some(_) => break,
+                    None => continue,
+                }
+            }
             match (route.request.takes_escapes_of(path), &route.gate) {
                 (true, Some(_)) => return Ok(route),
                 (true, None) => match closing_gate(&self.gates, &route.request, path) {
@@ -397,6 +418,9 @@ impl ParsedRequest<'_> {
                     break;
                 }
             }
+        }
+        if let Some(refusal) = refused.or_else(|| self.lookalike_refusal(path)) {
+            return Err(refusal);
         }
         let why = match (too_narrow, closed_by) {
             (Some(route), _) => {

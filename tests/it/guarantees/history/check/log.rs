@@ -163,9 +163,10 @@ pub fn a_denial_revokes_unused_approvals(indexed: &IndexedHistory) -> Vec<String
 
 pub fn the_cap_is_never_exceeded(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    let mut pending: HashMap<&str, HashMap<Uuid, Timestamp>> = HashMap::new();
+    let mut pending: HashMap<_, HashMap<Uuid, Timestamp>> = HashMap::new();
     for event in &indexed.history.events {
-        let here = pending.entry(&indexed.row(event).operation.workspace).or_default();
+        let operation = &indexed.row(event).operation;
+        let here = pending.entry((&operation.workspace, &operation.action)).or_default();
         if event.state == State::Pending {
             here.insert(event.approval, event.expire_time);
         } else {
@@ -173,7 +174,7 @@ pub fn the_cap_is_never_exceeded(indexed: &IndexedHistory) -> Vec<String> {
         }
         let count = here.values().filter(|end| **end > event.time).count();
         if count > indexed.history.terms.max_pending {
-            broken.push(format!("{count} are pending in one workspace after {event:?}"));
+            broken.push(format!("{count} are pending for one action after {event:?}"));
         }
     }
     broken

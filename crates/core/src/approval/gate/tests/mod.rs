@@ -14,6 +14,7 @@ use crate::{
 };
 
 mod named_approvals;
+mod refusals;
 
 const NEW_ID: Uuid = Uuid::from_u128(2);
 
@@ -37,6 +38,8 @@ impl Require {
                 escalate_after: [SignedDuration::from_hours(1), SignedDuration::from_hours(4)]
                     .into(),
                 max_pending: 3,
+                listed_actions: None,
+                refusal: None,
                 self_approval: false,
                 charges: Vec::new(),
                 series: None,

@@ -172,6 +172,7 @@ fn every_rule_key_is_parsed() {
         diff: Some(["before".to_owned(), "after".to_owned()]),
         highlight: vec!["DROP ".to_owned()],
         money: BTreeMap::new(),
+        refusals: Vec::new(),
         approvers_from: Vec::new(),
         fields: FieldTypes::new(),
         cases: Vec::new(),

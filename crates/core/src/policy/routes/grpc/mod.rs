@@ -149,12 +149,12 @@ impl Backend {
 }
 
 impl Routes {
-    /// The methods and fields that gated routes name, but that the descriptors lack. A misspelled
-    /// method would not be gated, and a misspelled `redact` would show a secret.
+    /// The methods and fields that gated or refused routes name, but that the descriptors lack. A
+    /// misspelled method would not be gated, and a misspelled `redact` would show a secret.
     pub(in crate::policy) fn missing_from(&self, descriptors: &Descriptors) -> Vec<String> {
         let mut missing = Vec::new();
-        for route in &self.routes {
-            let (Some(gate), path) = (&route.gate, route.request.path()) else { continue };
+        for route in self.routes.iter().filter(|route| route.is_guarded()) {
+            let path = route.request.path();
             let service = path.rsplit_once('/').filter(|_| !path.contains('{'));
             let is_in_service = |known: &str| {
                 let both = known.rsplit_once('/').zip(service);
@@ -162,6 +162,7 @@ impl Routes {
             };
             match descriptors.methods().find(|(known, _)| is_same(known, path)) {
                 Some((_, method)) => {
+                    let Some(gate) = &route.gate else { continue };
                     let sources = gate.context.values().chain([&gate.workspace_id]);
                     let sources = sources.chain(&gate.reason).chain(&gate.ignore);
                     for source in sources.chain(&gate.redact) {

@@ -67,6 +67,7 @@ impl<'a> Adviser<'a> {
         let never = |why| Advice::text(format!("No policy allows this: {why}."));
         match group.rule {
             None => Advice::default(),
+            Some(RefusalRule::Policy) => Advice::text("A refuse rule in the policy applies."),
             Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath) => {
                 self.for_path(backend, routes, group)
             }
@@ -126,7 +127,7 @@ impl<'a> Adviser<'a> {
                  backend recognises the key, set idempotent = true.",
             ),
             Some(RefusalRule::TooManyPending) => {
-                Advice::text("The workspace had too many pending requests. See max_pending.")
+                Advice::text("The action had too many pending requests. See max_pending.")
             }
         }
     }
@@ -142,7 +143,7 @@ impl<'a> Adviser<'a> {
             return Advice::text(TOO_MANY);
         }
         let path = Path::read(&example);
-        let gated = backend.routes.routes.iter().filter(|route| route.gate.is_some());
+        let gated = backend.routes.routes.iter().filter(|route| route.is_guarded());
         let gated = gated.filter(|route| !route.is_fallback());
         let warning =
             gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
@@ -174,8 +175,8 @@ impl<'a> Adviser<'a> {
         }
         let is_encoded = group.target.contains('%');
         // `allow` could open a gated read under another spelling, and `{+name}` can hold any path.
-        let may_be_gated = backend.routes.routes.iter().any(|Route { request, gate, .. }| {
-            gate.is_some() && request.is_for(method) && (is_encoded || request.is_in(&path))
+        let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
+            route.is_guarded() && request.is_for(method) && (is_encoded || request.is_in(&path))
         });
         let is_read = READS.contains(&method);
         let gate = match is_read && !may_be_gated {
@@ -189,7 +190,7 @@ impl<'a> Adviser<'a> {
                 Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
             }
         };
-        let route = Route { request, gate, websocket: false };
+        let route = Route { request, gate, refuse: None, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
             return Advice::text(match is_encoded {
                 true => {
@@ -234,7 +235,7 @@ impl<'a> Adviser<'a> {
         };
         let enforce = backend.enforced.as_ref().is_some_and(|only| only.may_be_gated_tool(name));
         let gate = GateRule { enforce, ..gate };
-        routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()) });
+        routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()), refuse: None });
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
         let advice = self.hold(backend, "The policy does not list this tool.", &table, &gate);
         Advice { toml: advice.toml + ALLOW_INSTEAD, ..advice }
@@ -312,14 +313,15 @@ fn longer_route<'r>(
     path: &Path<'_>,
 ) -> Option<(&'r Template, Route)> {
     let candidates = routes.candidates([path].into_iter(), [].into_iter());
-    candidates.into_iter().filter(|route| route.request.is_for(method)).find_map(|route| {
+    let is_candidate = |route: &&Route| route.request.is_for(method) && route.refuse.is_none();
+    candidates.into_iter().filter(is_candidate).find_map(|route| {
         let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
         // `{name...}` also matches the path without the field.
         let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
         // A copy of an `allow` route must allow neither more writes nor every path.
         let is_safe =
             route.gate.is_some() || READS.contains(&method) && !request.matches(&Path::read("/"));
-        let longer = Route { request, gate: route.gate.clone(), websocket: false };
+        let longer = Route { request, gate: route.gate.clone(), refuse: None, websocket: false };
         (has_field && is_safe && routes.is_leaf(&route.request)).then_some((&route.request, longer))
     })
 }
@@ -327,7 +329,7 @@ fn longer_route<'r>(
 /// The enforced route whose last field would stop holding slashes once `request` is added.
 fn continued_leaf<'b>(backend: &'b Backend, request: &Template) -> Option<&'b Template> {
     let enforced = backend.enforced.as_ref()?;
-    let gated = enforced.routes.iter().filter(|route| route.gate.is_some());
+    let gated = enforced.routes.iter().filter(|route| route.is_guarded());
     gated.map(|route| &route.request).find(|gate| {
         gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
     })

@@ -4,8 +4,8 @@
 //! ones. An observed request then gets no further than an `allow` route would let it.
 
 use crate::policy::routes::{
-    GateRule, ParsedRequest, Route, Routes, Template, Tool, Transport, closed::may_share_handler,
-    form_fields::is_field, path::Path,
+    GateRule, ParsedRequest, Refusal, RefuseRule, Route, Routes, Template, Tool, Transport,
+    closed::may_share_handler, form_fields::is_field, index::tool_names, path::Path,
 };
 
 impl Routes {
@@ -13,36 +13,50 @@ impl Routes {
     /// nothing is enforced.
     pub(in crate::policy) fn only_enforced(&self) -> Option<Self> {
         let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
+        let refused = |refuse: &Option<RefuseRule>| refuse.clone().filter(|refuse| refuse.enforce);
         let mut copy = Self::default();
-        for Route { request, gate, .. } in self.in_order() {
+        for Route { request, gate, refuse, .. } in self.in_order() {
             copy.add_route(Route {
                 request: request.clone(),
                 gate: enforced(gate),
+                refuse: refused(refuse),
                 websocket: false,
             });
         }
         // Tools restrict every JSON body, which only an enforced tool needs.
-        if self.tools.iter().any(|tool| enforced(&tool.gate).is_some()) {
+        if self
+            .tools
+            .iter()
+            .any(|tool| enforced(&tool.gate).is_some() || refused(&tool.refuse).is_some())
+        {
             copy.mcp_paths.clone_from(&self.mcp_paths);
-            for Tool { tool, gate } in &self.tools {
-                copy.add_tool(Tool { tool: tool.clone(), gate: enforced(gate) });
+            for Tool { tool, gate, refuse } in &self.tools {
+                copy.add_tool(Tool {
+                    tool: tool.clone(),
+                    gate: enforced(gate),
+                    refuse: refused(refuse),
+                });
             }
         }
-        let has_gates = copy.gate_rules().next().is_some();
-        has_gates.then_some(copy)
+        (copy.enforced_count() > 0).then_some(copy)
     }
 
-    /// Whether a server may take a name for that of a gated tool.
+    /// The number of routes and tools with `enforce = true`.
+    pub fn enforced_count(&self) -> usize {
+        let tools = self.tools.iter().map(|tool| &tool.refuse);
+        let refusals = self.routes.iter().map(|route| &route.refuse).chain(tools).flatten();
+        self.gate_rules().filter(|gate| gate.enforce).count()
+            + refusals.filter(|refuse| refuse.enforce).count()
+    }
+
+    /// Whether a server may take a name for that of a gated or refused tool.
     pub(super) fn may_be_gated_tool(&self, name: &str) -> bool {
         if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
-            return tool.gate.is_some();
+            return tool.is_guarded();
         }
-        // Some servers ignore white space, a prefix such as `server.`, or `-` and `_`.
-        let last = name.trim().rsplit('.').next().unwrap_or_default().replace('-', "_");
-        let names = [name, name.trim(), last.as_str()];
-        let mut found = names.into_iter().filter_map(|name| self.find_tool(name));
-        found.any(|tool| tool.gate.is_some())
-            || self.tools.iter().any(|tool| tool.gate.is_some() && is_field(&tool.tool, name))
+        let mut found = tool_names(name).into_iter().filter_map(|name| self.find_tool(&name));
+        found.any(Tool::is_guarded)
+            || self.tools.iter().any(|tool| tool.is_guarded() && is_field(&tool.tool, name))
     }
 }
 
@@ -96,6 +110,7 @@ impl ParsedRequest<'_> {
             |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
         match self.route_unless_mcp() {
             Ok(None) => false,
+            Err(Refusal::ByPolicy(_)) => true,
             Ok(Some(route)) if route.gate.is_some() => true,
             Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
             // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or

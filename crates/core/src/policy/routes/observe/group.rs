@@ -88,6 +88,8 @@ impl Outcome {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, EnumString, IntoStaticStr)]
 #[strum(serialize_all = "snake_case", parse_err_ty = String, parse_err_fn = unknown_name)]
 pub enum RefusalRule {
+    /// A `refuse` of a route, a tool or an action.
+    Policy,
     UnlistedRoute,
     UnlistedTool,
     /// No route with `websocket = true` matches a handshake.
@@ -278,6 +280,13 @@ impl ParsedRequest<'_> {
         }
     }
 
+    /// The refused route that the request matches. `None` if it only resembles one.
+    fn refused_route(&self) -> Option<&Route> {
+        let mut refused = self.routes.iter().copied().filter(|route| route.refuse.is_some());
+        refused
+            .find(|one| one.request.is_for(self.request.method) && one.request.matches(&self.path))
+    }
+
     /// Repeats the checks to find the one that refused. Returns the route, too, if there is one.
     fn refusing_rule(&self, refusal: &Refusal) -> (RefusalRule, Option<&Route>) {
         let (route, body) = match self.request.transport {
@@ -285,6 +294,9 @@ impl ParsedRequest<'_> {
             Transport::Http => {
                 let route = match self.route_unless_mcp() {
                     Ok(route) => route,
+                    Err(Refusal::ByPolicy(_)) => {
+                        return (RefusalRule::Policy, self.refused_route());
+                    }
                     Err(_) if self.path.segments.is_none() => {
                         return (RefusalRule::AmbiguousPath, None);
                     }
@@ -304,6 +316,7 @@ impl ParsedRequest<'_> {
         let rule = match refusal {
             Refusal::Incomplete(_) => RefusalRule::IncompleteBody,
             Refusal::Unlisted(_) => RefusalRule::UnlistedTool,
+            Refusal::ByPolicy(_) => RefusalRule::Policy,
             Refusal::Invalid(_) if gate.is_some_and(|gate| self.grpc_message(gate).is_err()) => {
                 RefusalRule::UnreadableGrpc
             }

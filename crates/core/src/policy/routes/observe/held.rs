@@ -92,7 +92,7 @@ impl<'a> Offers<'a> {
         }
         let path = Path::read(&example);
         let names_it = |route: &Route| {
-            route.gate.is_some() && !route.is_fallback() && route.request.is_in(&path)
+            route.is_guarded() && !route.is_fallback() && route.request.is_in(&path)
         };
         if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
             return Err(NAMED);
@@ -102,7 +102,12 @@ impl<'a> Offers<'a> {
             return Err("Too many suggestions: apply those above, reload, and look again.");
         }
         let mut extended = self.routes.clone();
-        extended.add_route(Route { request: request.clone(), gate: None, websocket: false });
+        extended.add_route(Route {
+            request: request.clone(),
+            gate: None,
+            refuse: None,
+            websocket: false,
+        });
         if !extended.allows(method, &example) {
             return Err(NAMED);
         }

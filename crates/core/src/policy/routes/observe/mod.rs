@@ -73,7 +73,7 @@ impl Backend {
 
     /// The warning for the operator about a backend in observe mode.
     pub fn observed_warning(&self) -> String {
-        let except = match self.routes.gate_rules().filter(|gate| gate.enforce).count() {
+        let except = match self.routes.enforced_count() {
             0 => String::new(),
             count => format!(", except for the routes and tools with enforce = true ({count})"),
         };

@@ -56,7 +56,7 @@ fn is_allowed(sent: Sent<'_>) -> bool {
     match policy.gating(&operation, &gated.reason, None).unwrap() {
         Requirement::Exempt => true,
         Requirement::Approval(_) => false,
-        Requirement::Nothing => panic!("{sent:?}"),
+        Requirement::Nothing | Requirement::Refused(_) => panic!("{sent:?}"),
     }
 }
 

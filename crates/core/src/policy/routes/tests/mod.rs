@@ -9,6 +9,7 @@ mod approved;
 mod cases;
 mod closed;
 mod paths;
+mod refused;
 mod tools;
 mod without_body;
 
@@ -86,6 +87,7 @@ fn brief(policy: &Policy, sent: Sent<'_>) -> String {
         Treatment::Refused(Refusal::Invalid(_)) => "400".to_owned(),
         Treatment::Refused(Refusal::Unlisted(_)) => "403".to_owned(),
         Treatment::Refused(Refusal::Incomplete(_)) => "413".to_owned(),
+        Treatment::Refused(Refusal::ByPolicy(why)) => why,
     }
 }
 

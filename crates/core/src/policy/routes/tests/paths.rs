@@ -215,6 +215,7 @@ fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
         let required = match policy.gating(&operation, &request.reason, None).unwrap() {
             Requirement::Approval(terms) => terms.approvals_required,
             Requirement::Exempt | Requirement::Nothing => 0,
+            Requirement::Refused(why) => panic!("{why}"),
         };
         assert_eq!(required, quorum, "{name}");
     }
