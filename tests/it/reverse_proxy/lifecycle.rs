@@ -38,7 +38,7 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
         .expect("versions")
         .with_root_certificates(pem::roots(authority.pem().as_bytes()).expect("a CA"))
         .with_no_client_auth();
-    client.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    client.alpn_protocols = vec![b"http/1.1".to_vec()];
     let client = TlsConnector::from(Arc::new(client));
     let to = format!("https://localhost:{}", backend.address.port());
     let (cert, key) = (file("server.pem"), file("server.key"));

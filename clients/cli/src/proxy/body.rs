@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use http::StatusCode;
+use http::{StatusCode, Version};
 use http_body::{Body, Frame};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -17,13 +17,16 @@ use tokio::{
 };
 use tonic::codegen::Bytes;
 
-use super::rejection::Rejection;
+use super::{grpc::Deadline, rejection::Rejection};
 
 /// The maximum number of bytes of a body that a check contains.
 const MAX_CHECKED_BYTES: usize = 256 * 1024;
 
 /// How long a client may take to send them, and how long it may pause after them.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The time that a rejection needs to reach a client before its deadline.
+const DEADLINE_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long the rest of a rejected upload is read.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -69,24 +72,52 @@ pub(super) struct RequestBody {
     buffered: Bytes,
     /// `None`: `buffered` is the complete body, of at most [`MAX_CHECKED_BYTES`].
     rest: Option<Incoming>,
+    stage: Stage,
+    is_http2: bool,
     /// The deadline for a client that has paused its upload.
     stalled: Option<Pin<Box<Sleep>>>,
 }
 
+#[derive(Clone, Copy, PartialEq)]
+enum Stage {
+    /// If it is forwarded like this, it is a gRPC call that has passed on its headers.
+    Unread,
+    /// Such a call has begun its first message. It may pause for any time.
+    Messages,
+    /// The authority sees its beginning.
+    Buffered,
+}
+
 impl RequestBody {
-    /// Reads to the end, or until it is certain that the body is too long for a check.
-    pub(super) async fn read(mut body: Incoming) -> Result<Self, Rejection> {
-        if body.is_end_stream() {
-            return Ok(Self { buffered: Bytes::new(), rest: None, stalled: None });
+    pub(super) fn new(body: Incoming, version: Version) -> Self {
+        Self {
+            buffered: Bytes::new(),
+            rest: Some(body),
+            stage: Stage::Unread,
+            is_http2: version == Version::HTTP_2,
+            stalled: None,
         }
+    }
+
+    /// Reads to the end, or until it is certain that the body is too long for a check. It gives up
+    /// before the deadline, because a client stream may never end.
+    pub(super) async fn read(&mut self, deadline: Option<Deadline>) -> Result<(), Rejection> {
+        self.stage = Stage::Buffered;
+        let is_http2 = self.is_http2;
+        let Some(mut body) = self.rest.take().filter(|body| !body.is_end_stream()) else {
+            return Ok(());
+        };
         let read = async move {
+            let malformed = || {
+                Rejection::invalid(StatusCode::BAD_REQUEST, "the body is malformed or ends early")
+            };
             let mut buffer = Buffer::default();
             while buffer.0.len() <= MAX_CHECKED_BYTES {
-                let Some(frame) = body.frame().await else { return Ok((buffer, None)) };
-                let frame = frame.map_err(|_| {
-                    let why = "the body is malformed or ends early";
-                    Rejection::invalid(StatusCode::BAD_REQUEST, why)
-                })?;
+                let frame = match body.frame().await {
+                    Some(Ok(frame)) => frame,
+                    None if !is_cut_off(&body, is_http2) => return Ok((buffer, None)),
+                    Some(Err(_)) | None => return Err(malformed()),
+                };
                 if let Some(Err(full)) = frame.data_ref().map(|data| buffer.extend(data)) {
                     discard(body);
                     return Err(full);
@@ -94,10 +125,18 @@ impl RequestBody {
             }
             Ok((buffer, Some(body)))
         };
-        let (buffer, rest) = timeout(READ_TIMEOUT, read).await.map_err(|_| {
+        let limit = deadline.map(Deadline::remaining).map_or(READ_TIMEOUT, |remaining| {
+            remaining.saturating_sub(DEADLINE_MARGIN).max(remaining / 2).min(READ_TIMEOUT)
+        });
+        let (buffer, rest) = timeout(limit, read).await.map_err(|_| {
             Rejection::invalid(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")
         })??;
-        Ok(Self { buffered: Bytes::from_owner(buffer), rest, stalled: None })
+        (self.buffered, self.rest) = (Bytes::from_owner(buffer), rest);
+        Ok(())
+    }
+
+    pub(super) fn is_unread(&self) -> bool {
+        self.stage == Stage::Unread
     }
 
     /// Whether the authority sees the complete body.
@@ -122,6 +161,12 @@ impl RequestBody {
     }
 }
 
+/// Whether a body that has no more frames was reset. hyper reports a reset with the code `NO_ERROR`
+/// as a regular end.
+fn is_cut_off(body: &Incoming, is_http2: bool) -> bool {
+    is_http2 && !body.is_end_stream()
+}
+
 /// Reads a body in the background. Closing a socket with unread data resets the connection, and a
 /// client that is still sending would never see its rejection.
 pub(super) fn discard(mut body: Incoming) {
@@ -140,20 +185,41 @@ impl Body for RequestBody {
         if !self.buffered.is_empty() {
             return Poll::Ready(Some(Ok(Frame::data(mem::take(&mut self.buffered)))));
         }
-        let Some(rest) = &mut self.rest else { return Poll::Ready(None) };
-        let Poll::Ready(frame) = Pin::new(rest).poll_frame(cx) else {
-            let stalled = self.stalled.get_or_insert_with(|| Box::pin(sleep(READ_TIMEOUT)));
-            ready!(stalled.as_mut().poll(cx));
+        let Self { rest: Some(rest), stage, is_http2, stalled, .. } = &mut *self else {
+            return Poll::Ready(None);
+        };
+        let Poll::Ready(frame) = Pin::new(&mut *rest).poll_frame(cx) else {
+            if *stage != Stage::Buffered {
+                return Poll::Pending;
+            }
+            ready!(stalled.get_or_insert_with(|| Box::pin(sleep(READ_TIMEOUT))).as_mut().poll(cx));
             return Poll::Ready(Some(Err(io::ErrorKind::TimedOut.into())));
         };
-        self.stalled = None;
-        // Trailers are the last frame.
-        let frame = frame.filter(|frame| !frame.as_ref().is_ok_and(Frame::is_trailers));
-        Poll::Ready(frame.map(|frame| frame.map_err(io::Error::other)))
+        *stalled = None;
+        let data = match frame.map(|frame| frame.map(Frame::into_data)) {
+            Some(Ok(Ok(data))) => data,
+            // Trailers are the last frame.
+            Some(Ok(Err(_trailers))) => return Poll::Ready(None),
+            Some(Err(error)) => return Poll::Ready(Some(Err(io::Error::other(error)))),
+            None if is_cut_off(rest, *is_http2) => {
+                return Poll::Ready(Some(Err(io::ErrorKind::UnexpectedEof.into())));
+            }
+            None => return Poll::Ready(None),
+        };
+        // A message begins with its compression flag. A backend that ignores the content type could
+        // read anything else as JSON or a form, which the authority has not seen.
+        match (*stage, data.first().copied()) {
+            (Stage::Unread, Some(0 | 1)) => *stage = Stage::Messages,
+            (Stage::Unread, Some(_)) => {
+                return Poll::Ready(Some(Err(io::ErrorKind::InvalidData.into())));
+            }
+            (Stage::Unread, None) | (Stage::Messages | Stage::Buffered, _) => {}
+        }
+        Poll::Ready(Some(Ok(Frame::data(data))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.buffered.is_empty() && self.rest.is_none()
+        self.buffered.is_empty() && self.rest.as_ref().is_none_or(Incoming::is_end_stream)
     }
 }
 
@@ -175,8 +241,9 @@ mod tests {
             let head = "PUT / HTTP/1.1\r\ncontent-length: 999999\r\n\r\n".to_owned();
             client.write_all((head + &"x".repeat(sent)).as_bytes()).await.expect("sent");
             let service = service_fn(|request: Request<Incoming>| async {
-                let why = match RequestBody::read(request.into_body()).await {
-                    Ok(body) => body.collect().await.expect_err("it stalls").to_string(),
+                let mut body = RequestBody::new(request.into_body(), Version::HTTP_11);
+                let why = match body.read(None).await {
+                    Ok(()) => body.collect().await.expect_err("it stalls").to_string(),
                     Err(rejection) => rejection.0.status().as_str().to_owned(),
                 };
                 Ok::<_, Infallible>(Response::new(why))

@@ -21,6 +21,7 @@ use tonic_types::StatusExt;
 use uuid::Uuid;
 
 use super::{
+    grpc::Deadline,
     record::{METRICS, Record},
     rejection::Rejection,
     request::Prepared,
@@ -35,6 +36,10 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Longer than the longest `wait` of a policy.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(55);
+
+/// The authority ends a wait this long before the check's deadline. So a check with this timeout is
+/// answered without a wait.
+const WAIT_MARGIN: Duration = Duration::from_secs(1);
 
 /// How long a check is retried after its response was lost.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -65,6 +70,8 @@ pub(super) enum Checked {
     },
     /// The request may wait for the decision about this approval.
     Pending(Uuid),
+    /// The headers of a gRPC call are not enough for a decision.
+    NeedsBody,
     Rejected(Rejection),
 }
 
@@ -87,6 +94,8 @@ impl Checker {
 
     /// A check that may consume an approval, so it must not be cancelled. If its response is lost,
     /// it is retried with the same `request_id`, and the authority repeats its answer.
+    ///
+    /// If the body is unread, it checks only the headers, which never consumes an approval.
     pub(super) async fn check(
         &self,
         request: &Prepared,
@@ -94,7 +103,11 @@ impl Checker {
         record: &Record,
     ) -> Checked {
         let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
-        if !is_in_doubt(&answer) {
+        let headers_only = request.body.is_unread();
+        if headers_only && answer.as_ref().is_ok_and(|answer| Flag::NeedsBody.is_set(answer)) {
+            return Checked::NeedsBody;
+        }
+        if headers_only || !is_in_doubt(&answer) {
             return answer.map_or_else(|error| Checked::Rejected(rejection(&error)), read);
         }
         let end = Instant::now() + RETRY_TIMEOUT;
@@ -117,9 +130,12 @@ impl Checker {
         Checked::Rejected(rejection)
     }
 
-    /// Waits until an approval is granted, without consuming it.
+    /// Waits until an approval is granted, without consuming it. It ends before the deadline of a
+    /// gRPC call, so that the client reads why the call is held.
     pub(super) async fn wait(&self, request: &Prepared, approval: Uuid) -> Result<(), Rejection> {
-        let answer = self.call(request, Consumes::NotYet(approval), WAIT_TIMEOUT).await;
+        let remaining = request.deadline.map_or(WAIT_TIMEOUT, Deadline::remaining);
+        let timeout = remaining.clamp(WAIT_MARGIN, WAIT_TIMEOUT);
+        let answer = self.call(request, Consumes::NotYet(approval), timeout).await;
         match Decision::from(answer.map_err(|error| rejection(&error))?) {
             Decision::Reject(denied) => {
                 let rejection = Rejection::from(denied);
@@ -137,11 +153,13 @@ impl Checker {
         consumes: Consumes,
         timeout: Duration,
     ) -> Result<CheckResponse, Error> {
+        let headers_only = request.body.is_unread();
         let message = || {
             let extensions = Extensions {
                 user: Some(request.user.clone()),
-                request_id: Some(request.id.to_string()),
+                request_id: (!headers_only).then(|| request.id.to_string()),
                 consumes,
+                headers_only,
                 ..self.extensions.clone()
             };
             let attributes = AttributeContext {

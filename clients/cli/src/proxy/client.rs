@@ -1,7 +1,8 @@
-//! A client's connection, shared by hyper and the request in progress.
+//! A client's connection, shared by hyper and the requests in progress.
 //!
-//! hyper stops reading as soon as it has one byte of a further request, so it misses a disconnect
-//! that follows a stray line break or a pipelined request. The request has to look for itself.
+//! With HTTP/1.1, hyper stops reading as soon as it has one byte of a further request, so it misses
+//! a disconnect that follows a stray line break or a pipelined request. The request has to look for
+//! itself. With HTTP/2, hyper always reads, and drops a request whose stream is reset.
 
 use std::{
     future::poll_fn,
@@ -12,14 +13,41 @@ use std::{
 };
 
 use approval_runtime::{connections::BusyGuard, listener::ClientConnection};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
+};
 
 /// A client that sends more behind an unanswered request counts as disconnected.
 const MAX_DISCARDED_BYTES: usize = 512 * 1024;
 
+/// The HTTP/2 streams that a client may have open.
+pub(super) const MAX_STREAMS_PER_CONNECTION: u32 = 128;
+
+/// Its requests in progress. A check outlives a stream that is reset, so HTTP/2's own limit does
+/// not bound them.
+const MAX_REQUESTS_PER_CONNECTION: usize = 2 * MAX_STREAMS_PER_CONNECTION as usize;
+
+/// The requests of all HTTP/2 connections together.
+static HTTP2_REQUESTS: Semaphore = Semaphore::const_new(4096);
+
 /// Cheap to clone. The connection keeps its slot until all clones are dropped.
 #[derive(Clone)]
-pub(super) struct Client(Arc<Mutex<Shared>>);
+pub(super) struct Client {
+    shared: Arc<Mutex<Shared>>,
+    /// The room for further requests. `None` for HTTP/1.1, which has one at a time.
+    requests: Option<Arc<Semaphore>>,
+    permits: Option<Permits>,
+}
+
+/// An HTTP/2 request's share of both limits.
+type Permits = Arc<(OwnedSemaphorePermit, SemaphorePermit<'static>)>;
+
+/// Counts a request as in progress.
+pub(super) struct Busy {
+    _connection: BusyGuard,
+    _permits: Option<Permits>,
+}
 
 struct Shared {
     connection: ClientConnection,
@@ -28,12 +56,28 @@ struct Shared {
 
 impl Client {
     pub(super) fn new(connection: ClientConnection) -> Self {
-        Self(Arc::new(Mutex::new(Shared { connection, discarded_bytes: 0 })))
+        let requests =
+            connection.is_http2().then(|| Arc::new(Semaphore::new(MAX_REQUESTS_PER_CONNECTION)));
+        let shared = Arc::new(Mutex::new(Shared { connection, discarded_bytes: 0 }));
+        Self { shared, requests, permits: None }
+    }
+
+    pub(super) fn is_http2(&self) -> bool {
+        self.requests.is_some()
+    }
+
+    /// A clone that counts as one request until its own clones are dropped. `None`: there is no
+    /// room for another request.
+    pub(super) fn admit(&self) -> Option<Self> {
+        let Some(requests) = self.requests.clone() else { return Some(self.clone()) };
+        let permits = (requests.try_acquire_owned().ok()?, HTTP2_REQUESTS.try_acquire().ok()?);
+        Some(Self { permits: Some(Arc::new(permits)), ..self.clone() })
     }
 
     /// Keeps the connection from being closed to make room for another one.
-    pub(super) fn busy(&self) -> BusyGuard {
-        self.shared().connection.peer().connection.busy()
+    pub(super) fn busy(&self) -> Busy {
+        let connection = self.shared().connection.peer().connection.busy();
+        Busy { _connection: connection, _permits: self.permits.clone() }
     }
 
     /// Waits for a disconnect, and discards whatever the client sends until then. So the request's
@@ -54,6 +98,9 @@ impl Client {
     }
 
     fn poll_disconnected(&self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.is_http2() {
+            return Poll::Pending;
+        }
         let (mut shared, mut bytes) = (self.shared(), [0; 16 * 1024]);
         while shared.discarded_bytes <= MAX_DISCARDED_BYTES {
             let mut buffer = ReadBuf::new(&mut bytes);
@@ -67,7 +114,7 @@ impl Client {
     }
 
     fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

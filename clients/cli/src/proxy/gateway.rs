@@ -2,9 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{escape::Sentence, ext_authz::RejectionKind, proto};
+use approval_api::{escape::Sentence, ext_authz::RejectionKind};
 use approval_core::approval::gate::Consumes;
-use approval_runtime::connections::BusyGuard;
 use http::{Request, Response, StatusCode};
 use http_body_util::{Either, Full};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
@@ -20,15 +19,19 @@ use uuid::Uuid;
 
 use super::{
     check::{Checked, Checker},
-    client::Client,
+    client::{Busy, Client},
+    grpc,
     record::{self, METRICS, Record},
     rejection::Rejection,
     request::{Prepared, Rules},
+    response::{ResponseBody, Watcher},
+    result::Outcome,
     upstream::{Connection, Failure, Upstream},
 };
 use crate::check_call::ConsumedApproval;
 
-type Reply = Response<Either<Incoming, Full<Bytes>>>;
+pub(super) type ReplyBody = Either<ResponseBody, Full<Bytes>>;
+type Reply = Response<ReplyBody>;
 
 pub(super) struct Gateway {
     pub(super) rules: Rules,
@@ -49,7 +52,7 @@ struct Exchange {
     record: Record,
     client: Client,
     /// A check that outlives its client still counts against the limit of connections.
-    busy: BusyGuard,
+    busy: Busy,
 }
 
 /// What follows a check.
@@ -57,6 +60,7 @@ enum Step {
     Reply(Reply),
     /// The request needs no approval.
     Forward(Box<Exchange>),
+    ReadBody(Box<Exchange>),
     Wait(Box<Exchange>, Uuid),
 }
 
@@ -84,15 +88,18 @@ impl Gateway {
         self: &Arc<Self>,
         request: Request<Incoming>,
         client: &Client,
-    ) -> (Reply, Option<BusyGuard>) {
+    ) -> (Reply, Option<Busy>) {
         let mut record = Record::new(&request);
+        let Some(client) = client.admit() else {
+            return (reject(record, Rejection::unavailable("too many requests are open")), None);
+        };
         let request = match self.rules.read(request).await {
             Ok(request) => request,
             Err(rejection) => return (reject(record, rejection), None),
         };
         record.user = Some(request.user.clone());
         let busy = client.busy();
-        let exchange = Exchange { request, record, client: client.clone(), busy: client.busy() };
+        let exchange = Exchange { request, record, busy: client.busy(), client };
         (self.pass(Box::new(exchange)).await, Some(busy))
     }
 
@@ -100,23 +107,33 @@ impl Gateway {
     async fn pass(self: &Arc<Self>, mut exchange: Box<Exchange>) -> Reply {
         let mut consumes = Consumes::Any;
         loop {
+            if exchange.request.is_past_deadline() {
+                return exchange.reject(Rejection::past_deadline());
+            }
             let (sender, step) = oneshot::channel();
             self.tasks.spawn(self.clone().check(exchange, consumes, sender));
-            let approval;
-            (exchange, approval) = match step.await {
+            let prepared = match step.await {
                 Ok(Step::Reply(reply)) => return reply,
                 Ok(Step::Forward(exchange)) => return self.forward_allowed(*exchange).await,
-                Ok(Step::Wait(exchange, approval)) => (exchange, approval),
+                Ok(Step::ReadBody(returned)) => {
+                    exchange = returned;
+                    let deadline = exchange.request.deadline;
+                    exchange.request.body.read(deadline).await
+                }
+                Ok(Step::Wait(returned, approval)) => {
+                    (exchange, consumes) = (returned, Consumes::Only(approval));
+                    Box::pin(self.wait(&exchange, approval)).await
+                }
                 Err(_panic) => return Rejection::backend_failed().0.map(Either::Right),
             };
-            if let Err(rejection) = Box::pin(self.wait(&exchange, approval)).await {
+            if let Err(rejection) = prepared {
                 return exchange.reject(rejection);
             }
-            consumes = Consumes::Only(approval);
         }
     }
 
-    /// Runs in its own task, because it may consume an approval, which must then get a result.
+    /// Runs in its own task, because it may consume an approval, which must then get a result. A
+    /// client's resets also never reach the connection to the authority, which all requests share.
     async fn check(
         self: Arc<Self>,
         mut exchange: Box<Exchange>,
@@ -142,6 +159,7 @@ impl Gateway {
                 exchange.record.approval = Some(approval);
                 Step::Wait(exchange, approval)
             }
+            Checked::NeedsBody => Step::ReadBody(exchange),
             Checked::Rejected(rejection) => Step::Reply(exchange.reject(rejection)),
         };
         drop(next.send(step));
@@ -191,25 +209,45 @@ impl Gateway {
     ) {
         (record.outcome, record.approval) = (record::APPROVED.into(), Some(approval.id));
         let has_left = next.is_closed() || request.body.is_complete() && client.has_disconnected();
-        let sent = if self.closing.is_cancelled() {
+        let is_grpc = record.grpc_type.is_some();
+        let mut sent = if self.closing.is_cancelled() {
             Err(Failure::NotSent("the proxy is shutting down"))
         } else if has_left {
             Err(Failure::NotSent("the client has disconnected"))
+        } else if request.is_past_deadline() {
+            Err(Failure::NotSent("its deadline has passed"))
         } else {
+            if let Some(deadline) = request.deadline {
+                deadline.write(&mut request.headers);
+            }
             self.rules.add_credential(&mut request);
             let sending = self.upstream.send(request, Connection::New);
             self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
         };
-        let report = report(sent.as_ref().map(Response::status), is_exclusive);
-        if report.is_none() {
-            METRICS.approvals_in_doubt.inc();
-        }
+        let head = sent.as_ref().map(Response::status).map_err(|failure| *failure);
+        let watcher = match &mut sent {
+            Ok(response) if is_grpc || grpc::content_type(response.headers()).is_some() => {
+                Some(Watcher::new(response))
+            }
+            Ok(_) | Err(_) => None,
+        };
         drop(next.send(Step::Reply(match sent {
             Ok(response) => self.reply(record, response),
             Err(failure) => reject(record, failure.into()),
         })));
         drop(client);
-        let Some((result, detail)) = report else { return };
+        let outcome = match (head, watcher) {
+            (Ok(status), Some(watcher)) => {
+                let ending = self.closing.run_until_cancelled(watcher.ending()).await;
+                Outcome::Grpc(status, ending.unwrap_or_default())
+            }
+            (Ok(status), None) => Outcome::Http(status),
+            (Err(failure), _) => Outcome::Failure(failure),
+        };
+        let Some((result, detail)) = outcome.report(is_exclusive) else {
+            METRICS.approvals_in_doubt.inc();
+            return;
+        };
         if let Err(error) = approval.report(&self.checker.authority, result, &detail).await {
             METRICS.approvals_in_doubt.inc();
             let why = error.to_string();
@@ -217,7 +255,7 @@ impl Gateway {
         }
     }
 
-    fn reply(&self, mut record: Record, mut response: Response<Incoming>) -> Reply {
+    fn reply(&self, mut record: Record, mut response: Response<ResponseBody>) -> Reply {
         record.status = Some(response.status());
         self.rules.remove_sessions(response.headers_mut());
         response.map(Either::Left)
@@ -232,39 +270,20 @@ impl Exchange {
 }
 
 fn reject(mut record: Record, rejection: Rejection) -> Reply {
+    let is_approved = record.outcome == record::APPROVED;
     record.outcome = rejection.label().to_owned().into();
     record.status = Some(rejection.0.status());
     record.approval = rejection.approval().or(record.approval);
+    let rejection = match record.grpc_type.take() {
+        Some(content_type) => rejection.into_grpc(content_type, is_approved),
+        None => rejection,
+    };
     rejection.0.map(Either::Right)
-}
-
-/// The result of an approved request, and its detail.
-fn report(
-    sent: Result<StatusCode, &Failure>,
-    is_exclusive: bool,
-) -> Option<(proto::OperationResult, String)> {
-    Some(match sent {
-        Ok(status) if status.is_success() => {
-            (proto::OperationResult::Succeeded, format!("HTTP {status}"))
-        }
-        Ok(status) if status.is_client_error() && is_exclusive => {
-            (proto::OperationResult::Failed, format!("HTTP {status}"))
-        }
-        // A backend can fail or redirect after it has done the work. It also refuses a request
-        // while another one with its key runs, whose success can replace only an unknown result.
-        Ok(status) => (proto::OperationResult::Unknown, format!("HTTP {status}")),
-        Err(Failure::NoResponse) => (proto::OperationResult::Unknown, "no response".to_owned()),
-        Err(Failure::NotSent(why)) if is_exclusive => {
-            (proto::OperationResult::Failed, format!("not sent: {why}"))
-        }
-        // Another request with the same key may have run, or still can.
-        Err(Failure::NotSent(_)) => return None,
-    })
 }
 
 /// Copies the messages of a WebSocket until one side closes it. The protocol has no half-open
 /// state, and the other side must not keep the connection forever.
-async fn tunnel(client: OnUpgrade, backend: OnUpgrade, _busy: BusyGuard) {
+async fn tunnel(client: OnUpgrade, backend: OnUpgrade, _busy: Busy) {
     let Ok((client, backend)) = tokio::try_join!(client, backend) else { return };
     let (mut from_client, mut to_client) = split(TokioIo::new(client));
     let (mut from_backend, mut to_backend) = split(TokioIo::new(backend));

@@ -2,14 +2,14 @@
 
 use http::{
     HeaderMap, HeaderName, HeaderValue, StatusCode,
-    header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
+    header::{CONNECTION, CONTENT_LENGTH, COOKIE, HOST, TRANSFER_ENCODING, UPGRADE},
     uri::Authority,
 };
 
 use super::rejection::Rejection;
 
-/// Hop-by-hop headers (RFC 9110, sections 7.6.1 and 11.7). `Trailer` is among them because trailers
-/// are dropped.
+/// Hop-by-hop headers (RFC 9110, sections 7.6.1 and 11.7). `Trailer` is among them because a
+/// request's trailers are dropped.
 pub(super) const HOP_BY_HOP: [&str; 9] = [
     "connection",
     "keep-alive",
@@ -107,6 +107,27 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
         headers.remove(name);
     }
     remove_where(headers, |name| HOP_BY_HOP.contains(&name));
+}
+
+/// Gives the headers of an HTTP/2 request the form that they have in HTTP/1.1, so that they mean
+/// the same to the authority and to any backend (RFC 9113, sections 8.2.1 and 8.2.3).
+pub(super) fn normalise_http2(headers: &mut HeaderMap) -> Result<(), &'static str> {
+    let invalid = "a header is not valid in HTTP/1.1";
+    for (name, value) in headers.iter_mut() {
+        if HeaderName::from_bytes(name.as_str().as_bytes()).is_err() {
+            return Err(invalid);
+        }
+        let trimmed = value.as_bytes().trim_ascii();
+        if trimmed.len() < value.len() {
+            *value = HeaderValue::from_bytes(trimmed).map_err(|_| invalid)?;
+        }
+    }
+    let cookies: Vec<&[u8]> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    if cookies.len() > 1 {
+        let joined = HeaderValue::from_bytes(&cookies.join(&b"; "[..])).map_err(|_| invalid)?;
+        headers.insert(COOKIE, joined);
+    }
+    Ok(())
 }
 
 /// The `Upgrade` of a request or a response, if it names WebSocket and no other protocol.

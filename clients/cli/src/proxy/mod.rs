@@ -40,7 +40,7 @@ use self::{
     gateway::Gateway,
     headers::Host,
     request::{Rules, User},
-    upstream::{Origin, Upstream},
+    upstream::{Options, Origin, Upstream},
 };
 use crate::{authority::ConnectionArgs, exit::exit_code};
 
@@ -49,10 +49,14 @@ mod check;
 mod client;
 mod credentials;
 mod gateway;
+mod grpc;
 mod headers;
+mod pool;
 mod record;
 mod rejection;
 mod request;
+mod response;
+mod result;
 mod server;
 mod upstream;
 
@@ -79,6 +83,9 @@ pub struct ProxyArgs {
     /// The CA certificates that verify an https:// backend, in PEM [default: the system's]
     #[arg(long, value_name = "FILE")]
     to_ca: Option<PathBuf>,
+    /// Use HTTP/2 for all requests to the backend, except WebSockets [default: only for gRPC]
+    #[arg(long)]
+    to_http2: bool,
     /// Pass this name on in Host and X-Forwarded-Host, with its port if clients send one; can be
     /// repeated. Other names get 421 [default: send the host of --to]
     #[arg(long, value_name = "NAME")]
@@ -155,7 +162,9 @@ pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
         Err(failure) => return Ok(exit_code(Err(failure))),
     };
     let checker = Checker::new(authority, backend, rules.user.header());
-    let upstream = Upstream::new(to, to_ca.as_deref(), arguments.backend_reads_bodies)?;
+    let options =
+        Options { reads_bodies: arguments.backend_reads_bodies, prefers_http2: arguments.to_http2 };
+    let upstream = Upstream::new(to, to_ca.as_deref(), options)?;
     let gateway = Arc::new(Gateway::new(rules, checker, upstream));
     tokio::spawn(reload(hangups, gateway.clone()));
     let tls = match tls_cert.zip(tls_key) {

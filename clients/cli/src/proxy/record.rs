@@ -3,12 +3,14 @@
 use std::{borrow::Cow, sync::LazyLock};
 
 use approval_api::{escape::Sentence, names::OnBehalfOf};
-use http::{Method, Request, StatusCode, Uri};
+use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use prometheus::{
     IntCounter, IntCounterVec, IntGauge, TextEncoder, register_int_counter,
     register_int_counter_vec, register_int_gauge,
 };
 use uuid::Uuid;
+
+use super::grpc;
 
 /// The outcome of a request that needs no approval. It is the only one that is not logged.
 pub(super) const ALLOWED: &str = "allowed";
@@ -95,6 +97,8 @@ pub(super) fn metrics_page() -> prometheus::Result<String> {
 pub(super) struct Record {
     method: Method,
     uri: Uri,
+    /// The content type of a gRPC call, whose rejection needs a gRPC status.
+    pub(super) grpc_type: Option<HeaderValue>,
     pub(super) user: Option<OnBehalfOf>,
     pub(super) outcome: Cow<'static, str>,
     pub(super) status: Option<StatusCode>,
@@ -105,7 +109,16 @@ impl Record {
     pub(super) fn new<B>(request: &Request<B>) -> Self {
         METRICS.open_requests.inc();
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        Self { method, uri, user: None, outcome: ABANDONED.into(), status: None, approval: None }
+        let grpc_type = grpc::content_type(request.headers()).cloned();
+        Self {
+            method,
+            uri,
+            grpc_type,
+            user: None,
+            outcome: ABANDONED.into(),
+            status: None,
+            approval: None,
+        }
     }
 
     /// The method and the path. The query is left out, because it can hold credentials.

@@ -1,14 +1,26 @@
 //! The responses that do not come from the backend.
 
+use std::collections::HashMap;
+
 use approval_api::ext_authz::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER};
 use approval_client::proto::envoy::{DeniedHttpResponse, HeaderValueOption};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
 use serde_json::json;
-use tonic::codegen::Bytes;
+use tonic::{Code, Status, codegen::Bytes};
+use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
 
 use super::record::ABANDONED;
+
+const BACKEND_FAILED: &str = "backend_failed";
+
+/// The domain of the `google.rpc.ErrorInfo` in the authority's rejections.
+const ERROR_DOMAIN: &str = "approvals.v1";
+
+/// The `message` of one of the proxy's own rejections, as an extension of the response.
+#[derive(Clone)]
+struct Message(String);
 
 /// Boxed, because it is the error of many results.
 pub(super) struct Rejection(pub(super) Box<Response<Full<Bytes>>>);
@@ -26,13 +38,17 @@ impl Rejection {
         let reason = "the request does not have the proxy's client token";
         let mut rejection = Self::not_executed(StatusCode::UNAUTHORIZED, "unauthenticated", reason);
         // Git sends its password only after this challenge.
-        let challenge = HeaderValue::from_static("Basic realm=\"approval-authority proxy\"");
+        let challenge = HeaderValue::from_static("Basic realm=\"approvalctl proxy\"");
         rejection.0.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         rejection
     }
 
     pub(super) fn abandoned() -> Self {
         Self::not_executed(StatusCode::BAD_REQUEST, ABANDONED, "the client has disconnected")
+    }
+
+    pub(super) fn past_deadline() -> Self {
+        Self::not_executed(StatusCode::GATEWAY_TIMEOUT, ABANDONED, "its deadline has passed")
     }
 
     pub(super) fn unavailable(reason: &str) -> Self {
@@ -45,7 +61,7 @@ impl Rejection {
     pub(super) fn backend_failed() -> Self {
         let reason = "the backend sent no valid response";
         let message = format!("The request may have been executed, but {reason}.");
-        Self::new(StatusCode::BAD_GATEWAY, "backend_failed", reason, &message)
+        Self::new(StatusCode::BAD_GATEWAY, BACKEND_FAILED, reason, &message)
     }
 
     pub(super) fn not_sent(reason: &str) -> Self {
@@ -63,6 +79,34 @@ impl Rejection {
             unknown.0.headers_mut().insert(APPROVAL_ID_HEADER, id.clone());
         }
         unknown
+    }
+
+    /// Turns one of the proxy's own rejections into a gRPC response without a body. The authority's
+    /// already have that form.
+    pub(super) fn into_grpc(mut self, content_type: HeaderValue, is_approved: bool) -> Self {
+        let Some(Message(message)) = self.0.extensions_mut().remove::<Message>() else {
+            return self;
+        };
+        let code = match self.0.status() {
+            // Clients retry UNAVAILABLE, so it must not hide that an approved call may have run.
+            StatusCode::BAD_GATEWAY if is_approved && self.label() == BACKEND_FAILED => {
+                Code::Unknown
+            }
+            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE => Code::Unavailable,
+            StatusCode::BAD_REQUEST | StatusCode::REQUEST_TIMEOUT => Code::InvalidArgument,
+            StatusCode::CONFLICT => Code::Unknown,
+            StatusCode::GATEWAY_TIMEOUT => Code::DeadlineExceeded,
+            StatusCode::UNAUTHORIZED => Code::Unauthenticated,
+            _ => Code::PermissionDenied,
+        };
+        let reason = self.label().to_ascii_uppercase();
+        let details =
+            ErrorDetails::with_error_info(reason, ERROR_DOMAIN, HashMap::<String, String>::new());
+        let mut response: Response<Full<Bytes>> =
+            Status::with_error_details(code, message, details).into_http();
+        response.headers_mut().extend(self.0.headers().clone());
+        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
+        Self(Box::new(response))
     }
 
     /// The machine-readable status, such as `pending_approval`.
@@ -92,6 +136,7 @@ impl Rejection {
         let body = json!({ "status": label, "reason": reason, "message": message });
         let mut response = Response::new(Full::from(body.to_string()));
         *response.status_mut() = status;
+        response.extensions_mut().insert(Message(message.to_owned()));
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(STATUS_HEADER, HeaderValue::from_static(label));

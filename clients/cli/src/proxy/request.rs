@@ -6,7 +6,7 @@ use approval_client::proto::envoy::{self, OkHttpResponse};
 use approval_core::policy::routes::is_cgi_alias;
 use approval_runtime::token::TokenHash;
 use http::{
-    HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode,
+    HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version,
     header::{self, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
     uri::PathAndQuery,
@@ -19,7 +19,8 @@ use uuid::Uuid;
 use super::{
     body::{RequestBody, discard},
     credentials::Credentials,
-    headers::{Host, only, remove_hop_by_hop, websocket_upgrade},
+    grpc::{self, Deadline},
+    headers::{Host, normalise_http2, only, remove_hop_by_hop, websocket_upgrade},
     rejection::{Rejection, to_header},
 };
 
@@ -83,10 +84,13 @@ pub(super) struct Prepared {
     pub(super) method: Method,
     /// The path and the query, byte for byte as the client sent them.
     pub(super) target: PathAndQuery,
-    /// Contains one `Host`, and a length or transfer encoding that matches `body`.
+    /// Contains one `Host`. Unless `is_grpc`, it has a length or transfer encoding for `body`.
     pub(super) headers: HeaderMap,
     pub(super) body: RequestBody,
     pub(super) user: OnBehalfOf,
+    /// A gRPC call over HTTP/2. Its body is read only if the authority asks for it.
+    pub(super) is_grpc: bool,
+    pub(super) deadline: Option<Deadline>,
     /// The client's side of the WebSocket that it asks for. Only then `headers` has an `Upgrade`.
     pub(super) upgrade: Option<OnUpgrade>,
     /// The client token that it has presented.
@@ -110,30 +114,47 @@ impl Rules {
                 return Err(rejection);
             }
         };
-        let Parts { method, mut headers, mut extensions, .. } = head;
+        let Parts { method, version, mut headers, mut extensions, .. } = head;
 
+        let is_grpc = version == Version::HTTP_2 && grpc::is_native(&headers);
+        let deadline = grpc::content_type(&headers).and_then(|_| Deadline::of(&headers));
         let announced_length = body.size_hint().exact();
-        let body = RequestBody::read(body).await?;
-        let expects_body = [Method::POST, Method::PUT, Method::PATCH].contains(&method);
-        // The length proves to the authority that a body is complete, even an empty one.
-        match (body.complete_length(), announced_length) {
-            (Some(0), _) if !(has_length || is_chunked || expects_body) => None,
-            (Some(length), _) => headers.insert(CONTENT_LENGTH, length.into()),
-            (None, Some(length)) => headers.insert(CONTENT_LENGTH, length.into()),
-            (None, None) => headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
-        };
+        let mut body = RequestBody::new(body, version);
+        if !is_grpc {
+            body.read(deadline).await?;
+            let expects_body = [Method::POST, Method::PUT, Method::PATCH].contains(&method);
+            let chunked = HeaderValue::from_static("chunked");
+            // The length proves to the authority that a body is complete, even an empty one.
+            match (body.complete_length(), announced_length) {
+                (Some(0), _) if !(has_length || is_chunked || expects_body) => None,
+                (Some(length), _) => headers.insert(CONTENT_LENGTH, length.into()),
+                (None, Some(length)) => headers.insert(CONTENT_LENGTH, length.into()),
+                (None, None) => headers.insert(TRANSFER_ENCODING, chunked),
+            };
+        }
         // Other upgrades never pass. Java offers `h2c` with each request, which would end a case.
         let protocol = protocol.filter(|_| method == Method::GET && body.is_end_stream());
         let upgrade = protocol.zip(extensions.remove::<OnUpgrade>()).map(|(protocol, upgrade)| {
             headers.insert(UPGRADE, protocol);
             upgrade
         });
-        Ok(Prepared { id: Uuid::new_v4(), method, target, headers, body, user, upgrade, token })
+        Ok(Prepared {
+            id: Uuid::new_v4(),
+            method,
+            target,
+            headers,
+            body,
+            user,
+            is_grpc,
+            deadline,
+            upgrade,
+            token,
+        })
     }
 
     fn normalise(
         &self,
-        Parts { method, uri, headers, .. }: &mut Parts,
+        Parts { method, uri, version, headers, .. }: &mut Parts,
     ) -> Result<(Option<TokenHash>, PathAndQuery, OnBehalfOf), Rejection> {
         let token = self.credentials.as_ref().map(|credentials| {
             credentials.authenticate(headers).ok_or_else(Rejection::unauthenticated)
@@ -158,7 +179,11 @@ impl Rules {
         }
 
         remove_hop_by_hop(headers);
-        // The host of an absolute URL replaces the header (RFC 9112, section 3.2.2).
+        if *version == Version::HTTP_2 {
+            normalise_http2(headers).map_err(invalid)?;
+        }
+        // `:authority`, or the host of an absolute URL, replaces the header (RFC 9113, section
+        // 8.3.1, and RFC 9112, section 3.2.2).
         if let Some(host) = uri.authority() {
             headers.insert(HOST, host.as_str().parse().map_err(|_| invalid("invalid host"))?);
         }
@@ -193,6 +218,10 @@ impl Rules {
 }
 
 impl Prepared {
+    pub(super) fn is_past_deadline(&self) -> bool {
+        self.deadline.is_some_and(|deadline| deadline.remaining().is_zero())
+    }
+
     /// The request as `Check` takes it. A repeated header has an entry for each value.
     pub(super) fn describe(&self) -> envoy::HttpRequest {
         let headers = self.headers.iter().map(|(name, value)| envoy::HeaderValue {

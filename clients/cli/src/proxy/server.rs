@@ -1,26 +1,31 @@
-//! Client connections: HTTP/1.1, with or without TLS. The authority's own listener accepts them,
-//! times out silent ones, and closes an idle one when a new one needs its slot.
+//! Client connections: HTTP/1.1 or HTTP/2, with or without TLS. The authority's own listener
+//! accepts them, times out silent ones, and closes an idle one when a new one needs its slot.
 
 use std::{
     convert::Infallible,
+    io,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
 
-use approval_runtime::{
-    connections::BusyGuard,
-    listener::{Listener, Tls},
-};
-use http::{HeaderValue, header::CONNECTION};
+use approval_runtime::listener::{Listener, Tls};
+use http::{HeaderValue, Request, Response, header::CONNECTION};
 use http_body::{Body, Frame, SizeHint};
-use hyper::{server::conn::http1, service::service_fn};
-use hyper_util::rt::{TokioIo, TokioTimer};
-use rustls::ServerConfig;
-use tokio::{net::TcpListener, sync::watch};
+use hyper::{
+    body::Incoming,
+    server::conn::{http1, http2},
+    service::service_fn,
+};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::net::TcpListener;
+use tonic::codegen::Bytes;
 
-use super::{client::Client, gateway::Gateway};
+use super::{
+    client::{Busy, Client, MAX_STREAMS_PER_CONNECTION},
+    gateway::{Gateway, ReplyBody},
+};
 
 /// Also the idle timeout. It is longer than the 60 s of common load balancers, so that they close
 /// an idle connection first.
@@ -30,10 +35,16 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The headers and the buffered body must fit into one check.
-const MAX_HEADER_BYTES: usize = 64 * 1024;
+pub(super) const MAX_HEADER_BYTES: usize = 64 * 1024;
 
 /// The limit of each connection's buffers. hyper's default is about 400 KiB.
-const MAX_BUFFER_BYTES: usize = 128 * 1024;
+pub(super) const MAX_BUFFER_BYTES: usize = 128 * 1024;
+
+/// How much an HTTP/2 stream may send before the proxy has passed it on.
+pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
+
+/// An HTTP/2 stream may be silent for hours, so only a ping finds a client that has vanished.
+const PING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Accepts connections until it is dropped. Those that it has accepted stay open.
 pub(super) async fn accept(
@@ -42,43 +53,20 @@ pub(super) async fn accept(
     max_connections: usize,
     gateway: &Arc<Gateway>,
 ) {
-    let tls = tls.map(without_http2);
     let mut listener = Listener::new(socket, tls, max_connections, WRITE_TIMEOUT);
     loop {
         let client = Client::new(listener.next().await);
-        gateway.tasks.spawn(serve(client, gateway.clone()));
+        match client.is_http2() {
+            true => gateway.tasks.spawn(serve_http2(client, gateway.clone())),
+            false => gateway.tasks.spawn(serve_http1(client, gateway.clone())),
+        };
     }
 }
 
-/// Follows the current certificate, but offers only HTTP/1.1.
-fn without_http2(mut tls: Tls) -> Tls {
-    let convert = |tls: &mut Tls| {
-        let mut config = ServerConfig::clone(&tls.borrow_and_update());
-        config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        Arc::new(config)
-    };
-    let (sender, converted) = watch::channel(convert(&mut tls));
-    tokio::spawn(async move {
-        while tls.changed().await.is_ok() {
-            sender.send_replace(convert(&mut tls));
-        }
-    });
-    converted
-}
-
-async fn serve(client: Client, gateway: Arc<Gateway>) {
+async fn serve_http1(client: Client, gateway: Arc<Gateway>) {
     let (draining, closing) = (gateway.draining.clone(), gateway.closing.clone());
     let stream = TokioIo::new(client.clone());
-    let service = service_fn(move |request| {
-        let (gateway, client) = (gateway.clone(), client.clone());
-        async move {
-            let (mut response, busy) = gateway.respond(request, &client).await;
-            if client.has_lost_input() {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-            }
-            Ok::<_, Infallible>(response.map(|body| BusyBody { body, _busy: busy }))
-        }
-    });
+    let service = service_fn(move |request| respond(request, client.clone(), gateway.clone()));
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
@@ -94,21 +82,56 @@ async fn serve(client: Client, gateway: Arc<Gateway>) {
     }
 }
 
-/// A response body that keeps its connection busy until it ends.
-struct BusyBody<B> {
-    body: B,
-    _busy: Option<BusyGuard>,
+/// It does not offer WebSockets (RFC 8441), so clients open them with HTTP/1.1.
+async fn serve_http2(client: Client, gateway: Arc<Gateway>) {
+    let (draining, closing) = (gateway.draining.clone(), gateway.closing.clone());
+    let stream = TokioIo::new(client.clone());
+    let service = service_fn(move |request| respond(request, client.clone(), gateway.clone()));
+    let connection = http2::Builder::new(TokioExecutor::new())
+        .timer(TokioTimer::new())
+        .keep_alive_interval(PING_INTERVAL)
+        .auto_date_header(false)
+        .max_concurrent_streams(MAX_STREAMS_PER_CONNECTION)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        // Streams that the backend does not read must not block the others.
+        .initial_connection_window_size(STREAM_WINDOW_BYTES * MAX_STREAMS_PER_CONNECTION)
+        .max_header_list_size(MAX_HEADER_BYTES as u32)
+        .max_send_buf_size(MAX_BUFFER_BYTES)
+        .serve_connection(stream, service);
+    let mut connection = pin!(connection);
+    if draining.run_until_cancelled(connection.as_mut()).await.is_none() {
+        connection.as_mut().graceful_shutdown();
+        closing.run_until_cancelled(connection).await;
+    }
 }
 
-impl<B: Body + Unpin> Body for BusyBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
+async fn respond(
+    request: Request<Incoming>,
+    client: Client,
+    gateway: Arc<Gateway>,
+) -> Result<Response<BusyBody>, Infallible> {
+    let (mut response, busy) = gateway.respond(request, &client).await;
+    if client.has_lost_input() {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    }
+    Ok(response.map(|body| BusyBody { body, _busy: busy }))
+}
+
+/// A response body that keeps its connection busy until it ends.
+struct BusyBody {
+    body: ReplyBody,
+    _busy: Option<Busy>,
+}
+
+impl Body for BusyBody {
+    type Data = Bytes;
+    type Error = io::Error;
 
     fn poll_frame(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(cx)
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        Pin::new(&mut self.body).poll_frame(cx).map_err(io::Error::other)
     }
 
     fn is_end_stream(&self) -> bool {

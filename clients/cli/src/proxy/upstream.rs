@@ -1,4 +1,4 @@
-//! The connections to the backend: HTTP/1.1, with or without TLS.
+//! The connections to the backend: HTTP/1.1 or HTTP/2, with or without TLS.
 
 use std::{fs, path::Path, sync::Arc, time::Duration};
 
@@ -6,11 +6,10 @@ use anyhow::{Context, Result, anyhow, bail};
 use approval_runtime::{pem, telemetry::outage::Outage};
 use http::{
     HeaderValue, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, UPGRADE},
+    header::{CONNECTION, HOST, TE, TRANSFER_ENCODING, UPGRADE},
     uri::{Authority, Scheme},
 };
 use http_body::Body;
-use hyper::body::Incoming;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
     client::legacy::{self, Client, connect::HttpConnector},
@@ -22,11 +21,13 @@ use super::{
     body::RequestBody,
     check::RECOVERY_TIME,
     headers::{remove_hop_by_hop, websocket_upgrade},
+    pool::{NotConnected, Pool},
     rejection::Rejection,
     request::Prepared,
+    response::ResponseBody,
 };
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shorter than the 5 s after which Node.js, uvicorn and Apache close an idle connection. A request
 /// that races with their close fails, and is not retried.
@@ -68,6 +69,7 @@ pub(super) enum Connection {
 }
 
 /// Why the backend has not responded.
+#[derive(Clone, Copy)]
 pub(super) enum Failure {
     /// It is certain that the backend has received nothing, for this reason.
     NotSent(&'static str),
@@ -84,20 +86,27 @@ impl From<Failure> for Rejection {
     }
 }
 
+pub(super) struct Options {
+    /// Whether an HTTP/1.1 connection can be reused after a request with a body.
+    pub(super) reads_bodies: bool,
+    /// Whether other requests than gRPC calls use HTTP/2, too.
+    pub(super) prefers_http2: bool,
+}
+
 /// hyper's client retries a request on another connection only if it has not written any of it, so
 /// the backend never gets one twice.
 pub(super) struct Upstream {
     origin: Origin,
-    /// Whether a connection can be reused after a request with a body.
-    reads_bodies: bool,
+    options: Options,
     outage: Outage,
+    http2: Pool,
     pooled: Client<HttpsConnector<HttpConnector>, RequestBody>,
     unpooled: Client<HttpsConnector<HttpConnector>, RequestBody>,
 }
 
 impl Upstream {
     /// `ca`: a PEM file with the certificate authorities for an `https` origin.
-    pub(super) fn new(origin: Origin, ca: Option<&Path>, reads_bodies: bool) -> Result<Self> {
+    pub(super) fn new(origin: Origin, ca: Option<&Path>, options: Options) -> Result<Self> {
         let roots = match (origin.scheme == Scheme::HTTPS, ca) {
             (false, None) => RootCertStore::empty(),
             (false, Some(_)) => bail!("--to-ca needs an https:// URL in --to"),
@@ -117,6 +126,11 @@ impl Upstream {
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
         tcp.set_keepalive(Some(KEEPALIVE_INTERVAL));
+        let mut http2_tls = tls.clone();
+        http2_tls.alpn_protocols = vec![b"h2".to_vec()];
+        let Origin { scheme, authority } = origin.clone();
+        let address = Uri::builder().scheme(scheme).authority(authority).path_and_query("/");
+        let http2 = Pool::new(address.build()?, HttpsConnector::from((tcp.clone(), http2_tls)));
         let connector = HttpsConnectorBuilder::new().with_tls_config(tls);
         let connector = connector.https_or_http().enable_http1().wrap_connector(tcp);
         let mut builder = Client::builder(TokioExecutor::new());
@@ -124,7 +138,7 @@ impl Upstream {
         let pooled = builder.build(connector.clone());
         let unpooled = builder.pool_max_idle_per_host(0).build(connector);
         let outage = Outage::with_recovery_time("backend", "the backend".into(), RECOVERY_TIME);
-        Ok(Self { origin, reads_bodies, outage, pooled, unpooled })
+        Ok(Self { origin, options, outage, http2, pooled, unpooled })
     }
 
     /// Sends a request once, and returns the response as soon as its headers have arrived. It never
@@ -134,38 +148,71 @@ impl Upstream {
         &self,
         request: Prepared,
         connection: Connection,
-    ) -> Result<Response<Incoming>, Failure> {
-        let error = match self.exchange(request, connection).await {
-            Ok(response) => {
+    ) -> Result<Response<ResponseBody>, Failure> {
+        let is_http2 = request.is_grpc || self.options.prefers_http2 && request.upgrade.is_none();
+        let sent = match is_http2 {
+            true => self.exchange_http2(request, connection).await,
+            false => self.exchange_http1(request, connection).await,
+        };
+        let error = match sent {
+            Ok(mut response) => {
                 self.outage.works();
+                // A backend's version must not end the client's keep-alive.
+                *response.version_mut() = Version::HTTP_11;
                 return Ok(response);
             }
             Err(error) => error,
         };
-        // hyper reports an error in the body that we send as a user error. It means that the client
-        // has disconnected or stalled.
-        let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<hyper::Error>());
-        if !causes.any(hyper::Error::is_user) {
+        // If the client disconnects or stalls, the body that we send fails. hyper then resets the
+        // stream, or reports a user error.
+        let is_only_this_request = error.chain().any(|cause| match is_http2 {
+            true => cause.downcast_ref::<h2::Error>().is_some_and(h2::Error::is_reset),
+            false => cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_user),
+        });
+        if !is_only_this_request {
             self.outage.fails(format_args!("{error:#}"));
         }
         // Connecting includes the TLS handshake.
-        Err(match error.downcast_ref().is_some_and(legacy::Error::is_connect) {
+        let is_unsent = error.is::<NotConnected>()
+            || error.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect);
+        Err(match is_unsent {
             true => Failure::NotSent("the proxy cannot connect to the backend"),
             false => Failure::NoResponse,
         })
     }
 
-    async fn exchange(
+    async fn exchange_http2(
+        &self,
+        Prepared { method, target, mut headers, body, .. }: Prepared,
+        connection: Connection,
+    ) -> Result<Response<ResponseBody>> {
+        // The backend gets the checked host once, as `:authority`.
+        let host = headers.remove(HOST).context("the request has no host")?;
+        let uri = Uri::builder().scheme(self.origin.scheme.clone()).authority(host.as_bytes());
+        let uri = uri.path_and_query(target).build()?;
+        headers.remove(TRANSFER_ENCODING);
+        // gRPC servers take this as proof that a proxy passes trailers.
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+        let request = Request::builder().version(Version::HTTP_2).method(method).uri(uri);
+        let mut request = request.body(body)?;
+        *request.headers_mut() = headers;
+
+        let (mut response, lease) = self.http2.send(request, connection).await?;
+        remove_hop_by_hop(response.headers_mut());
+        Ok(response.map(|body| ResponseBody::new(body, Some(lease))))
+    }
+
+    async fn exchange_http1(
         &self,
         Prepared { method, target, mut headers, body, upgrade, .. }: Prepared,
         connection: Connection,
-    ) -> Result<Response<Incoming>> {
+    ) -> Result<Response<ResponseBody>> {
         let option = if upgrade.is_some() {
             // If it refuses, the backend may no longer read HTTP on this connection.
             Some("upgrade")
         } else {
             // A backend that responds without reading a body would take it for the next request.
-            (!body.is_end_stream() && !self.reads_bodies).then_some("close")
+            (!body.is_end_stream() && !self.options.reads_bodies).then_some("close")
         };
         headers.extend(option.map(|option| (CONNECTION, HeaderValue::from_static(option))));
         let client = match (connection, option) {
@@ -185,8 +232,6 @@ impl Upstream {
             response.headers_mut().insert(UPGRADE, protocol);
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("upgrade"));
         }
-        // A backend that speaks HTTP/1.0 must not end the client's keep-alive.
-        *response.version_mut() = Version::HTTP_11;
-        Ok(response)
+        Ok(response.map(|body| ResponseBody::new(body, None)))
     }
 }

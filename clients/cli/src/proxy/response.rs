@@ -1,0 +1,106 @@
+//! The body of the backend's response. It is streamed with its trailers, which hold the result of a
+//! gRPC call.
+
+use std::{
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use http::{Response, header::SET_COOKIE};
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::BodyExt;
+use hyper::body::Incoming;
+use tokio::{sync::oneshot, time::timeout};
+use tonic::{Code, codegen::Bytes};
+
+use super::{grpc, pool::Lease};
+
+/// How long an approved call may continue after its client has left the response. A stream might
+/// never end by itself.
+const ABANDONED_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a gRPC response says about its call.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Ending {
+    /// `None`: the response has ended without a `grpc-status`.
+    pub(super) code: Option<Code>,
+    pub(super) has_message: bool,
+}
+
+pub(super) struct ResponseBody {
+    /// `None` only while it is dropped.
+    rest: Option<Incoming>,
+    seen: Ending,
+    /// Gets the body when the client is done with it.
+    watcher: Option<oneshot::Sender<ResponseBody>>,
+    lease: Option<Lease>,
+}
+
+impl ResponseBody {
+    pub(super) fn new(body: Incoming, lease: Option<Lease>) -> Self {
+        Self { rest: Some(body), seen: Ending::default(), watcher: None, lease }
+    }
+}
+
+/// Learns how a gRPC response ends, while its client reads it.
+pub(super) struct Watcher(oneshot::Receiver<ResponseBody>);
+
+impl Watcher {
+    pub(super) fn new(response: &mut Response<ResponseBody>) -> Self {
+        let (sender, receiver) = oneshot::channel();
+        // A status in the headers counts only if nothing follows them.
+        if response.body().is_end_stream() {
+            response.body_mut().seen.code = grpc::status(response.headers());
+        }
+        response.body_mut().watcher = Some(sender);
+        Self(receiver)
+    }
+
+    /// Reads whatever the client leaves unread.
+    pub(super) async fn ending(self) -> Ending {
+        let Ok(mut body) = self.0.await else { return Ending::default() };
+        let read = async { while let Some(Ok(_)) = body.frame().await {} };
+        let _ = timeout(ABANDONED_TIMEOUT, read).await;
+        body.seen
+    }
+}
+
+impl Drop for ResponseBody {
+    fn drop(&mut self) {
+        if let Some(watcher) = self.watcher.take() {
+            let (rest, lease) = (self.rest.take(), self.lease.take());
+            drop(watcher.send(Self { rest, seen: self.seen, watcher: None, lease }));
+        }
+    }
+}
+
+impl Body for ResponseBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let Some(rest) = &mut self.rest else { return Poll::Ready(None) };
+        let mut next = ready!(Pin::new(rest).poll_frame(cx));
+        if let Some(Ok(frame)) = &mut next {
+            self.seen.has_message |= frame.data_ref().is_some_and(|data| !data.is_empty());
+            if let Some(trailers) = frame.trailers_mut() {
+                // It is not valid there, and could carry a session for the proxy's credential.
+                trailers.remove(SET_COOKIE);
+                self.seen.code = grpc::status(trailers);
+            }
+        }
+        Poll::Ready(next)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.as_ref().is_none_or(Incoming::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.rest.as_ref().map(Incoming::size_hint).unwrap_or_default()
+    }
+}

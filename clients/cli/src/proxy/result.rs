@@ -1,0 +1,109 @@
+//! The result that the proxy reports for an approved request.
+
+use approval_api::proto::OperationResult;
+use http::StatusCode;
+use tonic::Code;
+
+use super::{response::Ending, upstream::Failure};
+
+/// What became of an approved request.
+#[derive(Clone, Copy)]
+pub(super) enum Outcome {
+    Http(StatusCode),
+    /// A gRPC response has the status 200, whatever its result is.
+    Grpc(StatusCode, Ending),
+    Failure(Failure),
+}
+
+impl Outcome {
+    /// The result and its detail. `is_exclusive`: no other request can pass on the approval.
+    pub(super) fn report(self, is_exclusive: bool) -> Option<(OperationResult, String)> {
+        // A backend refuses a request while another one with its key runs, whose success can
+        // replace only an unknown result.
+        let refused = if is_exclusive { OperationResult::Failed } else { OperationResult::Unknown };
+        Some(match self {
+            Self::Http(status) => {
+                let result = match status.as_u16() {
+                    200..300 => OperationResult::Succeeded,
+                    400..500 => refused,
+                    // A backend can fail or redirect after it has done the work.
+                    _ => OperationResult::Unknown,
+                };
+                (result, format!("HTTP {status}"))
+            }
+            Self::Grpc(StatusCode::OK, Ending { code: Some(code), has_message }) => {
+                let result = match code {
+                    Code::Ok => OperationResult::Succeeded,
+                    _ if means_nothing_ran(code) && !has_message => refused,
+                    _ => OperationResult::Unknown,
+                };
+                (result, format!("gRPC {} {code:?}", i32::from(code)))
+            }
+            Self::Grpc(status, _) => {
+                (OperationResult::Unknown, format!("HTTP {status}, no gRPC status"))
+            }
+            Self::Failure(Failure::NoResponse) => {
+                (OperationResult::Unknown, "no response".to_owned())
+            }
+            Self::Failure(Failure::NotSent(why)) if is_exclusive => {
+                (OperationResult::Failed, format!("not sent: {why}"))
+            }
+            // Another request with the same key may have run, or still can.
+            Self::Failure(Failure::NotSent(_)) => return None,
+        })
+    }
+}
+
+fn means_nothing_ran(code: Code) -> bool {
+    match code {
+        Code::AlreadyExists
+        | Code::FailedPrecondition
+        | Code::InvalidArgument
+        | Code::NotFound
+        | Code::PermissionDenied
+        | Code::Unauthenticated
+        | Code::Unimplemented => true,
+        // Libraries use these two for a response that is too large, after the work is done.
+        Code::OutOfRange | Code::ResourceExhausted => false,
+        Code::Aborted
+        | Code::Cancelled
+        | Code::DataLoss
+        | Code::DeadlineExceeded
+        | Code::Internal
+        | Code::Ok
+        | Code::Unavailable
+        | Code::Unknown => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn result(status: StatusCode, ending: Ending, is_exclusive: bool) -> OperationResult {
+        Outcome::Grpc(status, ending).report(is_exclusive).expect("a result").0
+    }
+
+    #[test]
+    fn grpc_call_has_failed_only_if_nothing_ran() {
+        let failed = |has_message: bool, is_exclusive: bool| {
+            let is_failed = |code: &i32| {
+                let ending = Ending { code: Some(Code::from_i32(*code)), has_message };
+                result(StatusCode::OK, ending, is_exclusive) == OperationResult::Failed
+            };
+            (0..20).filter(is_failed).collect::<Vec<i32>>()
+        };
+        assert_eq!(failed(false, true), [3, 5, 6, 7, 9, 12, 16]);
+        assert!(failed(true, true).is_empty() && failed(false, false).is_empty());
+    }
+
+    #[test]
+    fn grpc_call_succeeds_only_by_its_status() {
+        let ok = Ending { code: Some(Code::Ok), has_message: true };
+        assert_eq!(result(StatusCode::OK, ok, true), OperationResult::Succeeded);
+        assert_eq!(result(StatusCode::BAD_GATEWAY, ok, true), OperationResult::Unknown);
+        for status in [StatusCode::OK, StatusCode::NOT_FOUND] {
+            assert_eq!(result(status, Ending { code: None, ..ok }, true), OperationResult::Unknown);
+        }
+    }
+}
