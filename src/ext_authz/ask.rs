@@ -81,6 +81,10 @@ impl AuthorizationService {
                     },
                     _ => Hints::default(),
                 };
+                if let Some(counted) = counted.as_mut().filter(|_| !hints.other_headers.is_empty())
+                {
+                    counted.set_differing_headers(&hints.other_headers);
+                }
                 let is_shared = idempotent && !has_proxy_key && call.key.is_some();
                 return response::of(&answer, hints)
                     .map(|pass| Pass { is_exclusive: !is_shared, ..pass });

@@ -116,6 +116,7 @@ fn describe(backend: &BackendTraffic) -> String {
         &format!("How often each action {asks} people"),
         backend.actions.iter().map(action),
     );
+    text += &differing_headers(&backend.other_groups);
     let writes = backend.wildcard_writes.iter().map(|group| {
         comment(&format!("  {}, by {}: {}", request(group), group.route, frequency(group)))
     });
@@ -126,6 +127,19 @@ fn describe(backend: &BackendTraffic) -> String {
     let more = unmatched.len().checked_sub(MAX_UNMATCHED_LINES).filter(|more| *more > 0);
     let more = more.map(|more| comment(&format!("  and {more} more; see --output json")));
     text + &section("Gated routes and tools that nothing reached", lines.chain(more))
+}
+
+/// Empty unless a client sends headers that keep its approvals from matching.
+fn differing_headers(groups: &[RequestGroup]) -> String {
+    let groups = groups.iter().filter(|group| group.outcome == "headers_differ");
+    let line = |group: &RequestGroup| {
+        let names = group.header_names.join(", ");
+        comment(&format!("  {}: {names}; {}", request(group), frequency(group)))
+    };
+    let mut lines = groups.map(line).peekable();
+    let heading =
+        "Held again only because these headers changed. Add those without meaning to `ignore`";
+    if lines.peek().is_some() { section(heading, lines) } else { String::new() }
 }
 
 fn refusal(group: &RequestGroup) -> String {

@@ -56,6 +56,27 @@ impl Flag {
     }
 }
 
+/// The JSON body of an HTTP rejection. `label` is also the value of [`STATUS_HEADER`].
+///
+/// Each client prints an error only in the format of its own API, so the body has several formats
+/// at once. Without `error`, Stripe's Node SDK 23.4 even resolves a 403 as a success.
+pub fn error_body(code: u16, label: &str, reason: &str, message: &str) -> serde_json::Value {
+    json!({
+        "approval_status": label,
+        "reason": reason,
+        "message": message,
+        // Stripe
+        "error": { "type": "approval_error", "code": label, "message": message },
+        // Vault
+        "errors": [message],
+        // A `Status` of Kubernetes
+        "kind": "Status",
+        "apiVersion": "v1",
+        "status": "Failure",
+        "code": code,
+    })
+}
+
 /// Why a request does not pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RejectionKind {

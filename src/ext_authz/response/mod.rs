@@ -8,7 +8,8 @@ use std::{
 
 use approval_api::{
     ext_authz::{
-        APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, tool_error,
+        APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, error_body,
+        tool_error,
     },
     proto::{self, Outcome, RequireApprovalResponse},
 };
@@ -325,10 +326,8 @@ impl Rejection {
             ResponseFormat::Http(pending) => {
                 let code =
                     if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
-                // Many clients, such as `tea`, print the field `message` of an error.
-                let message = self.http_message();
-                let mut body =
-                    json!({ "status": label, "reason": self.reason, "message": message });
+                let status = code.try_into().unwrap_or_default();
+                let mut body = error_body(status, label, &self.reason, &self.http_message());
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();

@@ -50,7 +50,7 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
     let scene = Scene::with(&partial, 0).await;
     assert_eq!(scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789").await.outcome(), HELD);
     let partial = scene.envoy.send("DELETE /workspaces/w1", &[], "0123456789x").await;
-    assert_eq!((partial.status, &partial.json()["status"]), (413, &json!("incomplete")));
+    assert_eq!((partial.status, &partial.json()["approval_status"]), (413, &json!("incomplete")));
 
     let body = "with_request_body: { max_request_bytes: 262144, allow_partial_message: true, pack_as_bytes: true }";
     let without = Envoy::with(scene.server.address, scene.backend.address, &[(body, "")]).await;

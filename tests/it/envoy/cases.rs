@@ -73,7 +73,10 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
         assert_eq!(refund("amount=0.10&currency=EUR").await.status, 200);
     }
     let over = refund("amount=0.01").await.json();
-    assert_eq!((&over["status"], over.get("unnamed_values")), (&json!("pending_approval"), None));
+    assert_eq!(
+        (&over["approval_status"], over.get("unnamed_values")),
+        (&json!("pending_approval"), None)
+    );
     assert_eq!(backend.executed().len(), 3);
 }
 

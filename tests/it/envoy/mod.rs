@@ -229,7 +229,9 @@ impl Answer {
     /// The HTTP status, and the status in the body if it has one: `403 denied`, or `200`.
     pub fn outcome(&self) -> String {
         let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        format!("{} {}", self.status, body["status"].as_str().unwrap_or_default()).trim().to_owned()
+        format!("{} {}", self.status, body["approval_status"].as_str().unwrap_or_default())
+            .trim()
+            .to_owned()
     }
 
     pub fn id(&self) -> String {

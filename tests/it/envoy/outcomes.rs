@@ -17,16 +17,23 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
     assert_eq!(held.outcome(), HELD);
     assert!(held.headers.contains("retry-after: 10"), "{held:?}");
     assert!(held.headers.contains("content-type: application/json"), "{held:?}");
+    let message = format!(
+        "Nothing was executed, because this request needs an approval. Repeat the same request \
+         once a person has approved it with `approvalctl approve {}`",
+        held.id()
+    );
     let expected = json!({
-        "status": "pending_approval",
+        "approval_status": "pending_approval",
         "approval_id": held.id(),
         "action": "delete_workspace",
         "reason": "DELETE /workspaces/w1",
-        "message": format!(
-            "Nothing was executed, because this request needs an approval. Repeat the same request \
-             once a person has approved it with `approvalctl approve {}`",
-            held.id()
-        ),
+        "message": message,
+        "error": { "type": "approval_error", "code": "pending_approval", "message": message },
+        "errors": [message],
+        "kind": "Status",
+        "apiVersion": "v1",
+        "status": "Failure",
+        "code": 403,
     });
     assert_eq!(held.json(), expected);
     assert_eq!(scene.envoy.delete("w1").await.id(), held.id(), "asking again joins it");
@@ -73,7 +80,10 @@ async fn a_denied_request_gets_the_approvers_reason() {
     let denied = scene.envoy.delete("w1").await;
     assert_eq!(denied.status, 403);
     let answer = denied.json();
-    assert_eq!((&answer["status"], &answer["reason"]), (&json!("denied"), &json!("as discussed")));
+    assert_eq!(
+        (&answer["approval_status"], &answer["reason"]),
+        (&json!("denied"), &json!("as discussed"))
+    );
     let wait = denied.headers.split("retry-after: ").nth(1).and_then(|rest| rest.lines().next());
     let wait: u64 = wait.and_then(|wait| wait.parse().ok()).expect("a number");
     assert!((800..=900).contains(&wait), "{wait}");
@@ -214,7 +224,10 @@ async fn key_that_passed_before_a_stop_is_reported_as_repeated_and_never_passes_
     let assert_repeated = async || {
         for request in requests {
             let answer = send(request).await;
-            assert_eq!((answer.status, &answer.json()["status"]), (409, &json!("repeated")));
+            assert_eq!(
+                (answer.status, &answer.json()["approval_status"]),
+                (409, &json!("repeated"))
+            );
         }
     };
     let stop_id = stop(&scene.alice, "", "").await.expect("stopped");

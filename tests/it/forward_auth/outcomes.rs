@@ -19,13 +19,11 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     let line = "DELETE /workspaces/w1?note=a%20b";
     let held = proxy.send(line, &[], "").await;
     let id = held.id();
-    let expected = json!({
-        "status": "pending_approval",
-        "approval_id": id,
-        "action": "delete_workspace",
-        "reason": DELETE,
-        "message": held.json()["message"].as_str().expect("a message"),
-    });
+    let message = held.json()["message"].as_str().expect("a message").to_owned();
+    let mut expected =
+        approval_api::ext_authz::error_body(403, "pending_approval", DELETE, &message);
+    expected["approval_id"] = json!(id);
+    expected["action"] = json!("delete_workspace");
     assert_eq!((held.status, held.json()), (403, expected));
     for header in [
         "content-type: application/json",

@@ -101,7 +101,7 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
             .header("transfer-encoding", "chunked");
         let response = request.body(body).send().await.expect("a response");
         let body: Value = response.text().await.expect("a body").parse().expect("JSON");
-        assert_eq!(body["status"], "pending_approval", "{body}");
+        assert_eq!(body["approval_status"], "pending_approval", "{body}");
         body["approval_id"].clone()
     };
     let first = held("name=a&value=1").await;

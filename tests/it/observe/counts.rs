@@ -132,3 +132,15 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
         .expect("deleted");
     assert_eq!(database.count(STORED).await, 1);
 }
+
+#[tokio::test]
+async fn observed_names_the_headers_that_keep_an_approval_from_matching() {
+    let (_database, server, proxy) = start(&enforcing()).await;
+    let viewer = Person::of("viewer", server.address);
+    for (attempt, is_named) in [("1", false), ("2", true)] {
+        check_with(&proxy, DELETE, &[("x-attempt", attempt), ("x-team", "a")], &[]).await;
+        let printed = viewer.runs(&["observed"]).await.out;
+        let line = "DELETE /workspaces/{workspace_id}: x-attempt; 1 request";
+        assert_eq!(printed.contains(line), is_named, "{printed}");
+    }
+}

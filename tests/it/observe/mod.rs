@@ -116,7 +116,7 @@ async fn response(
 fn outcome(response: &HttpResponse) -> String {
     let HttpResponse::DeniedResponse(denied) = response else { return "pass".to_owned() };
     let body: serde_json::Value = serde_json::from_str(&denied.body).expect("JSON");
-    let field = if body["reason"] == "stopped" { "reason" } else { "status" };
+    let field = if body["reason"] == "stopped" { "reason" } else { "approval_status" };
     body[field].as_str().expect("a string").to_owned()
 }
 

@@ -36,6 +36,7 @@ use crate::{
     server::{Process, ServerBuilder, log_of, policy_text, start},
 };
 
+mod clients;
 mod credentials;
 mod forwarding;
 mod lifecycle;

@@ -43,7 +43,7 @@ pub(super) fn check(file: Option<&Path>, config: Option<&Path>) -> Result<()> {
     let lacks_key = config.as_ref().is_some_and(|config| config.proxy.redaction_key_file.is_none());
     let no_key = (lacks_key && policy.backends().gate_rules().next().is_some()).then(|| {
         "proxy.redaction_key_file is not set, so a gated request is refused if it carries a credential \
-         that must be hidden, such as ?token= or X-Shop-Token"
+         that must be hidden, such as a password in its body"
             .to_owned()
     });
     let observed = policy.backends().observed().map(Backend::observed_warning);

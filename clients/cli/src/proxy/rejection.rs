@@ -2,11 +2,10 @@
 
 use std::collections::HashMap;
 
-use approval_api::ext_authz::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER};
+use approval_api::ext_authz::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER, error_body};
 use approval_client::proto::envoy::{DeniedHttpResponse, HeaderValueOption};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
-use serde_json::json;
 use tonic::{Code, Status, codegen::Bytes};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
@@ -133,7 +132,7 @@ impl Rejection {
 
     /// In the format of the authority's rejections.
     fn new(status: StatusCode, label: &'static str, reason: &str, message: &str) -> Self {
-        let body = json!({ "status": label, "reason": reason, "message": message });
+        let body = error_body(status.as_u16(), label, reason, message);
         let mut response = Response::new(Full::from(body.to_string()));
         *response.status_mut() = status;
         response.extensions_mut().insert(Message(message.to_owned()));

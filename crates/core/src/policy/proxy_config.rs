@@ -40,7 +40,9 @@ impl ProxyConfig {
     pub fn missing_settings(&self, backends: &Backends) -> Vec<String> {
         let mut missing = Vec::new();
         if self.redaction_key_file.is_none()
-            && backends.gate_rules().any(|gate| !gate.redact.is_empty())
+            && backends
+                .gate_rules()
+                .any(|gate| !gate.redact.is_empty() || !gate.secret_fields.is_empty())
         {
             missing.push("the policy hides values, so set proxy.redaction_key_file".to_owned());
         }

@@ -46,6 +46,12 @@ impl CheckedRequest {
     pub fn set_outcome(&mut self, outcome: Outcome, rule: Option<RefusalRule>) {
         (self.group.outcome, self.group.rule) = (outcome, rule);
     }
+
+    /// Records that only these headers keep it from matching an open approval.
+    pub fn set_differing_headers(&mut self, headers: &[String]) {
+        self.set_outcome(Outcome::HeadersDiffer, None);
+        self.names = FieldNames::of_headers(headers);
+    }
 }
 
 /// This server's counts. Cheap to clone.

@@ -61,7 +61,9 @@ pub(super) fn run(arguments: ExplainArgs) -> Result<()> {
 
 fn explain(arguments: ExplainArgs) -> Result<String> {
     let found = || CONFIG_FILES.into_iter().map(PathBuf::from).find(|file| file.exists());
-    let config = match arguments.config.or_else(found) {
+    let config = arguments.config.or_else(found);
+    let has_config = config.is_some();
+    let config = match config {
         Some(file) => Config::load(&file)?,
         None if arguments.policy.is_some() => Config::default(),
         None => bail!("this directory has no {}: pass --policy or --config", CONFIG_FILES[0]),
@@ -108,8 +110,9 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
         }
     })?;
     // Only the server can read the key, and each hidden value looks the same without it.
-    let redaction_key = config.proxy.redaction_key_file.as_ref();
-    let redaction_key = redaction_key.map(|_| hmac::Key::new(hmac::HMAC_SHA256, &[]));
+    // A policy without a configuration is explained as if there were one.
+    let has_key = config.proxy.redaction_key_file.is_some() || !has_config;
+    let redaction_key = has_key.then(|| hmac::Key::new(hmac::HMAC_SHA256, &[]));
     let decision = backend.decide(&request, &config.proxy.settings(redaction_key));
     let mut text = describe(&policy, &decision.treatment)?;
     if decision.is_waived {

@@ -27,6 +27,8 @@ pub(super) struct BackendTable {
     principals: Option<Selector<Principal>>,
     pub(super) descriptors: Option<Spanned<String>>,
     ignore: Vec<Source>,
+    secret_fields: Vec<String>,
+    assume_json: bool,
     wait: Wait,
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
@@ -82,6 +84,9 @@ pub(super) fn backends(
         if !table.ignore.iter().all(Source::is_header) {
             errors.add(&span, format!("ignore in the backend {name} can only list headers"));
         }
+        if table.secret_fields.iter().any(|field| !field.contains(char::is_alphanumeric)) {
+            errors.add(&span, format!("secret_fields in the backend {name} must list field names"));
+        }
         // A `[[routes]]` below `[backends.NAME]` looks nested, but is a top-level table in TOML.
         // An observed backend can start empty, and get its routes from `observed`.
         if table.routes.is_empty() && table.tools.is_empty() && table.mode == Mode::Enforce {
@@ -114,8 +119,13 @@ impl BackendTable {
     ) -> Backend {
         let namespace = self.namespace.unwrap_or_else(Namespace::default_namespace);
         let ignore = &[&self.ignore[..], ignored].concat();
-        let defaults =
-            GateDefaults { backend: name.as_ref(), wait: self.wait, namespace: &namespace, ignore };
+        let defaults = GateDefaults {
+            backend: name.as_ref(),
+            wait: self.wait,
+            namespace: &namespace,
+            ignore,
+            secret_fields: &self.secret_fields,
+        };
         // A route could allow a request to the MCP server that is not checked as a message.
         if let (None, Some(tool), Some(_)) = (&self.mcp, self.tools.first(), self.routes.first()) {
             let table = name.as_ref().map_or("mcp".to_owned(), |one| format!("backends.{one}.mcp"));
@@ -128,6 +138,7 @@ impl BackendTable {
         }
         let mut routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         routes.mcp_paths = self.mcp.map(|mcp| mcp.templates(&routes, errors)).unwrap_or_default();
+        routes.assume_json = self.assume_json;
         let principals = self.principals.unwrap_or_else(Selector::all);
         let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
         Backend { name, mode: self.mode, namespace, principals, routes, wait: self.wait, enforced }

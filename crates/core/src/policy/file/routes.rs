@@ -64,6 +64,7 @@ pub(super) struct GateDefaults<'a> {
     pub(super) wait: Wait,
     pub(super) namespace: &'a Namespace,
     pub(super) ignore: &'a [Source],
+    pub(super) secret_fields: &'a [String],
 }
 
 pub(super) fn routes(
@@ -273,6 +274,7 @@ impl GateTable {
             require_reason: rule.require_reason,
             ignore,
             redact,
+            secret_fields: defaults.secret_fields.to_vec(),
             wait: wait.unwrap_or_default(),
             idempotent,
             enforce,

@@ -39,8 +39,9 @@ pub(super) struct Body<'a> {
 }
 
 impl<'a> Body<'a> {
-    /// `max_bytes` is the maximum body size that the proxy forwards.
-    pub(super) fn read(request: &HttpRequest<'a>, max_bytes: usize) -> Self {
+    /// `max_bytes` is the maximum body size that the proxy forwards. With `assume_json`, a body
+    /// without a type is JSON.
+    pub(super) fn read(request: &HttpRequest<'a>, max_bytes: usize, assume_json: bool) -> Self {
         let (bytes, is_partial) = (request.body, request.says_partial());
         let has_length = !is_partial && request.has_length();
         let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
@@ -54,6 +55,7 @@ impl<'a> Body<'a> {
                 (BodyKind::Mixed, false)
             }
             Some(text) if !text.trim().is_empty() => kind(&text),
+            Some(_) | None if assume_json => (BodyKind::Json, true),
             Some(_) | None if request.is(&["POST"]) => (BodyKind::Form, true),
             // S3 clients upload objects without a type.
             Some(_) | None => (BodyKind::Other, true),
@@ -188,7 +190,7 @@ mod tests {
     fn read<'a>(headers: &'a [(&'a str, &'a str)], body: &'a str) -> Body<'a> {
         let body = body.as_bytes();
         let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
-        Body::read(&request, MAX_BODY_BYTES)
+        Body::read(&request, MAX_BODY_BYTES, false)
     }
 
     #[test]
@@ -279,7 +281,7 @@ mod tests {
             let body = body.as_bytes();
             let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
             assert_eq!(
-                Body::read(&request, MAX_BODY_BYTES).is_complete,
+                Body::read(&request, MAX_BODY_BYTES, false).is_complete,
                 expected,
                 "{headers:?} {body:?}"
             );

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, value::RawValue};
 use super::{
     HEADER_SEPARATOR, credentials,
     form_fields::{is_field, matches_pattern, pairs},
+    secrets::Secrets,
     volatile::is_volatile_header,
 };
 
@@ -42,12 +43,14 @@ pub(super) struct Covered<'a> {
     pub(super) ignored: Vec<Vec<String>>,
     /// The paths of hidden values.
     pub(super) hidden: Vec<Vec<String>>,
+    /// The values that are hidden because of their names.
+    pub(super) secrets: Secrets<'a>,
     /// The HMAC key for hidden values.
     pub(super) key: Option<&'a hmac::Key>,
 }
 
 impl Covered<'_> {
-    /// Whether it shows everything.
+    /// Whether the route neither ignores nor hides anything.
     pub(super) fn is_all(&self) -> bool {
         self.ignored.is_empty() && self.hidden.is_empty()
     }
@@ -118,27 +121,57 @@ impl Covered<'_> {
     /// A query. Credentials are hidden even if the route does not name them.
     pub(super) fn query(&self, text: &str) -> Result<String, String> {
         self.fields(text, |pair| {
-            let Some(field) = credentials::query_field(pair) else {
-                return self.hide_jwts(pair).map_err(|why| format!("{why}: the query"));
-            };
-            // The text next to a semicolon is either part of the secret or another field, depending
-            // on the backend, so neither showing nor hiding it is safe.
-            if pair.contains(';') {
-                return Err(format!(
-                    "has a semicolon next to the query field {field}: separate fields with &, \
-                     and write a semicolon as %3B"
-                ));
+            let field = credentials::query_field(pair);
+            match field.map(|field| format!("the query field {field}")) {
+                Some(place) => self.hide_pair(pair, &place),
+                None if self.secrets.is_in_pair(pair) => {
+                    self.hide_pair(pair, "a secret in the query")
+                }
+                None => self.hide_jwts(pair).map_err(|why| format!("{why}: the query")),
             }
-            let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
-            let hidden =
-                self.hide(pair).map_err(|why| format!("{why}: the query field {field}"))?;
-            Ok(format!("{name}={hidden}"))
         })
     }
 
-    /// A form. Fields that the route neither hides nor ignores stay as they were written.
+    /// A form. Fields that are neither hidden nor ignored stay as they were written.
     pub(super) fn form(&self, text: &str) -> Result<String, String> {
-        self.fields(text, |pair| Ok(pair.to_owned()))
+        self.fields(text, |pair| match self.secrets.is_in_pair(pair) {
+            true => self.hide_pair(pair, "a secret in the form"),
+            false => Ok(pair.to_owned()),
+        })
+    }
+
+    /// Hides the value of a `name=value` pair. `place` describes it in errors.
+    fn hide_pair(&self, pair: &str, place: &str) -> Result<String, String> {
+        // The text next to a semicolon is either part of the secret or another field, depending on
+        // the backend, so neither showing nor hiding it is safe.
+        if pair.contains(';') {
+            return Err(format!(
+                "has a semicolon next to {place}: separate fields with &, and write a semicolon \
+                 as %3B"
+            ));
+        }
+        let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
+        let hidden = self.hide(pair).map_err(|why| format!("{why}: {place}"))?;
+        Ok(format!("{name}={hidden}"))
+    }
+
+    /// A part of a multipart form, with its headers.
+    pub(super) fn part(&self, part: &str) -> Result<String, String> {
+        match self.secrets.find_in_part(part).map(|start| part.split_at(start)) {
+            Some((headers, value)) => Ok(headers.to_owned() + &self.hide(value)?),
+            None => Ok(part.to_owned()),
+        }
+    }
+
+    /// Replaces the secret strings in a JSON text, and changes nothing else.
+    pub(super) fn hide_secrets(&self, text: &str) -> Result<String, String> {
+        let (mut shown, mut position) = (String::new(), 0);
+        for secret in self.secrets.find_in_json(text) {
+            shown += &text[position..secret.start];
+            position = secret.end;
+            shown += &format!("\"{}\"", self.hide(&text[secret])?);
+        }
+        Ok(shown + &text[position..])
     }
 
     /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to other pairs.
@@ -170,7 +203,8 @@ impl Covered<'_> {
     /// A value in compact form. `None`: nothing is left.
     pub(super) fn json(&self, value: &RawValue) -> Result<Option<String>, String> {
         let ignored = self.ignored.iter().map(Vec::as_slice).collect();
-        self.below(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())
+        let shown = self.below(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())?;
+        shown.map(|shown| self.hide_secrets(&shown)).transpose()
     }
 
     fn below(
@@ -212,7 +246,12 @@ mod tests {
         let names = |all: &[&str]| {
             all.iter().map(|names| names.split('/').map(str::to_owned).collect()).collect()
         };
-        let covered = Covered { ignored: names(ignored), hidden: names(hidden), key: Some(key) };
+        let covered = Covered {
+            ignored: names(ignored),
+            hidden: names(hidden),
+            secrets: Secrets::default(),
+            key: Some(key),
+        };
         let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
         let body = covered.json(json::written(body.as_bytes()).expect("JSON"));
         let form = covered.form("c=1&%62=x%2F&a=%2f&C=1&c=2;d");
@@ -245,7 +284,12 @@ mod tests {
         let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2;d"].map(hidden);
         let [one, two, three, four, five] = expected;
         assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
-        let without_key = Covered { ignored: Vec::new(), hidden: Vec::new(), key: None };
+        let without_key = Covered {
+            ignored: Vec::new(),
+            hidden: Vec::new(),
+            secrets: Secrets::default(),
+            key: None,
+        };
         assert!(without_key.headers(&[("x-shop-token", "1")], None).is_err());
     }
 
@@ -253,7 +297,8 @@ mod tests {
     fn an_approval_covers_the_headers_that_clients_do_not_renew() {
         let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
         let ignored = vec![vec!["x-mesh".to_owned()]];
-        let covered = Covered { ignored, hidden: Vec::new(), key: Some(&key) };
+        let covered =
+            Covered { ignored, hidden: Vec::new(), secrets: Secrets::default(), key: Some(&key) };
         let renewed = [
             (":path", "/"),
             ("x-request-id", "1"),

@@ -30,6 +30,7 @@ pub use self::{
     gated::GatedRequest,
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
+    secrets::is_secret_name,
     source::Source,
     stdio::StdioMessage,
     template::Template,
@@ -53,6 +54,7 @@ pub mod observe;
 mod operation;
 mod path;
 mod request;
+mod secrets;
 mod source;
 mod spellings;
 mod stdio;
@@ -94,6 +96,8 @@ pub struct Routes {
     pub mcp_paths: Vec<Template>,
     /// The messages of its gRPC methods, if the backend names them.
     pub descriptors: Option<Descriptors>,
+    /// Whether a body without a `Content-Type` is JSON.
+    pub assume_json: bool,
     index: RouteIndex,
 }
 
@@ -142,6 +146,8 @@ pub struct GateRule {
     pub ignore: Vec<Source>,
     /// The values that an approval covers but that are never shown.
     pub redact: Vec<Source>,
+    /// The names of fields that are hidden wherever they occur, besides the usual ones.
+    pub secret_fields: Vec<String>,
     /// Zero for a tool. It does not affect an approval's terms.
     pub wait: Wait,
     /// Whether the backend recognises a repeated `Idempotency-Key` itself.
@@ -202,8 +208,10 @@ impl Routes {
         settings: &'a Settings,
     ) -> ParsedRequest<'a> {
         let mcp = &self.mcp_paths;
-        let (path, body) =
-            (Path::read(request.path()), Body::read(request, settings.max_body_bytes));
+        let (path, body) = (
+            Path::read(request.path()),
+            Body::read(request, settings.max_body_bytes, self.assume_json),
+        );
         let (query, destination) =
             (pairs(request.query().unwrap_or_default()), request.destination());
         let routes = self

@@ -17,6 +17,7 @@ use super::{
     covered::Covered,
     form_fields::{Field, pairs},
     grpc::UNKNOWN_FIELD,
+    secrets::Secrets,
     source::{Location, RequestParts, Source, decimal},
     spellings::other_workspaces,
     tool_call::ToolCall,
@@ -241,18 +242,25 @@ impl GateRule {
             .strip_prefix("multipart/form-data; boundary=")
             .and_then(|boundary| parts_of(body.bytes, boundary.trim_matches('"')));
         let (content_type, bytes) = match form {
-            Some(form) => ("multipart/form-data", Cow::Owned(form)),
+            Some(form) => {
+                let form = form.iter().map(|part| covered.part(part));
+                ("multipart/form-data", Cow::Owned(joined(&form.collect::<Result<Vec<_>, _>>()?)))
+            }
             None => (content_type, Cow::Borrowed(body.bytes)),
         };
         let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
         let is_text = request.header("content-encoding").is_none();
         let text = str::from_utf8(&bytes).ok().filter(|text| is_text && text.chars().all(is_shown));
         let json = body.json.filter(|_| body.kind == BodyKind::Json);
+        let is_secret = |(name, value): &Field| covered.secrets.is_secret_field(name, value);
+        let has_secret = body.kind == BodyKind::Form && body.form.iter().any(is_secret);
         let shown = match (body.kind, json, text) {
             (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
-            (BodyKind::Form, _, Some(form)) if !covered.is_all() => Some(covered.form(form)?),
+            (BodyKind::Form, _, Some(form)) => Some(covered.form(form)?),
             // The hidden value cannot be located in such a body.
-            _ if !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
+            _ if has_secret || !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
+            // The Vault CLI sends JSON without a type.
+            (_, _, Some(text)) if body.json.is_some() => Some(covered.hide_secrets(text)?),
             (_, _, text) => text.map(str::to_owned),
         };
         let (name, value) = match shown {
@@ -274,8 +282,10 @@ impl GateRule {
             bound.insert(UNKNOWN_FIELD.to_owned(), body.unknown.clone().into());
         }
         // The same bytes can mean something else under another content type.
-        if !["application/json", "application/json; charset=utf-8"]
-            .contains(&&*content_type.to_ascii_lowercase())
+        let is_assumed = body.kind == BodyKind::Json && content_type.trim().is_empty();
+        if !is_assumed
+            && !["application/json", "application/json; charset=utf-8"]
+                .contains(&&*content_type.to_ascii_lowercase())
         {
             bound.insert("content-type".to_owned(), content_type.into());
         }
@@ -284,14 +294,17 @@ impl GateRule {
 
     /// The values that an approval leaves out or hides in one part of a request.
     pub(super) fn covered<'a>(
-        &self,
+        &'a self,
         location: Location,
         key: Option<&'a hmac::Key>,
     ) -> Covered<'a> {
         let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
         let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
         let hidden = self.redact.iter().filter_map(Source::pointer);
+        let exempt = self.read_sources().chain(&self.redact).filter_map(Source::pointer);
+        let exempt = exempt.filter_map(there).collect();
         Covered {
+            secrets: Secrets { names: &self.secret_fields, exempt },
             ignored: ignored.filter_map(there).collect(),
             hidden: hidden.filter_map(there).collect(),
             key,
@@ -362,7 +375,7 @@ fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<C
 
 /// The parts of a form without its boundary (RFC 2046, section 5.1.1). `None`: a backend may find
 /// the boundary elsewhere, too.
-fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<u8>> {
+fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<String>> {
     // One character for each byte, so that nothing is lost.
     let text: String = "\r\n".chars().chain(body.iter().copied().map(char::from)).collect();
     let delimiter = format!("\r\n--{boundary}");
@@ -373,6 +386,11 @@ fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<u8>> {
         && last.trim_end() == "--"
         && others.iter().all(|part| part.starts_with("\r\n") && !part.contains(boundary))
         && !boundary.is_empty();
-    let lengths = others.iter().map(|part| part.len().to_string()).collect::<Vec<_>>().join(",");
-    is_complete.then(|| (lengths + ":" + &others.concat()).chars().map(|c| c as u8).collect())
+    is_complete.then(|| others.iter().map(|part| (*part).to_owned()).collect())
+}
+
+/// The bytes of such parts, after their lengths, so that their limits are covered too.
+fn joined(parts: &[String]) -> Vec<u8> {
+    let lengths = parts.iter().map(|part| part.len().to_string()).collect::<Vec<_>>().join(",");
+    (lengths + ":" + &parts.concat()).chars().map(|c| c as u8).collect()
 }

@@ -109,7 +109,7 @@ impl GateRule {
     }
 
     /// The sources that become part of the operation.
-    fn read_sources(&self) -> impl Iterator<Item = &Source> {
+    pub(super) fn read_sources(&self) -> impl Iterator<Item = &Source> {
         [&self.workspace_id].into_iter().chain(self.context.values())
     }
 

@@ -36,6 +36,7 @@ const STANDARD_HEADERS: &[&str] = &[
     "host",
     "idempotency-key",
     "keep-alive",
+    "kubectl-session",
     "last-event-id",
     "mcp-method",
     "mcp-name",
@@ -77,6 +78,7 @@ const STANDARD_HEADERS: &[&str] = &[
     "x-real-ip",
     "x-request-id",
     "x-stainless-*",
+    "x-stripe-client-telemetry",
 ];
 
 /// Headers that CDNs, load balancers and tracing agents add to each request. A prefix is listed

@@ -272,6 +272,7 @@ impl<'a> Adviser<'a> {
             require_reason: false,
             ignore: Vec::new(),
             redact: Vec::new(),
+            secret_fields: Vec::new(),
             wait: backend.wait,
             idempotent: false,
             enforce: false,

@@ -14,7 +14,7 @@ impl Routes {
     pub(in crate::policy) fn only_enforced(&self) -> Option<Self> {
         let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
         let refused = |refuse: &Option<RefuseRule>| refuse.clone().filter(|refuse| refuse.enforce);
-        let mut copy = Self::default();
+        let mut copy = Self { assume_json: self.assume_json, ..Self::default() };
         for Route { request, gate, refuse, .. } in self.in_order() {
             copy.add_route(Route {
                 request: request.clone(),

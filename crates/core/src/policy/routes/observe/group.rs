@@ -54,6 +54,8 @@ pub enum Outcome {
     /// A case or a budget allowed it.
     Exempt,
     Held,
+    /// It was held, but differs from an open approval only in its headers.
+    HeadersDiffer,
     Approved,
     Denied,
     Refused,
@@ -159,6 +161,10 @@ pub struct FieldNames {
 }
 
 impl FieldNames {
+    pub fn of_headers(headers: &[String]) -> Self {
+        Self { headers: names(headers.iter().map(String::as_str)), query: Vec::new() }
+    }
+
     pub fn of(request: &HttpRequest<'_>) -> Self {
         if request.transport == Transport::McpStdio {
             return Self::default();

@@ -113,7 +113,7 @@ fn report(
 impl ActionCount {
     fn add(&mut self, outcome: Outcome, requests: u64) {
         let sum = match outcome {
-            Outcome::Held | Outcome::WouldHold => &mut self.held,
+            Outcome::Held | Outcome::HeadersDiffer | Outcome::WouldHold => &mut self.held,
             Outcome::WouldUseBudget => &mut self.on_budget,
             Outcome::Allowed | Outcome::Exempt => &mut self.exempt,
             Outcome::Approved => &mut self.approved,

@@ -10,6 +10,7 @@ mod cases;
 mod closed;
 mod paths;
 mod refused;
+mod secrets;
 mod tools;
 mod without_body;
 
