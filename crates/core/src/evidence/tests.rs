@@ -99,8 +99,17 @@ fn events() -> Vec<Event> {
     let requested = event(EventKind::Requested, "tokens:backend", 0, &status);
     let (approver, reason) = (principal("corp:alice"), text("as discussed"));
     let (decision, time, path, groups) = (Decision::Approve, at(60), Vec::new(), Vec::new());
-    let verdict =
-        Verdict { approver, alias: None, decision, reason, time, path, groups, signature: None };
+    let verdict = Verdict {
+        approver,
+        alias: None,
+        decision,
+        reason,
+        time,
+        path,
+        groups,
+        passkeys: Vec::new(),
+        signature: None,
+    };
     status.verdicts.push(verdict);
     (status.state, status.version, status.decide_time) = (State::Approved, 2, Some(at(60)));
     let approved = event(EventKind::Approved, "corp:alice", 60, &status);
