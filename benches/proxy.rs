@@ -2,11 +2,18 @@
 //! through a real Envoy with and without its filter. Compare only ratios of one run.
 //!
 //! The part `builtin` compares the processor time and the memory of `approvalctl proxy` with
-//! those of Envoy.
+//! those of Envoy. The part `grpc` does so for unary gRPC calls, in less than a minute.
+//!
+//! `SERVER_BINARY` and `CTL_BINARY` name other builds of the two programs to measure.
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 
-use std::{path::Path, process::Stdio, time::Duration};
+use std::{
+    env,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
 
 use approval_authority::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
@@ -21,7 +28,11 @@ use tokio::{
     net::{TcpListener, TcpStream},
     process::{Child, Command},
 };
-use tonic::{client::Grpc, metadata::MetadataValue, transport::Endpoint};
+use tonic::{
+    client::Grpc,
+    metadata::MetadataValue,
+    transport::{Endpoint, Server, server::TcpIncoming},
+};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 use tonic_prost::ProstCodec;
 
@@ -37,6 +48,17 @@ const CALLERS: [usize; 3] = [1, 16, 64];
 
 /// How often the calls take turns, so that a busy machine slows all of them.
 const ROUNDS: usize = 5;
+
+/// Fewer than for the other parts, to keep this one short.
+const GRPC_CALLERS: [usize; 2] = [1, 64];
+const GRPC_ROUNDS: usize = 3;
+
+/// Makes Envoy speak HTTP/2 to a cluster.
+const HTTP2_OPTIONS: &str = r#"    typed_extension_protocol_options:
+      envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
+        "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
+        explicit_http_config: { http2_protocol_options: {} }
+"#;
 
 /// Callers on one connection: fewer than may ask for health there at once.
 const CALLERS_PER_CONNECTION: usize = 12;
@@ -66,13 +88,16 @@ const HEADERS: [(&str, &str); 14] = [
 
 #[tokio::main]
 async fn main() {
-    let bench = Bench::start().await;
+    let bench = Bench::start_build(&server_binary()).await;
     println!("{}", head());
-    if let Some(baseline) = std::env::var_os("BASELINE") {
+    if let Some(baseline) = env::var_os("BASELINE") {
         return compare(&bench, &Bench::start_build(Path::new(&baseline)).await).await;
     }
     if is_selected("builtin") {
         beside_envoy(&bench).await;
+    }
+    if is_selected("grpc") {
+        grpc_beside_envoy(&bench).await;
     }
     if !all_selected() {
         return;
@@ -95,13 +120,21 @@ async fn main() {
     for callers in CALLERS {
         let mut p50 = Vec::new();
         for (what, filter) in [("envoy", false), ("envoy with the filter", true)] {
-            let (_envoy, address) = envoy(&bench, backend, filter).await;
+            let (_envoy, address) = envoy(&bench, backend, filter, "").await;
             let figures = through(what, &address, callers, false).await;
             println!("{}", figures.line());
             p50.push(figures.p50.as_secs_f64() * 1_000.0);
         }
         println!("the filter adds {:.2} ms at p50", p50[1] - p50[0]);
     }
+}
+
+fn server_binary() -> PathBuf {
+    env::var_os("SERVER_BINARY").map_or_else(|| PathBuf::from(CURRENT_BINARY), PathBuf::from)
+}
+
+fn ctl_binary() -> PathBuf {
+    env::var_os("CTL_BINARY").map_or_else(|| bench::approvalctl(&server_binary()), PathBuf::from)
 }
 
 /// Measures this build and another one by turns, with 64 callers.
@@ -139,9 +172,13 @@ fn endpoint(bench: &Bench) -> Endpoint {
 }
 
 async fn rpc(bench: &Bench, count: usize) -> Figures {
+    health(endpoint(bench), count).await
+}
+
+async fn health(endpoint: Endpoint, count: usize) -> Figures {
     let mut connections = Vec::new();
     for _ in 0..count.div_ceil(CALLERS_PER_CONNECTION) {
-        connections.push(HealthClient::new(endpoint(bench).connect().await.expect("a server")));
+        connections.push(HealthClient::new(endpoint.connect().await.expect("a server")));
     }
     let callers = (0..count).map(|number| connections[number % connections.len()].clone());
     measure("rpc", callers.collect(), usize::MAX, |mut caller, _| async move {
@@ -214,8 +251,19 @@ async fn backend() -> u16 {
     port
 }
 
-/// An Envoy with the configuration of the example, with or without the filter.
-async fn envoy(bench: &Bench, backend: u16, filter: bool) -> (Child, String) {
+/// A gRPC backend with the health service; its port.
+fn grpc_backend() -> u16 {
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let port = incoming.local_addr().expect("an address").port();
+    let (_, health) = tonic_health::server::health_reporter();
+    let server = Server::builder().add_service(health);
+    tokio::spawn(server.serve_with_incoming(incoming.with_nodelay(Some(true))));
+    port
+}
+
+/// An Envoy with the configuration of the example, with or without the filter. `cluster` has
+/// further lines for the backend's cluster.
+async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Child, String) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let config = std::fs::read_to_string(root.join("examples/envoy/envoy.yaml")).expect("there");
     let port = {
@@ -223,6 +271,7 @@ async fn envoy(bench: &Bench, backend: u16, filter: bool) -> (Child, String) {
         free.local_addr().expect("an address").port()
     };
     let mut config = config
+        .replace("  - name: backend\n", &format!("  - name: backend\n{cluster}"))
         .replace("10000", &port.to_string())
         .replace("8081", &backend.to_string())
         .replace("50051", bench.servers[0].address.rsplit(':').next().expect("a port"));
@@ -267,7 +316,7 @@ async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Fig
 
 /// `approvalctl proxy`, with its token in a file as in a deployment.
 async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) -> (Child, String) {
-    let mut command = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)));
+    let mut command = Command::new(ctl_binary());
     command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]).args(options);
     command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
     command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);
@@ -283,7 +332,10 @@ async fn beside_envoy(bench: &Bench) {
     std::fs::write(&token, "backend-token-for-benches").expect("written");
     // New processes for each row, because a peak never falls.
     let start = async |options: &[&str]| {
-        [builtin(bench, backend, token.path(), options).await, envoy(bench, backend, true).await]
+        [
+            builtin(bench, backend, token.path(), options).await,
+            envoy(bench, backend, true, "").await,
+        ]
     };
     let reuse = ["--backend-reads-bodies"];
     let kinds = [
@@ -293,19 +345,9 @@ async fn beside_envoy(bench: &Bench) {
     ];
     let rows = kinds.into_iter().flat_map(|kind| CALLERS.map(|callers| (kind, callers)));
     for ((kind, has_body, options, target), callers) in rows {
-        let (proxies, mut turns) = (start(options).await, Vec::new());
-        for _ in 0..ROUNDS {
-            let mut micros = [0.0; 2];
-            for (micros, (child, address)) in micros.iter_mut().zip(&proxies) {
-                let (figures, cpu) = with_cpu(child, through("", address, callers, has_body)).await;
-                *micros = cpu.as_secs_f64() * 1e6 / figures.calls as f64;
-            }
-            turns.push(micros);
-        }
-        turns.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
+        let load = async |address: &str| through("", address, callers, has_body).await;
         let what = format!("{kind}, {callers} callers");
-        print_ratio(&what, "µs of processor time a request", turns[ROUNDS / 2], target);
-        print_peaks(&what, &proxies);
+        by_turns(&what, &start(options).await, ROUNDS, target, load).await;
     }
     let (proxies, mut seconds) = (start(&[]).await, [0.0; 2]);
     for (seconds, (child, address)) in seconds.iter_mut().zip(&proxies) {
@@ -313,6 +355,46 @@ async fn beside_envoy(bench: &Bench) {
     }
     print_ratio("1 GiB upload", "s of processor time", seconds, "");
     print_peaks("1 GiB upload", &proxies);
+}
+
+/// The same for allowed unary calls, with HTTP/2 on both sides.
+async fn grpc_beside_envoy(bench: &Bench) {
+    let (backend, token) = (grpc_backend(), tempfile::NamedTempFile::new().expect("a file"));
+    std::fs::write(&token, "backend-token-for-benches").expect("written");
+    for callers in GRPC_CALLERS {
+        let proxies = [
+            builtin(bench, backend, token.path(), &[]).await,
+            envoy(bench, backend, true, HTTP2_OPTIONS).await,
+        ];
+        let load = async |address: &str| {
+            let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("a URL");
+            health(endpoint, callers).await
+        };
+        let what = format!("unary gRPC, {callers} callers");
+        by_turns(&what, &proxies, GRPC_ROUNDS, ", target 0.8", load).await;
+    }
+}
+
+/// Prints the median of the rounds, and the peaks of memory.
+async fn by_turns(
+    what: &str,
+    proxies: &[(Child, String); 2],
+    rounds: usize,
+    target: &str,
+    load: impl AsyncFn(&str) -> Figures,
+) {
+    let mut turns = Vec::new();
+    for _ in 0..rounds {
+        let mut micros = [0.0_f64; 2];
+        for (micros, (child, address)) in micros.iter_mut().zip(proxies) {
+            let (figures, cpu) = with_cpu(child, load(address.as_str())).await;
+            *micros = cpu.as_secs_f64() * 1e6 / figures.calls as f64;
+        }
+        turns.push(micros);
+    }
+    turns.sort_by(|one, two| (one[0] / one[1]).total_cmp(&(two[0] / two[1])));
+    print_ratio(what, "µs of processor time a request", turns[rounds / 2], target);
+    print_peaks(what, proxies);
 }
 
 fn pid(child: &Child) -> Pid {

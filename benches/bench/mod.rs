@@ -79,6 +79,10 @@ request = "PUT /uploads/{name}"
 allow = true
 
 [[routes]]
+request = "POST /grpc.health.v1.Health/Check"
+allow = true
+
+[[routes]]
 request = "GET /{rest...}"
 allow = true
 "#;

@@ -39,6 +39,8 @@ use crate::{
 mod clients;
 mod credentials;
 mod forwarding;
+mod grpc;
+mod http2;
 mod lifecycle;
 mod limits;
 mod observing;

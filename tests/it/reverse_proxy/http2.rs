@@ -1,0 +1,189 @@
+//! HTTP/2 clients, and what becomes of their requests on the way to an HTTP/1.1 backend.
+
+use approval_client::proto::OperationResult;
+use futures_util::future::select_all;
+use h2::{
+    Reason, RecvStream, SendStream,
+    client::{ResponseFuture, SendRequest},
+};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
+use hyper::{body::Incoming, server::conn::http2, service::service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::net::TcpStream;
+use tonic::codegen::Bytes;
+
+use super::{DELETE, RawBackend, ReverseProxy, Scene};
+use crate::server::until;
+
+/// A client that sends whatever a test says, with the `:authority` `api`.
+pub(super) struct Http2(SendRequest<Bytes>);
+
+impl Http2 {
+    pub(super) async fn connect(proxy: &ReverseProxy) -> Self {
+        let socket = TcpStream::connect(proxy.address).await.expect("a proxy");
+        socket.set_nodelay(true).expect("set");
+        let (sender, connection) = h2::client::handshake(socket).await.expect("a handshake");
+        tokio::spawn(connection);
+        Self(sender)
+    }
+
+    /// Sends the headers, and leaves the body open. A path with a scheme has its own authority.
+    pub(super) async fn open(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+    ) -> (ResponseFuture, SendStream<Bytes>) {
+        let (method, target) = line.split_once(' ').expect("a method and a path");
+        let origin = if target.starts_with('/') { "http://api" } else { "" };
+        let mut request = Request::builder().method(method).uri(format!("{origin}{target}"));
+        for (name, value) in headers {
+            let name = HeaderName::from_lowercase(name.as_bytes()).expect("a name");
+            request = request.header(name, *value);
+        }
+        let mut sender = self.0.clone().ready().await.expect("a connection");
+        sender.send_request(request.body(()).expect("a request"), false).expect("sent")
+    }
+
+    pub(super) async fn try_send(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Response<RecvStream>, h2::Error> {
+        let (response, mut stream) = self.open(line, headers).await;
+        stream.send_data(Bytes::copy_from_slice(body), true)?;
+        response.await
+    }
+
+    pub(super) async fn send(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Response<RecvStream> {
+        self.try_send(line, headers, body).await.expect("a response")
+    }
+}
+
+#[tokio::test]
+async fn approved_request_runs_once_with_exactly_its_body() {
+    let scene = Scene::new().await;
+    let proxy = scene.proxy().await;
+    let client = Http2::connect(&proxy).await;
+    let held = client.send(DELETE, &[], b"one").await;
+    let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
+    scene.alice.approve(id).await;
+    assert_eq!(client.send(DELETE, &[], b"two").await.status(), 403);
+    for length in ["2", "4"] {
+        let sent = client.try_send(DELETE, &[("content-length", length)], b"one").await;
+        assert!(sent.is_err(), "{sent:?}");
+    }
+
+    // The backend asserts that it gets no trailers.
+    let (response, mut body) = client.open(DELETE, &[]).await;
+    body.send_data(Bytes::from_static(b"one"), false).expect("sent");
+    let force = (HeaderName::from_static("x-force"), HeaderValue::from_static("1"));
+    body.send_trailers(HeaderMap::from_iter([force])).expect("sent");
+    assert_eq!(response.await.expect("a response").status(), 200);
+    assert_eq!(scene.backend.last().headers()["content-length"], "3");
+    assert_eq!(scene.result(id).await, OperationResult::Succeeded);
+    assert_eq!(client.send(DELETE, &[], b"one").await.status(), 403);
+    assert_eq!(scene.backend.count(), 1);
+
+    let upload = vec![b'x'; 600_000];
+    assert_eq!(client.send("PUT /files/a", &[], &upload).await.status(), 200);
+    assert_eq!(scene.backend.last().body().len(), upload.len());
+    assert_eq!(client.send(DELETE, &[], &upload).await.status(), 413);
+}
+
+#[tokio::test]
+async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() {
+    let scene = Scene::new().await;
+    let (fixed, to) = (scene.proxy().await, scene.backend.address);
+    Http2::connect(&fixed).await.send("GET http://other/", &[("host", "third")], b"").await;
+    assert_eq!(scene.backend.last().headers()["host"], to.to_string());
+
+    let kept = scene.proxy_to(to, &["--user", "agent", "--keep-host", "api"]).await;
+    let client = Http2::connect(&kept).await;
+    for line in ["GET http://other/", "GET http://api:81/"] {
+        assert_eq!(client.send(line, &[("host", "api")], b"").await.status(), 421, "{line}");
+    }
+    let headers = [("host", "other"), ("cookie", "a=1"), ("cookie", "b=2"), ("x-mode", " dry ")];
+    assert_eq!(client.send("GET /", &headers, b"").await.status(), 200);
+    let got = scene.backend.last();
+    assert_eq!(got.headers().get_all("host").iter().collect::<Vec<_>>(), ["api"]);
+    assert_eq!(got.headers()["cookie"], "a=1; b=2");
+    assert_eq!(client.send("GET /", &[("x-\"quoted", "1")], b"").await.status(), 400);
+
+    // The approval shows that the authority saw the value as the backend does.
+    let held = client.send(DELETE, &[("x-mode", " dry ")], b"").await;
+    scene.alice.approve(held.headers()["x-approval-id"].to_str().expect("ASCII")).await;
+    assert_eq!(
+        kept.send("DELETE http://api/workspaces/w1", &[("x-mode", "dry")], "").await.status,
+        200
+    );
+}
+
+#[tokio::test]
+async fn body_of_a_reset_stream_is_never_complete() {
+    let scene = Scene::new().await;
+    let mut proxy = scene.proxy().await;
+    let client = Http2::connect(&proxy).await;
+    for reason in [Reason::CANCEL, Reason::NO_ERROR] {
+        let (_response, mut body) = client.open(DELETE, &[]).await;
+        body.send_data(Bytes::from_static(b"half"), false).expect("sent");
+        // After this round trip, the proxy is reading the body.
+        client.send("GET /", &[], b"").await;
+        body.send_reset(reason);
+        let log = until(&mut proxy.log, DELETE).await.concat();
+        assert!(log.contains("invalid"), "{log}");
+    }
+}
+
+#[tokio::test]
+async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
+    let scene = Scene::new().await;
+    let proxy = scene.proxy().await;
+    let client = Http2::connect(&proxy).await;
+    assert_eq!(client.send("GET /", &[], b"").await.status(), 200);
+    assert_eq!(client.0.current_max_send_streams(), 128);
+    let long = "x".repeat(66_000);
+    let sent = client.try_send("GET /", &[("x-long", long.as_str())], b"").await;
+    assert!(!sent.is_ok_and(|response| response.status() != 431));
+    assert_eq!(scene.backend.count(), 1);
+
+    let (mut responses, mut bodies) = (Vec::new(), Vec::new());
+    for _ in 0..33 {
+        let client = Http2::connect(&proxy).await;
+        for _ in 0..128 {
+            let (response, body) = client.open("PUT /files/a", &[]).await;
+            responses.push(response);
+            bodies.push(body);
+        }
+    }
+    let (refused, _, _stalled) = select_all(responses).await;
+    assert_eq!(refused.expect("a response").status(), 503);
+    assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
+}
+
+#[tokio::test]
+async fn to_http2_sends_all_requests_over_one_connection() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
+    let proxy = scene.proxy_to(backend.address(), &arguments).await;
+    tokio::spawn(async move {
+        let (socket, _) = backend.0.accept().await.expect("a connection");
+        let service = service_fn(|request: Request<Incoming>| async move {
+            let response = Response::builder().header("x-uri", request.uri().to_string());
+            response.header("x-headers", request.headers().len()).body(String::new())
+        });
+        http2::Builder::new(TokioExecutor::new())
+            .serve_connection(TokioIo::new(socket), service)
+            .await
+    });
+    let answer = proxy.send("GET http://api/a?b=%2f", &[], "").await;
+    assert!(answer.headers.contains("x-uri: http://api/a?b=%2f"), "{answer:?}");
+    let response = Http2::connect(&proxy).await.send("GET /c", &[("host", "other")], b"").await;
+    assert_eq!(response.headers()["x-uri"], "http://api/c");
+    assert_eq!(response.headers()["x-headers"], "1", "only `te`");
+}
