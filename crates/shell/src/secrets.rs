@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use crate::syntax::{Text, Word, is_name_byte};
+use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
 /// Ways to read a variable without spelling `$NAME`.
 const INDIRECT_READS: [&str; 8] =
@@ -61,8 +61,7 @@ fn url_passwords(word: &str) -> impl Iterator<Item = Range<usize>> {
 fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
     const SCHEME: &str = "bearer ";
     let lowercase = text.to_ascii_lowercase();
-    let is_header =
-        |at: &usize| lowercase[..*at].trim_end_matches([' ', ':', '=']).ends_with("authorization");
+    let is_header = |at: &usize| lowercase[..*at].trim_end_matches(' ').ends_with([':', '=']);
     let starts: Vec<_> =
         lowercase.match_indices(SCHEME).map(|(at, _)| at).filter(is_header).collect();
     starts.into_iter().filter_map(|at| {
@@ -75,7 +74,7 @@ fn bearer_tokens(text: &str) -> impl Iterator<Item = Range<usize>> {
 
 struct Candidate {
     value: Text,
-    /// The variable that holds it, if any.
+    /// The variable or the option that holds it. A URL's password and a bearer token have none.
     name: Option<String>,
     /// How deeply nested the script is whose word contains it.
     depth: usize,
@@ -85,10 +84,14 @@ struct Candidate {
 #[derive(Default)]
 pub(crate) struct Secrets {
     candidates: Vec<Candidate>,
+    /// Each with its depth.
     scripts: Vec<(Range<usize>, usize)>,
-    /// The ends of the words that are known not to be code.
-    trusted: BTreeSet<usize>,
-    trusted_urls: Vec<Range<usize>>,
+    /// Words that surely set a variable.
+    assignments: Vec<Range<usize>>,
+    /// Options, URLs and headers that a known program does not run.
+    settings: Vec<Range<usize>>,
+    /// Code in another language, where `token=wipe` may call a function.
+    code: Vec<Range<usize>>,
     visible: Vec<Range<usize>>,
     expanded: BTreeSet<String>,
     expands_indirectly: bool,
@@ -97,13 +100,8 @@ pub(crate) struct Secrets {
 impl Secrets {
     pub(crate) fn enter_script(&mut self, source: &Text, depth: usize) {
         self.scripts.push((source.span(), depth));
-        let text = source.as_str();
-        self.expands_indirectly |= INDIRECT_READS.iter().any(|way| text.contains(way));
-        for rest in text.split('$').skip(1) {
-            let rest = rest.trim_start_matches(['{', '#']);
-            let length = rest.bytes().take_while(|&byte| is_name_byte(byte)).count();
-            self.expanded.insert(rest[..length].to_owned());
-        }
+        self.expands_indirectly |= INDIRECT_READS.iter().any(|way| source.as_str().contains(way));
+        self.expanded.extend(expanded_names(source.as_str()).map(str::to_owned));
     }
 
     pub(crate) fn visit(&mut self, word: &Word, depth: usize) {
@@ -111,40 +109,41 @@ impl Secrets {
         let named = named_value(text).map(|(name, value)| (Some(name.to_owned()), value));
         let others = url_passwords(text).chain(bearer_tokens(text)).map(|value| (None, value));
         for (name, range) in named.into_iter().chain(others) {
-            let is_cut_short = word.text.is_expanded(range.end);
+            let continues = word.text.is_expanded(range.end);
             let value = word.text.slice(range);
-            if value.is_literal() && !is_cut_short {
+            if value.is_literal() && !continues {
                 self.candidates.push(Candidate { value, name, depth });
             }
         }
     }
 
-    /// Notes that `word` sets a variable.
-    pub(crate) fn trust(&mut self, word: &Word) {
-        self.trusted.insert(word.text.span().end);
-        self.trusted_urls.push(word.text.span());
+    pub(crate) fn note_assignment(&mut self, word: &Word) {
+        self.assignments.push(word.text.span());
     }
 
-    /// Notes the arguments of a program that does not run them.
-    pub(crate) fn trust_options(&mut self, program: &str, arguments: &[&Word]) {
-        // What these print may be run later.
-        if matches!(program, "echo" | "printf" | "yes" | "sed" | "awk") {
-            return;
-        }
+    /// Notes the arguments of a known program that runs no other.
+    pub(crate) fn note_settings(&mut self, program: &str, arguments: &[&Word]) {
+        let mut previous = "";
         for word in arguments {
             let text = word.as_str();
+            let is_scheme = |scheme: &str| scheme.bytes().all(|b| is_name_byte(b) || b == b'+');
+            let is_setting = text.starts_with("--")
+                || text.split_once("://").is_some_and(|(scheme, _)| is_scheme(scheme))
+                || matches!(previous, "-H" | "--header");
+            // What these print may be run later.
+            let prints = matches!(program, "echo" | "printf" | "yes" | "sed" | "awk");
             if program == "alias" || program == "gcloud" && text.starts_with("--secret=") {
                 // A command, or the name of the secret that is being changed.
                 self.keep_visible(word);
-            } else if text.starts_with("--") && !text.contains('\n') {
-                self.trust(word);
-            } else if text
-                .split_once("://")
-                .is_some_and(|(scheme, _)| scheme.bytes().all(|b| is_name_byte(b) || b == b'+'))
-            {
-                self.trusted_urls.push(word.text.span());
+            } else if is_setting && !prints && !text.contains(char::is_control) {
+                self.settings.push(word.text.span());
             }
+            previous = text;
         }
+    }
+
+    pub(crate) fn note_code(&mut self, word: &Word) {
+        self.code.push(word.text.span());
     }
 
     pub(crate) fn keep_visible(&mut self, word: &Word) {
@@ -152,34 +151,31 @@ impl Secrets {
     }
 
     pub(crate) fn maskable(&self) -> impl Iterator<Item = &Text> {
-        self.candidates
-            .iter()
-            .filter(|candidate| self.may_mask(candidate))
-            .map(|candidate| &candidate.value)
+        let maskable = self.candidates.iter().filter(|candidate| self.may_mask(candidate));
+        maskable.map(|candidate| &candidate.value)
     }
 
     fn may_mask(&self, Candidate { value, name, depth }: &Candidate) -> bool {
-        let span = value.span();
+        let (span, text) = (value.span(), value.as_str());
         let overlaps = |other: &Range<usize>| other.start < span.end && span.start < other.end;
-        let is_innermost =
-            !self.scripts.iter().any(|(script, inner)| inner > depth && overlaps(script));
-        let is_expanded = name.as_ref().is_some_and(|name| {
-            self.expanded.contains(name) || self.expands_indirectly && !name.starts_with('-')
-        });
+        let is_in = |words: &[Range<usize>]| words.iter().any(overlaps);
+        let variable = name.as_ref().filter(|name| !name.starts_with('-'));
+
+        let is_parsed_again =
+            self.scripts.iter().any(|(script, inner)| inner > depth && overlaps(script));
+        let is_expanded =
+            variable.is_some_and(|name| self.expands_indirectly || self.expanded.contains(name));
+        // Bash runs a substitution even in a quoted value if it evaluates that as a number.
+        let may_run =
+            text.contains("$(") || text.contains('`') || variable.is_some() && is_in(&self.code);
+        if is_parsed_again || is_expanded || may_run || is_in(&self.visible) {
+            return false;
+        }
         // A further `=` may start another setting, as in `--set token=a,replicas=0`.
-        let text = value.as_str().trim_end_matches('=');
-        let is_plain = !text.contains("..")
-            && text.chars().all(|c| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c));
-        let is_trusted = match name {
-            Some(name) => {
-                self.trusted.contains(&span.end)
-                    && !(name.starts_with('-') && text.contains(',') && text.contains('='))
-            }
-            None => self.trusted_urls.iter().any(overlaps),
-        };
-        is_innermost
-            && !is_expanded
-            && (is_plain || is_trusted)
-            && !self.visible.iter().any(overlaps)
+        let is_plain = |c: char| c.is_alphanumeric() || "-_.~+/:@%^!#*?,".contains(c);
+        let is_one_word = text.trim_end_matches('=').chars().all(is_plain)
+            && !text.contains("../")
+            && value.pieces().len() == 1;
+        is_one_word || is_in(&self.assignments) || variable.is_none() && is_in(&self.settings)
     }
 }

@@ -54,6 +54,10 @@ impl Code {
         Self { tokens, strings }
     }
 
+    pub(crate) fn token_count(&self) -> usize {
+        self.tokens.len()
+    }
+
     pub(crate) fn runs_strings_as_queries(&self, language: Language) -> bool {
         let words = if language == Language::Query { DYNAMIC_SQL } else { RUNS_QUERY };
         self.tokens.iter().any(|token| any_glob(words, token))

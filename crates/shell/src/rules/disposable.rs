@@ -1,7 +1,7 @@
 //! Decides from its spelling whether a path is rebuildable or temporary.
 
 use super::pattern::any_glob;
-use super::{DIRECTORIES, EXCEPT_BELOW, FILES, OUTSIDE};
+use super::{DATA, DIRECTORIES, FILES, OUTSIDE, SOURCE};
 
 /// Where a literal path lies. The components are in lower case.
 #[derive(Debug, PartialEq, Eq)]
@@ -60,12 +60,18 @@ impl Place {
             Self::Temporary => true,
             Self::Elsewhere => false,
             Self::Relative(parts) | Self::Project(parts) => {
-                // Wherever they are, nobody writes these by hand.
-                let is_generated = |part: &str| ["node_modules", "__pycache__"].contains(&part);
-                let mut searched = parts.iter().take_while(|part| !any_glob(EXCEPT_BELOW, part));
-                searched.any(|part| any_glob(DIRECTORIES, part))
-                    || parts.iter().any(|part| is_generated(part))
-                    || parts.last().is_some_and(|name| any_glob(FILES, name))
+                let mut is_source = false;
+                for part in parts {
+                    // Wherever they are, nobody writes these by hand.
+                    let is_generated = matches!(part.as_str(), "node_modules" | "__pycache__");
+                    if any_glob(DATA, part) {
+                        return false;
+                    } else if is_generated || !is_source && any_glob(DIRECTORIES, part) {
+                        return true;
+                    }
+                    is_source |= any_glob(SOURCE, part);
+                }
+                parts.last().is_some_and(|name| any_glob(FILES, name))
             }
         }
     }

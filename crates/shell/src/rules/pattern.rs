@@ -157,21 +157,24 @@ impl<'a> Call<'a> {
                     || other_name == name && matches!(value, "false" | "none" | "no" | "0")
             })
         };
-        // The last one wins.
         let name = pattern.split('=').next().unwrap_or(pattern);
-        self.options.iter().rfind(|option| option.matches(name)).is_some_and(|option| {
+        // The `h` in `kubectl -nshop` and the `n` in `git clean -enotes` belong to a value.
+        let is_option = |found: &&CallOption| {
+            let is_cluster = || {
+                let mut before = found.name.chars().take_while(|&letter| !name.ends_with(letter));
+                matches!(self.program.as_str(), "git" | "rsync")
+                    && !before.any(|l| "eos".contains(l))
+            };
+            found.matches(name) && (name.len() > 2 || found.name == name || is_cluster())
+        };
+        // The last one wins.
+        self.options.iter().rfind(is_option).is_some_and(|option| {
             option.matches(pattern)
                 && (pattern.contains('=') || option.value.is_none())
                 && !TEXT_OPTIONS.contains(&option.previous)
-                // In `git clean -fenotes`, the `n` belongs to the value of `-e`.
-                && (pattern.len() > 2 || !option.name.split(&name[1..]).take(1).any(takes_text))
                 && (pattern.ends_with("=0") || !is_revoked(option))
         })
     }
-}
-
-fn takes_text(letters: &str) -> bool {
-    letters.contains(['e', 'o']) && !letters.starts_with("--")
 }
 
 impl CallOption<'_> {

@@ -13,13 +13,13 @@ use std::ops::Range;
 use rable::{ListOperator, Node, NodeKind};
 use scan::{Kind, Token};
 pub(crate) use text::Text;
-pub(crate) use word::{Word, is_name_byte};
+pub(crate) use word::{Word, expanded_names, is_name_byte};
 
 use crate::ParseError::{self, Syntax, TooComplex};
 
 /// Substitutions, wrappers and scripts inside one another.
 pub(crate) const MAX_DEPTH: usize = 16;
-/// In one script. The parser's tree can be as deep as this.
+/// In one script, with redirections and line breaks. The parser's tree can be as deep as this.
 const MAX_OPERATORS: usize = 1000;
 /// Keywords and parentheses in one script that may each open a level of the parser's recursion.
 /// A level takes tens of kilobytes of stack in a debug build.
@@ -47,8 +47,9 @@ pub(crate) struct Command<'a> {
     pub(crate) span: Range<usize>,
     pub(crate) assignments: Vec<&'a Word>,
     pub(crate) words: Vec<&'a Word>,
-    /// Including those of the blocks around it.
+    /// Its own, and then those of the blocks around it.
     pub(crate) redirects: Vec<(Redirect, &'a Word)>,
+    pub(crate) inherited_redirects: usize,
     /// The earlier stages of its pipeline.
     pub(crate) upstream: Range<usize>,
     /// Whatever runs between its end and here is sure to see the variables that it sets.
@@ -79,6 +80,10 @@ impl Script {
         let tokens = scan::scan(source)?;
         let nodes = rable::parse(&outline(source.as_str(), &tokens)?, false).map_err(|_| Syntax)?;
         Ok(Self { tokens, nodes, len: source.len() })
+    }
+
+    pub(crate) fn token_count(&self) -> usize {
+        self.tokens.len()
     }
 
     /// Every word with its position, including those of `for`, `case` and `[[`.
@@ -118,7 +123,15 @@ impl Script {
     fn command(&self, source: &Text, span: Range<usize>, around: Surroundings) -> Command<'_> {
         let own = self.token_at(span.start)..self.token_at(span.end);
         let Surroundings { redirects, upstream, scope_end, repeats, .. } = around;
-        let mut command = Command { span, upstream, scope_end, repeats, ..Command::default() };
+        let inherited_redirects = redirects.len();
+        let mut command = Command {
+            span,
+            inherited_redirects,
+            upstream,
+            scope_end,
+            repeats,
+            ..Command::default()
+        };
         for token in own.chain(redirects).filter_map(|index| self.tokens.get(index)) {
             let assigns = || word::assigned_name(&source.as_str()[token.span.clone()]).is_some();
             match &token.kind {
@@ -222,7 +235,7 @@ fn outline(source: &str, tokens: &[Token]) -> Result<String, ParseError> {
             }
             Kind::Word(_) => ("", ""),
         };
-        operators += usize::from(matches!(kind, Kind::Operator));
+        operators += usize::from(matches!(kind, Kind::Operator | Kind::Redirect(..)));
         blocks += usize::from(start.starts_with('(') || BLOCK_KEYWORDS.contains(&start));
         outline.push_str(start);
         outline.extend(std::iter::repeat_n('x', written.len() - start.len() - end.len()));

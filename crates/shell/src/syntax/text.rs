@@ -92,7 +92,10 @@ impl Text {
     pub(crate) fn span_of(&self, range: Range<usize>) -> Range<usize> {
         match &self.origins[range] {
             [] => 0..0,
-            [first, .., last] => first.start as usize..last.end as usize,
+            // Joined text can be out of order.
+            [first, .., last] => {
+                first.start.min(last.start) as usize..first.end.max(last.end) as usize
+            }
             [only] => only.start as usize..only.end as usize,
         }
     }

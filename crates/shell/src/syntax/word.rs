@@ -29,6 +29,14 @@ pub(crate) fn is_name_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte == b'_'
 }
 
+/// The variables that `text` may expand, whatever its quotes.
+pub(crate) fn expanded_names(text: &str) -> impl Iterator<Item = &str> {
+    text.split('$').skip(1).map(|rest| {
+        let rest = rest.trim_start_matches(['{', '#']);
+        &rest[..rest.bytes().take_while(|&byte| is_name_byte(byte)).count()]
+    })
+}
+
 /// The variable that `NAME=value`, `NAME+=value` or `NAME[index]=value` sets.
 pub(super) fn assigned_name(word: &str) -> Option<&str> {
     let (name, rest) = word.split_at(word.bytes().take_while(|&byte| is_name_byte(byte)).count());

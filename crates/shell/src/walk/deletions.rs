@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::{Context, WORD_COST, Walked, Walker};
 use crate::rules::disposable::{Place, components, expand_braces, may_match};
 use crate::rules::{Rule, program_name};
-use crate::syntax::{Script, Word, is_name_byte};
+use crate::syntax::{Word, is_name_byte};
 use crate::{Match, ParseError};
 
 /// With these, a program works in another directory.
@@ -78,7 +78,7 @@ impl Walker<'_> {
             "cd" | "pushd" | "popd" => {
                 self.analysis.changes_directory = true;
                 let stays = matches!(operands[..], [one] if self.is_in_project(one.as_str()));
-                self.deletions.left_project |= !stays || self.line.contains("CDPATH");
+                self.deletions.left_project |= !stays || self.variables.contains_key("CDPATH");
             }
             "mv" | "ln" | "mount" => {
                 let Some((destination, sources)) = operands.split_last() else { return };
@@ -116,7 +116,7 @@ impl Walker<'_> {
             return Ok(());
         }
         self.spend(self.line.len() / 8)?;
-        let script = Script::parse(source)?;
+        let script = self.parse(source)?;
         let is_mktemp = matches!(&script.commands(source)?[..], [one] if one.words.first().is_some_and(|word| word.as_str() == "mktemp"));
         let bytes = self.line.as_bytes();
         let assignments = self.line.match_indices(name).filter(|(at, _)| {
@@ -127,7 +127,11 @@ impl Walker<'_> {
                 && !before.ends_with("${")
                 && !bytes.get(at + name.len()).is_some_and(|&b| is_name_byte(b) || b == b'.')
         });
-        if is_mktemp && assignments.count() == 1 && !self.line.contains("IFS") {
+        if is_mktemp
+            && assignments.count() == 1
+            && !self.variables.contains_key("IFS")
+            && !self.line.contains("mktemp()")
+        {
             self.deletions.temporary.insert(name.to_owned(), value.span().end..scope.end);
         }
         Ok(())

@@ -7,7 +7,10 @@ use super::deletions::Supplied;
 use super::{Context, WORD_COST, Walked, Walker};
 use crate::ParseError;
 use crate::rules::{Code, Language, RULES, program_name};
-use crate::syntax::{Command, Redirect, Script, Text, Word, is_name_byte};
+use crate::syntax::{Command, Redirect, Text, Word, expanded_names};
+
+/// Code follows these.
+const CODE_OPTIONS: [&str; 8] = ["-c", "-e", "-E", "-p", "-r", "--eval", "eval", "runner"];
 
 /// Text that a command may receive.
 #[derive(Clone)]
@@ -25,14 +28,6 @@ impl Input {
     }
 }
 
-/// The variables that `text` expands.
-fn expanded_names(text: &Text) -> impl Iterator<Item = &str> {
-    text.as_str().split('$').skip(1).map(|rest| {
-        let rest = rest.trim_start_matches('{');
-        &rest[..rest.bytes().take_while(|&byte| is_name_byte(byte)).count()]
-    })
-}
-
 impl Walker<'_> {
     pub(super) fn assign(&mut self, word: &Word) {
         if let Some((name, value)) = word.assignment() {
@@ -42,7 +37,7 @@ impl Walker<'_> {
     }
 
     fn collect(&mut self, inputs: Vec<Input>, into: &mut Vec<Input>) -> Walked {
-        self.spend(inputs.len() * WORD_COST)?;
+        self.spend(inputs.iter().map(|input| WORD_COST + input.text.len() / 16).sum())?;
         into.extend(inputs);
         Ok(())
     }
@@ -60,12 +55,11 @@ impl Walker<'_> {
         depth: usize,
     ) -> Result<Vec<Input>, ParseError> {
         let mut inputs = Vec::new();
-        for name in expanded_names(&word.text) {
+        for name in expanded_names(word.as_str()) {
             self.collect(self.variables.get(name).cloned().unwrap_or_default(), &mut inputs)?;
         }
         for source in word.substitutions.iter().filter(|_| depth > 0) {
-            self.spend(WORD_COST + source.len())?;
-            let script = Script::parse(source)?;
+            let script = self.parse(source)?;
             for command in script.commands(source)? {
                 self.output(&command, depth - 1, &mut inputs)?;
             }
@@ -106,7 +100,7 @@ impl Walker<'_> {
         let Some((program, arguments)) = command.words.split_first() else { return Ok(()) };
         let operands = || arguments.iter().skip_while(|word| word.as_str().starts_with('-'));
         match program_name(program.as_str()).as_str() {
-            program @ ("echo" | "yes" | "printf") => {
+            program @ ("echo" | "yes" | "printf" | "which" | "command") => {
                 let texts = operands().map(|word| &word.text);
                 // Each argument of `printf '%s\n'` is a line.
                 let lines = if program == "printf" {
@@ -122,9 +116,19 @@ impl Walker<'_> {
                     inputs.extend(self.expansions(word, depth)?);
                 }
             }
-            // `awk '{print "rm " $1}'`
-            "awk" | "jq" => {
+            // `sed 's/^/rm /'`
+            "sed" => {
                 for word in operands().take(1) {
+                    self.spend(word.text.len())?;
+                    let mut slashes = word.as_str().match_indices('/').map(|(at, _)| at).skip(1);
+                    if let (Some(start), Some(end)) = (slashes.next(), slashes.last()) {
+                        inputs.push(Input::new(word.text.slice(start + 1..end)));
+                    }
+                }
+            }
+            // `awk '{print "rm " $1}'`, or a query that selects statements.
+            "awk" | "jq" | "psql" | "mysql" | "sqlite3" => {
+                for word in operands() {
                     self.spend(word.text.len())?;
                     let strings = Code::new(word.as_str()).strings.into_iter();
                     inputs.extend(strings.map(|string| Input::new(word.text.slice(string))));
@@ -210,7 +214,12 @@ impl Walker<'_> {
     ) -> Walked {
         let mut inputs = Vec::new();
         self.collect(context.stdin.to_vec(), &mut inputs)?;
+        let mut previous = "";
         for word in arguments {
+            if CODE_OPTIONS.contains(&previous) || word.as_str().starts_with("--eval=") {
+                self.secrets.note_code(word);
+            }
+            previous = word.as_str();
             // `mysql -e"DROP TABLE t"`
             let attached = ["-e", "-c", "-q", "-Q"].iter().any(|o| word.as_str().starts_with(o));
             let text = word.text.slice(if attached { 2 } else { 0 }..word.text.len());
@@ -224,8 +233,8 @@ impl Walker<'_> {
     }
 
     pub(super) fn code(&mut self, language: Language, text: &Text, context: &Context) -> Walked {
-        self.spend(WORD_COST + 2 * text.len())?;
         let code = Code::new(text.as_str());
+        self.spend(WORD_COST + text.len() + code.token_count() * WORD_COST / 2)?;
         for rule in RULES {
             if code.contains(if language == Language::Query { rule.queries } else { rule.code }) {
                 self.report(rule, context);
@@ -237,7 +246,8 @@ impl Walker<'_> {
             }
         }
         if language == Language::Interpreted && code.runs_strings_as_commands() {
-            let context = Context { guessed: true, stdin: Rc::default(), ..context.clone() };
+            let context =
+                Context { guessed: true, elsewhere: true, stdin: Rc::default(), ..context.clone() };
             // `["git", "reset", "--hard"]` is one command.
             let in_one_list = |a: &Range<usize>, b: &Range<usize>| {
                 text.as_str()[a.end..b.start].chars().all(|c| "'\", [".contains(c))

@@ -2,6 +2,7 @@
 
 mod deletions;
 mod inputs;
+mod search;
 mod wrappers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,6 +52,8 @@ struct Context {
     elsewhere: bool,
     /// It is an argument of an unknown program, and may be prose.
     guessed: bool,
+    /// It parses as bash, but may be in another language.
+    may_be_other_code: bool,
     repeats: bool,
     stdin: Rc<Vec<Input>>,
     supplied: Supplied,
@@ -108,10 +111,16 @@ impl Walker<'_> {
         self.analysis.matches.push(Match { rule, span: context.span.clone().unwrap_or_default() });
     }
 
-    fn script(&mut self, source: &Text, outer: &Context) -> Walked {
+    fn parse(&mut self, source: &Text) -> Result<Script, ParseError> {
         self.spend(WORD_COST + source.len())?;
-        let context = outer.deeper()?;
         let script = Script::parse(source)?;
+        self.spend(script.token_count() * WORD_COST)?;
+        Ok(script)
+    }
+
+    fn script(&mut self, source: &Text, outer: &Context) -> Walked {
+        let context = outer.deeper()?;
+        let script = self.parse(source)?;
         let commands = script.commands(source)?;
         self.secrets.enter_script(source, context.depth);
 
@@ -139,7 +148,7 @@ impl Walker<'_> {
 
     /// Like [`Self::script`], for text that need not be a script at all.
     fn possible_script(&mut self, source: &Text, context: &Context) -> Walked {
-        match self.script(source, context) {
+        match self.script(source, &Context { may_be_other_code: true, ..context.clone() }) {
             Err(Syntax) => Ok(()),
             result => result,
         }
@@ -158,26 +167,31 @@ impl Walker<'_> {
 
     fn command(&mut self, command: &Command, source: &Text, mut context: Context) -> Walked {
         let words = || command.assignments.iter().chain(&command.words);
-        let parts = words().flat_map(|word| word.as_str().split(|c: char| !c.is_alphanumeric()));
-        let mut mentions: BTreeSet<_> = parts.map(str::to_lowercase).collect();
-        self.spend(context.mentions.iter().map(String::len).sum())?;
+        let mut mentions: BTreeSet<_> = words().flat_map(|word| parts(word)).collect();
+        self.spend(context.mentions.iter().map(|part| 4 + part.len()).sum())?;
         mentions.extend(context.mentions.iter().cloned());
         context.mentions = Rc::new(mentions);
 
         for word in words() {
             self.secrets.visit(word, context.depth);
         }
+        if let Some(program) = command.words.first() {
+            self.secrets.keep_visible(program);
+        }
         let program = command.words.first().map_or("", |word| word.as_str());
         let declares = matches!(program, "export" | "local" | "declare" | "readonly");
         for word in command.assignments.iter().chain(command.words.iter().filter(|_| declares)) {
-            self.secrets.trust(word);
+            if !context.may_be_other_code {
+                self.secrets.note_assignment(word);
+            }
             self.assign(word);
             if command.words.is_empty() || declares {
                 self.note_temporary(word, source.span_of(command.span.start..command.scope_end))?;
             }
         }
         if empties_its_output(command) {
-            for (redirect, file) in &command.redirects {
+            for (redirect, file) in command.redirects.iter().rev().skip(command.inherited_redirects)
+            {
                 if *redirect == Redirect::Overwrite && !file.as_str().starts_with("/dev/") {
                     let truncate = Word { text: Text::line("truncate"), ..Word::default() };
                     self.run(&[&truncate, file], &context)?;
@@ -197,7 +211,6 @@ impl Walker<'_> {
         let size: usize = strings.iter().map(|word| WORD_COST + word.len()).sum();
         self.spend(COMMAND_COST + size)?;
         let call = Call::new(&strings, &context.mentions);
-        self.secrets.keep_visible(words[0]);
         self.note_directory(&call.program, words);
         if rules::is_known(&call.program) {
             for rule in RULES {
@@ -212,15 +225,25 @@ impl Walker<'_> {
     }
 }
 
+/// `env` and `prod` for `--env=prod`. An option's name stays whole: `--local-only` is not `local`.
+fn parts(word: &Word) -> impl Iterator<Item = String> {
+    let (option, rest) = match word.as_str().strip_prefix("--") {
+        Some(option) => option.split_once('=').unwrap_or((option, "")),
+        None => ("", word.as_str()),
+    };
+    rest.split(|c: char| !c.is_alphanumeric()).chain([option]).map(str::to_lowercase)
+}
+
 /// `> file`, `: > file` and `cat /dev/null > file`.
 fn empties_its_output(command: &Command) -> bool {
     let words: Vec<&str> = command.words.iter().take(4).map(|word| word.as_str()).collect();
-    matches!(
-        words[..],
-        [] | [":" | "true"]
-            | ["cat", "/dev/null"]
-            | ["echo" | "printf", ""]
-            | ["echo", "-n"]
-            | ["echo", "-n", ""]
-    )
+    command.assignments.is_empty()
+        && matches!(
+            words[..],
+            [] | [":" | "true"]
+                | ["cat", "/dev/null"]
+                | ["echo" | "printf", ""]
+                | ["echo", "-n"]
+                | ["echo", "-n", ""]
+        )
 }

@@ -1,62 +1,15 @@
 //! Finds the commands that a command runs.
 
-use std::rc::Rc;
-
-use super::deletions::{DIRECTORY_OPTIONS, Supplied};
+use super::deletions::Supplied;
+use super::search::Wrapper;
 use super::{Context, Walked, Walker};
-use crate::ParseError;
 use crate::rules::{
-    self, Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, RULES, SHELL, program_name,
+    self, Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name,
 };
 use crate::syntax::{Text, Word};
 
-/// Their value may be a program's name without being the command, as in `sudo -u git rm`.
-const VALUE_OPTIONS: [&str; 17] = [
-    "-u",
-    "-g",
-    "-n",
-    "-c",
-    "-p",
-    "-w",
-    "-f",
-    "-a",
-    "--user",
-    "--name",
-    "--namespace",
-    "--container",
-    "--context",
-    "--package",
-    "--with",
-    "--from",
-    "--filter",
-];
-/// Their value is prose, a header or a search pattern.
-const PROSE_OPTIONS: [&str; 14] = [
-    "-H",
-    "--header",
-    "-m",
-    "-k",
-    "--message",
-    "--title",
-    "--body",
-    "--description",
-    "--comment",
-    "--reason",
-    "--text",
-    "--prompt",
-    "--grep",
-    "--pattern",
-];
 /// The options of `ssh` that take a value.
 const SSH_VALUE_OPTIONS: &str = "BbcDEeFIiJLlmOoPpQRSWw";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Wrapper {
-    Local,
-    Remote,
-    Interpreter,
-    Unknown,
-}
 
 impl Walker<'_> {
     pub(super) fn look_inside(
@@ -88,7 +41,9 @@ impl Walker<'_> {
             _ if interprets => self.search(Wrapper::Interpreter, call, arguments, context),
             _ if call.matches(LOCAL) => self.search(Wrapper::Local, call, arguments, context),
             program if rules::is_known(program) => {
-                self.secrets.trust_options(program, arguments);
+                if !context.may_be_other_code {
+                    self.secrets.note_settings(program, arguments);
+                }
                 Ok(())
             }
             // In prose, "never run rm" is no command.
@@ -100,12 +55,15 @@ impl Walker<'_> {
     /// Follows a program that the line has itself put into a variable or a file.
     fn run_generated(&mut self, program: &Word, arguments: &[&Word], context: &Context) -> Walked {
         for input in self.expansions(program, 1)?.iter().filter(|input| !input.is_file_name) {
-            let rest = arguments.iter().map(|word| &word.text);
-            let command = Text::join([&*input.text].into_iter().chain(rest));
             // A variable that is set from itself leads nowhere.
             if input.text.is_literal() || !input.text.as_str().contains(program.as_str()) {
+                let rest = arguments.iter().map(|word| &word.text);
+                let command = Text::join([&*input.text].into_iter().chain(rest));
                 self.possible_script(&command, &context.including(&input.span))?;
             }
+        }
+        if !self.is_written_script(program) {
+            return Ok(());
         }
         let name = program_name(program.as_str());
         // Taken out while it runs, because a script may call itself.
@@ -124,6 +82,11 @@ impl Walker<'_> {
         }
         self.files.entry(name).or_default().extend(content);
         Ok(())
+    }
+
+    /// A bare name such as `test` is a program on the path, whatever files the line writes.
+    pub(super) fn is_written_script(&self, word: &Word) -> bool {
+        word.as_str().contains(['/', '.']) && self.files.contains_key(&program_name(word.as_str()))
     }
 
     /// Runs the words as one script.
@@ -214,131 +177,4 @@ impl Walker<'_> {
         }
         Ok(())
     }
-
-    /// Takes the first argument that names a known program for the command. That needs no list of
-    /// each wrapper's options, and so works for unknown wrappers too.
-    fn search(
-        &mut self,
-        wrapper: Wrapper,
-        call: &Call,
-        arguments: &[&Word],
-        outer: &Context,
-    ) -> Walked {
-        let mut context = self.context_inside(wrapper, call, outer)?;
-        // A remote wrapper first names a container or an image, such as `redis`.
-        let mut awaits_target = wrapper == Wrapper::Remote;
-        let mut after_subcommand = false;
-        for (at, word) in arguments.iter().enumerate() {
-            let text = word.as_str();
-            let previous = at.checked_sub(1).map_or("", |at| arguments[at].as_str());
-            let (option, attached) = text.split_once('=').unwrap_or((text, ""));
-            if DIRECTORY_OPTIONS.contains(&option)
-                || option == "-D"
-                || option == "-i" && call.program == "sudo"
-            {
-                self.analysis.changes_directory = true;
-                let next = arguments.get(at + 1).map_or("", |word| word.as_str());
-                let directory = if attached.is_empty() { next } else { attached };
-                context.elsewhere |= option == "-i" || !self.is_in_project(directory);
-            }
-            let sets_variable = word.assignment().is_some()
-                && match call.program.as_str() {
-                    "env" | "sudo" | "cross-env" => !previous.starts_with('-') || previous == "-i",
-                    _ => wrapper == Wrapper::Remote && matches!(previous, "-e" | "--env"),
-                };
-            if sets_variable {
-                self.secrets.trust(word);
-            } else if text.contains([' ', '\t', '\n', ';', '|', '&']) && !is_substitution(word) {
-                let is_prose = PROSE_OPTIONS.contains(&previous) || PROSE_OPTIONS.contains(&option);
-                if wrapper != Wrapper::Interpreter && !is_prose {
-                    self.search_argument(wrapper, word, &context)?;
-                }
-            } else if !text.starts_with('-') && word.assignment().is_none() {
-                let is_value = VALUE_OPTIONS.contains(&previous);
-                let is_target = awaits_target && after_subcommand && !is_value;
-                awaits_target &= !is_target || previous.starts_with('-');
-                let is_subcommand = !after_subcommand && wrapper == Wrapper::Remote;
-                after_subcommand |= matches!(text, "exec" | "run" | "ssh" | "debug" | "rsh");
-                if self.is_program(word, wrapper) {
-                    self.run(&arguments[at..], &context)?;
-                    // A word such as `exec` or `test` may be the wrapper's own subcommand.
-                    let is_own = is_subcommand || wrapper == Wrapper::Unknown && text == "test";
-                    if !is_value && !is_target && !is_own && word.text.is_literal() {
-                        return Ok(());
-                    }
-                }
-            }
-        }
-        for rule in RULES.iter().filter(|rule| call.matches_as_unknown(rule.commands)) {
-            self.report(rule, outer);
-        }
-        if wrapper == Wrapper::Remote || matches!(call.program.as_str(), "sudo" | "su" | "at") {
-            for input in outer.stdin.iter().filter(|input| !input.is_file_name) {
-                let context = Context { stdin: Rc::default(), ..context.including(&input.span) };
-                self.possible_script(&input.text, &context)?;
-            }
-        }
-        Ok(())
-    }
-
-    fn context_inside(
-        &mut self,
-        wrapper: Wrapper,
-        call: &Call,
-        outer: &Context,
-    ) -> Result<Context, ParseError> {
-        let mut context = outer.deeper()?;
-        self.analysis.changes_directory |= wrapper == Wrapper::Remote;
-        context.elsewhere |=
-            matches!(wrapper, Wrapper::Remote | Wrapper::Unknown) || call.program == "su";
-        if matches!(call.program.as_str(), "xargs" | "parallel") {
-            context.supplied = match context.supplied {
-                Supplied::DisposableOnStdin => Supplied::DisposableArguments,
-                _ => Supplied::Unknown,
-            };
-        }
-        Ok(context)
-    }
-
-    fn is_program(&self, word: &Word, wrapper: Wrapper) -> bool {
-        let name = program_name(word.as_str());
-        // These are far more often a directory or a subcommand.
-        let is_ambiguous = matches!(name.as_str(), "." | "env" | "test" | "local" | "info" | "set")
-            && (wrapper == Wrapper::Unknown || name == "." || word.as_str().contains('/'));
-        if wrapper == Wrapper::Unknown {
-            // It may only read a script, as a linter does.
-            rules::is_named(&name) && !is_ambiguous
-                || word.as_str().starts_with("./") && self.files.contains_key(&name)
-        } else {
-            rules::is_known(&name) && !is_ambiguous
-                || self.files.contains_key(&name)
-                || wrapper == Wrapper::Local
-                    && word.as_str().starts_with('$')
-                    && self.variables.contains_key(word.as_str().trim_matches(['$', '{', '}']))
-        }
-    }
-
-    /// Reads an argument such as `"cd app && make"` or `--command="make"` as a script.
-    fn search_argument(&mut self, wrapper: Wrapper, word: &Word, context: &Context) -> Walked {
-        let text = word.as_str();
-        let context = Context { guessed: wrapper == Wrapper::Unknown, ..context.clone() };
-        let start = match text.split_once('=') {
-            Some((option, _)) if option.starts_with('-') && !option.contains(' ') => {
-                option.len() + 1
-            }
-            _ => 0,
-        };
-        self.possible_script(&word.text.slice(start..text.len()), &context)?;
-        // `commands=["rm -rf data"]`
-        if text.contains("[\"") {
-            for string in rules::Code::new(text).strings {
-                self.possible_script(&word.text.slice(string), &context)?;
-            }
-        }
-        Ok(())
-    }
-}
-
-fn is_substitution(word: &Word) -> bool {
-    (0..word.text.len()).all(|at| word.text.is_expanded(at))
 }

@@ -96,10 +96,11 @@ fn reference_page_is_current() {
     }
     writeln!(
         generated,
-        "\n## Disposable paths\n\n- Directories: {}. Below {}, only `node_modules` and `__pycache__` count.\n- Files: {}.\n- Outside the project, what is in {}.",
+        "\n## Disposable paths\n\n- Directories: {}. Below {}, only `node_modules` and `__pycache__` count.\n- Files: {}.\n- Nothing below {}.\n- Outside the project, what is in {}.",
         list("directories"),
-        list("except_below"),
+        list("source"),
         list("files"),
+ list("data"),
         list("outside"),
     )
     .unwrap();

@@ -1,0 +1,217 @@
+//! Searches a wrapper's arguments for the command that it runs.
+//!
+//! The first argument that names a known program is taken for the command. That needs no list of
+//! each wrapper's options, and so works for unknown wrappers too. Where the name may be something
+//! else, such as a user or a container, the search continues after it.
+
+use std::rc::Rc;
+
+use super::deletions::{DIRECTORY_OPTIONS, Supplied};
+use super::{Context, Walked, Walker};
+use crate::rules::{self, Call, Code, Language, RULES, program_name};
+use crate::syntax::{Word, expanded_names};
+
+/// Their value may be a program's name without being the command, as in `sudo -u git rm`.
+const VALUE_OPTIONS: &[&str] = &[
+    "-u",
+    "-g",
+    "-n",
+    "-c",
+    "-p",
+    "-w",
+    "-f",
+    "-a",
+    "--user",
+    "--name",
+    "--namespace",
+    "--container",
+    "--context",
+    "--package",
+    "--with",
+    "--from",
+    "--filter",
+    "--network",
+];
+/// Their value is prose, a header or a search pattern.
+const PROSE_OPTIONS: &[&str] = &[
+    "-H",
+    "--header",
+    "-m",
+    "-k",
+    "--message",
+    "--title",
+    "--body",
+    "--description",
+    "--comment",
+    "--reason",
+    "--text",
+    "--prompt",
+    "--grep",
+    "--pattern",
+];
+/// A container or an image, such as `redis`, follows these.
+const REMOTE_SUBCOMMANDS: &[&str] = &["exec", "run", "ssh", "debug", "rsh"];
+/// Options of those that take no value.
+const REMOTE_FLAGS: &[&str] = &["-i", "-t", "-it", "-ti", "-T", "-d", "--rm"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wrapper {
+    Local,
+    Remote,
+    Interpreter,
+    Unknown,
+}
+
+impl Walker<'_> {
+    pub(super) fn search(
+        &mut self,
+        wrapper: Wrapper,
+        call: &Call,
+        arguments: &[&Word],
+        outer: &Context,
+    ) -> Walked {
+        let program = call.program.as_str();
+        let mut context = outer.deeper()?;
+        self.analysis.changes_directory |= wrapper == Wrapper::Remote;
+        context.elsewhere |= wrapper != Wrapper::Local || matches!(program, "su" | "runuser");
+        if matches!(program, "xargs" | "parallel") {
+            context.supplied = match context.supplied {
+                Supplied::DisposableOnStdin => Supplied::DisposableArguments,
+                _ => Supplied::Unknown,
+            };
+        }
+        // Until the container's name has passed, a program's name may be anything.
+        let (mut before_target, mut after_subcommand) = (wrapper == Wrapper::Remote, false);
+        let text_at = |at: usize| arguments.get(at).map_or("", |word| word.as_str());
+        for (at, word) in arguments.iter().enumerate() {
+            let (text, previous) = (word.as_str(), at.checked_sub(1).map_or("", text_at));
+            if let Some(directory) = directory_option(program, text, text_at(at + 1)) {
+                self.analysis.changes_directory = true;
+                context.elsewhere |= !self.is_in_project(directory);
+            }
+            if word.assignment().is_some() && takes_variable(wrapper, program, previous) {
+                if !context.may_be_other_code {
+                    self.secrets.note_assignment(word);
+                }
+            } else if has_several_words(word) {
+                let option = text.split('=').next().unwrap_or(text);
+                let is_prose = PROSE_OPTIONS.contains(&previous) || PROSE_OPTIONS.contains(&option);
+                if wrapper != Wrapper::Interpreter && !is_prose {
+                    self.search_argument(wrapper, word, &context)?;
+                }
+            } else if text == "--" {
+                before_target = false;
+            } else if !text.starts_with('-') && word.assignment().is_none() {
+                if self.is_program(word, wrapper) {
+                    self.run(&arguments[at..], &context)?;
+                    if !before_target
+                        && !VALUE_OPTIONS.contains(&previous)
+                        && word.text.is_literal()
+                    {
+                        return self.run_after_dashes(&arguments[at..], wrapper, &context);
+                    }
+                }
+                let may_be_value = previous.starts_with('-')
+                    && !previous.contains('=')
+                    && !REMOTE_FLAGS.contains(&previous);
+                before_target &= !after_subcommand || may_be_value;
+                after_subcommand |= REMOTE_SUBCOMMANDS.contains(&text);
+            }
+        }
+        for rule in RULES.iter().filter(|rule| call.matches_as_unknown(rule.commands)) {
+            self.report(rule, outer);
+        }
+        // Without a command, these start a shell.
+        if wrapper == Wrapper::Remote || matches!(program, "sudo" | "su" | "at") {
+            for input in outer.stdin.iter().filter(|input| !input.is_file_name) {
+                let context = Context { stdin: Rc::default(), ..context.including(&input.span) };
+                self.possible_script(&input.text, &context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// In `mise exec terraform -- terraform destroy`, the first name is not the command.
+    fn run_after_dashes(&mut self, words: &[&Word], wrapper: Wrapper, context: &Context) -> Walked {
+        match words {
+            [_, dashes, command, ..]
+                if dashes.as_str() == "--" && self.is_program(command, wrapper) =>
+            {
+                self.run(&words[2..], context)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn is_program(&self, word: &Word, wrapper: Wrapper) -> bool {
+        let (text, name) = (word.as_str(), program_name(word.as_str()));
+        // These are far more often a directory or a subcommand.
+        let is_ambiguous = matches!(name.as_str(), "." | "env" | "test" | "local" | "info" | "set")
+            && (wrapper == Wrapper::Unknown || name == "." || text.contains('/'));
+        if is_ambiguous {
+            false
+        } else if wrapper == Wrapper::Unknown {
+            // It may only read a script, as a linter does.
+            rules::is_named(&name) || text.starts_with("./") && self.is_written_script(word)
+        } else {
+            let is_assigned = || expanded_names(text).any(|name| self.variables.contains_key(name));
+            rules::is_known(&name)
+                || self.is_written_script(word)
+                || wrapper == Wrapper::Local && text.starts_with('$') && is_assigned()
+        }
+    }
+
+    /// Reads an argument such as `"cd app && make"` or `--command="make"` as a script.
+    fn search_argument(&mut self, wrapper: Wrapper, word: &Word, context: &Context) -> Walked {
+        let context = Context { guessed: wrapper == Wrapper::Unknown, ..context.clone() };
+        let start = match word.as_str().split_once('=') {
+            Some((option, _)) if option.starts_with('-') && !option.contains(' ') => {
+                option.len() + 1
+            }
+            _ => 0,
+        };
+        let argument = word.text.slice(start..word.text.len());
+        let text = argument.as_str();
+        // Only capitals tell SQL from prose.
+        if ["DROP ", "TRUNCATE ", "DELETE ", "UPDATE ", "ALTER "]
+            .iter()
+            .any(|verb| text.starts_with(verb))
+        {
+            return self.code(Language::Query, &argument, &context);
+        }
+        self.possible_script(&argument, &context)?;
+        // `commands=["rm -rf data"]`
+        if text.contains("[\"") {
+            for string in Code::new(text).strings {
+                self.possible_script(&argument.slice(string), &context)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The directory in which `option` makes the wrapper run its command.
+fn directory_option<'a>(program: &str, option: &'a str, next: &'a str) -> Option<&'a str> {
+    let (name, value) = option.split_once('=').unwrap_or((option, next));
+    match (program, name) {
+        ("sudo", "-i" | "-iu" | "--login") => Some("~"),
+        ("sudo", "-D") => Some(value),
+        _ if DIRECTORY_OPTIONS.contains(&name) => Some(value),
+        _ => option.strip_prefix("-C"),
+    }
+}
+
+/// Whether `NAME=value` after `previous` sets a variable. After `env -S`, it starts a command.
+fn takes_variable(wrapper: Wrapper, program: &str, previous: &str) -> bool {
+    match program {
+        "env" | "sudo" | "cross-env" => {
+            !previous.starts_with('-') || matches!(previous, "-i" | "-E")
+        }
+        _ => wrapper == Wrapper::Remote && matches!(previous, "-e" | "--env"),
+    }
+}
+
+fn has_several_words(word: &Word) -> bool {
+    let mut bytes = word.as_str().bytes().enumerate();
+    bytes.any(|(at, byte)| b" \t\n;|&".contains(&byte) && !word.text.is_expanded(at))
+}
