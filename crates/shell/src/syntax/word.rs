@@ -61,8 +61,13 @@ impl Scanner<'_> {
                 b'(' if word.as_str().ends_with(['=', '?', '*', '+', '@', '!']) => {
                     self.at += 1;
                     for token in self.nested(|scanner| scanner.tokens(true))? {
-                        if let Kind::Word(element) = token.kind {
-                            word.substitutions.extend(element.substitutions);
+                        match token.kind {
+                            Kind::Word(inner) | Kind::Arithmetic(inner) => {
+                                word.substitutions.extend(inner.substitutions)
+                            }
+                            Kind::Operator => {}
+                            // Bash would report it, and then run a here-document's body.
+                            Kind::Redirect(..) => return Err(Syntax),
                         }
                     }
                     word.text.append_expansion(self.source, here..self.at);

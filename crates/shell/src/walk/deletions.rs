@@ -108,30 +108,17 @@ impl Walker<'_> {
         let (Some((name, value)), [source]) = (word.assignment(), &word.substitutions[..]) else {
             return Ok(());
         };
-        let whole =
-            [format!("{name}=$({})", source.as_str()), format!("{name}=`{}`", source.as_str())];
-        if !whole.iter().any(|whole| whole == word.as_str())
-            || !source.as_str().starts_with("mktemp")
-        {
+        let command = source.as_str();
+        let spellings = [format!("{name}=$({command})"), format!("{name}=`{command}`")];
+        let is_whole = spellings.iter().any(|spelling| spelling == word.as_str());
+        if !is_whole || command.split(' ').next() != Some("mktemp") {
             return Ok(());
         }
-        self.spend(self.line.len() / 8)?;
-        let script = self.parse(source)?;
-        let is_mktemp = matches!(&script.commands(source)?[..], [one] if one.words.first().is_some_and(|word| word.as_str() == "mktemp"));
-        let bytes = self.line.as_bytes();
-        let assignments = self.line.match_indices(name).filter(|(at, _)| {
-            let before = &self.line[..*at];
-            let continues =
-                before.bytes().next_back().is_some_and(|b| is_name_byte(b) || b"$-/.".contains(&b));
-            !continues
-                && !before.ends_with("${")
-                && !bytes.get(at + name.len()).is_some_and(|&b| is_name_byte(b) || b == b'.')
-        });
-        if is_mktemp
-            && assignments.count() == 1
-            && !self.variables.contains_key("IFS")
-            && !self.line.contains("mktemp()")
-        {
+        self.spend(self.line.len())?;
+        let is_alone = self.parse(source)?.commands(source)?.len() == 1;
+        // `IFS` can split the path into others.
+        let is_changed = self.variables.contains_key("IFS") || self.line.contains("mktemp()");
+        if is_alone && !is_changed && possible_assignments(self.line, name) == 1 {
             self.deletions.temporary.insert(name.to_owned(), value.span().end..scope.end);
         }
         Ok(())
@@ -214,29 +201,27 @@ impl Walker<'_> {
         Ok(self.deletions.filled.iter().any(overlaps))
     }
 
-    /// Whether `find … -print0 | xargs -0 …` passes only disposable paths.
+    /// Whether `find … -print0 | xargs -0 …` passes only disposable paths. Without `-print0`, a
+    /// name with a space becomes several others.
     pub(super) fn lists_disposable_files(
         &mut self,
         find: &[&Word],
         xargs: &[&Word],
     ) -> Result<bool, ParseError> {
-        let is = |words: &[&Word], program| {
-            words.first().is_some_and(|word| program_name(word.as_str()) == program)
-        };
+        let program = |words: &[&Word]| words.first().map(|word| program_name(word.as_str()));
+        if program(xargs).as_deref() != Some("xargs") || program(find).as_deref() != Some("find") {
+            return Ok(false);
+        }
         // Other actions and options print or read other paths.
-        let prints = find.iter().filter(|word| {
+        let prints = |word: &&str| {
             ["-print", "-fprint", "-exec", "-ok", "-ls"]
                 .iter()
-                .any(|action| word.as_str().starts_with(action))
-        });
-        let options = || {
-            xargs.iter().skip(1).map(|word| word.as_str()).take_while(|word| word.starts_with('-'))
+                .any(|action| word.starts_with(action))
         };
-        Ok(is(find, "find")
-            && is(xargs, "xargs")
-            && prints.map(|word| word.as_str()).eq(["-print0"])
-            && options().any(|option| option.contains('0'))
-            && options().all(|option| matches!(option, "-0" | "-r" | "-0r" | "-r0"))
+        let arguments = xargs[1..].iter().map(|word| word.as_str());
+        let options: Vec<_> = arguments.take_while(|word| word.starts_with('-')).collect();
+        Ok(find.iter().map(|word| word.as_str()).filter(prints).eq(["-print0"])
+            && matches!(options[..], ["-0" | "-0r" | "-r0"] | ["-0", "-r"] | ["-r", "-0"])
             && self.finds_disposable_files(find, &Context::default())?)
     }
 
@@ -246,7 +231,6 @@ impl Walker<'_> {
         words: &[&Word],
         context: &Context,
     ) -> Result<bool, ParseError> {
-        const ACTIONS: [&str; 6] = ["-delete", "-exec", "-execdir", "-ok", "-okdir", "-print0"];
         let arguments: Vec<&str> = words[1..].iter().map(|word| word.as_str()).collect();
         let is_root = |word: &&&str| !word.starts_with(['-', '(', '!']);
         let (roots, expression) = arguments.split_at(arguments.iter().take_while(is_root).count());
@@ -259,34 +243,50 @@ impl Walker<'_> {
         {
             return Ok(false);
         }
-        let (tests, actions) = expression
-            .split_at(expression.iter().take_while(|word| !ACTIONS.contains(word)).count());
-        let is_or = |word: &&str| matches!(*word, "-o" | "-or");
-        let is_not = |at: Option<usize>| at.is_some_and(|at| matches!(tests[at], "!" | "-not"));
-        let is_name = |at: Option<usize>| {
-            at.and_then(|at| tests.get(at)).is_some_and(|test| matches!(*test, "-name" | "-iname"))
-                && !is_not(at.and_then(|at| at.checked_sub(1)))
-        };
-        // Every alternative must have a name, and no group may be negated.
-        let names_decide = !actions.iter().any(is_or)
-            && tests.iter().enumerate().all(|(at, test)| match *test {
-                "-o" | "-or" => is_name(at.checked_sub(2)) && is_name(Some(at + 1)),
-                "(" => !is_not(at.checked_sub(1)),
-                _ => true,
-            });
-        let names: Vec<&str> =
-            (1..tests.len()).filter(|at| is_name(Some(at - 1))).map(|at| tests[at]).collect();
+        if expression == ["-type", "d", "-empty", "-delete"] {
+            return Ok(true);
+        }
+        let names = required_names(expression);
         let longest = arguments.iter().map(|word| word.len()).max().unwrap_or(0);
         self.spend(roots.len() * (names.len() + 1) * (WORD_COST + longest))?;
         for root in roots {
             let is_disposable = |name: &&str| self.is_disposable_path(&format!("{root}/{name}"));
-            let by_name = names_decide && !names.is_empty() && names.iter().all(is_disposable);
-            if !(by_name || self.is_disposable_path(root))
-                || *root != "." && self.was_filled(root)?
+            let by_name = !names.is_empty() && names.iter().all(is_disposable);
+            if !(by_name || self.is_disposable_path(root)) || self.was_filled(root)? && *root != "."
             {
                 return Ok(false);
             }
         }
         Ok(true)
     }
+}
+
+/// `find` acts only on files with one of these names. Empty if it may act on others.
+fn required_names<'a>(expression: &[&'a str]) -> Vec<&'a str> {
+    const ACTIONS: [&str; 6] = ["-delete", "-exec", "-execdir", "-ok", "-okdir", "-print0"];
+    let first_action = expression.iter().take_while(|word| !ACTIONS.contains(word)).count();
+    let (tests, actions) = expression.split_at(first_action);
+    let is_negated = |at: usize| at > 0 && matches!(tests[at - 1], "!" | "-not");
+    let is_name =
+        |at: usize| matches!(tests.get(at), Some(&("-name" | "-iname"))) && !is_negated(at);
+    // Every alternative must have a name, and no group may be negated.
+    let is_certain = !actions.iter().any(|word| matches!(*word, "-o" | "-or"))
+        && tests.iter().enumerate().all(|(at, test)| match *test {
+            "-o" | "-or" => at >= 2 && is_name(at - 2) && is_name(at + 1),
+            "(" => !is_negated(at),
+            _ => true,
+        });
+    (1..tests.len()).filter(|at| is_certain && is_name(at - 1)).map(|at| tests[at]).collect()
+}
+
+/// How often `name` stands alone in `line`, as in `name=…`, `read name` and `for name in`.
+fn possible_assignments(line: &str, name: &str) -> usize {
+    let is_part = |byte: u8| is_name_byte(byte) || b"$-/.".contains(&byte);
+    let stands_alone = |&(at, _): &(usize, &str)| {
+        let (before, after) = (&line[..at], &line[at + name.len()..]);
+        !before.ends_with("${")
+            && !before.bytes().next_back().is_some_and(is_part)
+            && !after.bytes().next().is_some_and(|byte| is_name_byte(byte) || byte == b'.')
+    };
+    line.match_indices(name).filter(stands_alone).count()
 }

@@ -4,94 +4,16 @@ use approval_shell::{MAX_LINE_BYTES, ParseError, analyze, mask};
 use proptest::prelude::*;
 
 /// Pieces of syntax, from which random lines are often valid.
-pub const PIECES: &[&str] = &[
-    " ",
-    " ",
-    " ",
-    " ",
-    "\n",
-    ";",
-    " && ",
-    " || ",
-    " | ",
-    "&",
-    "(",
-    ")",
-    "{ ",
-    "; }",
-    "'",
-    "\"",
-    "`",
-    "\\",
-    "$",
-    "$(",
-    "${",
-    "}",
-    "$((",
-    "))",
-    "$'",
-    "<(",
-    "<<",
-    "<<-",
-    "<<<",
-    ">",
-    "2>&1",
-    "#",
-    "=",
-    "E",
-    "é",
-    "🦀",
-    "a",
-    "-",
-    "--",
-    "-c ",
-    "-n ",
-    "!",
-    "[[ ",
-    " ]]",
-    "if ",
-    "; then ",
-    "; fi",
-    "for a in ",
-    "; do ",
-    "; done",
-    "case a in ",
-    ";;",
-    " esac",
-    "time ",
-    "coproc ",
-    "function ",
-    "rm ",
-    "dist",
-    "/",
-    "..",
-    "*",
-    "{a,b}",
-    "sh ",
-    "sh -c ",
-    "ssh a ",
-    "eval ",
-    "sudo ",
-    "echo ",
-    "cat ",
-    "psql ",
-    "python ",
-    "find . ",
-    "-name ",
-    "-exec ",
-    "xargs ",
-    "git push -f",
-    "cd ",
-    "a=",
-    "$a",
-    "mktemp",
-    "A_TOKEN=",
-    "--password=",
-    "a://b:c@d",
-    "execute",
-    "system",
-    "\\x",
-    "\\n",
+#[rustfmt::skip]
+const PIECES: &[&str] = &[
+    " ", " ", " ", " ", "\n", ";", " && ", " || ", " | ", "&", "(", ")", "{ ", "; }", "'", "\"",
+    "`", "\\", "$", "$(", "${", "}", "$((", "))", "$'", "<(", "<<", "<<-", "<<<", ">", "2>&1",
+    "#", "=", "E", "é", "🦀", "a", "-", "--", "-c ", "-n ", "!", "[[ ", " ]]", "if ", "; then ",
+    "; fi", "for a in ", "; do ", "; done", "case a in ", ";;", " esac", "time ", "coproc ",
+    "function ", "rm ", "dist", "/", "..", "*", "{a,b}", "sh ", "sh -c ", "ssh a ", "eval ",
+    "sudo ", "echo ", "cat ", "psql ", "python ", "find . ", "-name ", "-exec ", "xargs ",
+    "git push -f", "cd ", "a=", "$a", "mktemp", "A_TOKEN=", "--password=", "a://b:c@d", "execute",
+    "system", "\\x", "\\n",
 ];
 
 pub fn random_line() -> impl Strategy<Value = String> {
@@ -100,7 +22,15 @@ pub fn random_line() -> impl Strategy<Value = String> {
 
 #[test]
 fn invalid_syntax_is_an_error() {
-    for line in ["echo 'a", "echo $(ls", "if true; then", "ls &&", "ls >", "sh -c 'echo \"a'"] {
+    for line in [
+        "echo 'a",
+        "echo $(ls",
+        "if true; then",
+        "ls &&",
+        "ls >",
+        "a=(b <<E\nE\n)",
+        "sh -c 'echo \"a'",
+    ] {
         assert_eq!(analyze(line, None).err(), Some(ParseError::Syntax), "{line}");
     }
 }
@@ -140,7 +70,7 @@ fn code_in_a_here_document_does_not_count_as_nesting() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4096, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(4096))]
 
     #[test]
     fn spans_of_any_line_are_valid(line in random_line()) {

@@ -1,4 +1,5 @@
 //! The lines in these tests are text for the parser. Never run them.
+#![allow(clippy::unwrap_used)]
 
 mod bounds;
 mod masking;

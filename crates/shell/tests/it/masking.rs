@@ -126,7 +126,7 @@ fn line_without_secrets_needs_no_key() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2048, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(2048))]
 
     #[test]
     fn imitated_placeholder_never_matches(before in random_line(), after in random_line()) {
