@@ -294,8 +294,10 @@ fn check_deletions(text: &str) {
                     Ok("held")
                 }
                 Treatment::Refused(refusal) => {
-                    let (Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why)) =
-                        refusal;
+                    let (Refusal::Invalid(why)
+                    | Refusal::Incomplete(why)
+                    | Refusal::Unlisted(why)
+                    | Refusal::ByPolicy(why)) = refusal;
                     fuzz::check_displayable(&why)?;
                     if text == POLICY {
                         check_recommendation(POLICY, &request, &why)?;
@@ -393,7 +395,10 @@ fn no_reading_of_an_escaped_path_runs_another_operation() {
             }
             Treatment::Gated(gated) => (Some(gated), "held with two readings"),
             Treatment::Refused(
-                Refusal::Invalid(why) | Refusal::Incomplete(why) | Refusal::Unlisted(why),
+                Refusal::Invalid(why)
+                | Refusal::Incomplete(why)
+                | Refusal::Unlisted(why)
+                | Refusal::ByPolicy(why),
             ) => return check_recommendation(ESCAPES_POLICY, &request, &why).map(|()| "refused"),
         };
         let approved =
