@@ -16,6 +16,7 @@ use crate::{
 
 mod checks;
 mod etcd;
+mod temporal;
 
 /// The descriptor set of the Envoy example.
 pub fn etcd_descriptors() -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! `policy draft`: prints a backend for the policy, for an HTTP API or an MCP server.
+//! `policy draft`: prints a backend for the policy, for an HTTP or gRPC API or an MCP server.
 
 use std::{
     ffi::OsString,
@@ -10,6 +10,8 @@ use approval_api::names::{BackendName, WorkspaceId};
 use approval_core::policy::draft::{self, Draft, Options};
 
 mod description;
+mod descriptors;
+mod reflection;
 mod tool_list;
 
 /// The size limit for an API description or an MCP server's output. GitHub's description is 13 MB.
@@ -20,7 +22,7 @@ const MAX_PRINTED_WARNINGS: usize = 10;
 
 #[derive(clap::Args)]
 #[command(
-    group(clap::ArgGroup::new("input").args(["openapi", "mcp"])),
+    group(clap::ArgGroup::new("input").args(["openapi", "grpc", "mcp"])),
     after_help = "\
 The draft allows reads, holds every write, and starts in observe mode. Review it before you enforce it.
 
@@ -48,6 +50,10 @@ pub(crate) struct DraftArgs {
     /// read, and secret fields.
     #[arg(long, value_name = "FILE|URL")]
     openapi: Option<String>,
+    /// A gRPC server with reflection (HOST:PORT, or https://HOST for TLS), or a descriptor set. A
+    /// server's descriptors are saved as NAME.binpb.
+    #[arg(long, value_name = "ADDRESS|FILE")]
+    grpc: Option<String>,
     /// A header for fetching the description, or @FILE with one on each line. Can be repeated.
     #[arg(long, value_name = "NAME: VALUE", conflicts_with = "mcp")]
     header: Vec<String>,
@@ -63,8 +69,17 @@ pub(crate) struct DraftArgs {
 }
 
 pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
-    let DraftArgs { backend, workspace, self_approval, openapi, header, base_path, mcp, command } =
-        arguments;
+    let DraftArgs {
+        backend,
+        workspace,
+        self_approval,
+        openapi,
+        grpc,
+        header,
+        base_path,
+        mcp,
+        command,
+    } = arguments;
     let options = Options { backend, workspace, self_approval };
     let headers = description::headers(&header).context("--header")?;
     let draft = match openapi {
@@ -75,7 +90,12 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         None if mcp => {
             draft::from_tools(&tool_list::fetch(&command).await.context("--mcp")?, &options)
         }
-        None => draft::without_description(&options),
+        None => match grpc {
+            Some(location) => {
+                Ok(descriptors::draft(&location, headers, &options).await.context("--grpc")?)
+            }
+            None => draft::without_description(&options),
+        },
     };
     let Draft { text, warnings, held, allowed } = draft.map_err(Error::msg)?;
     io::stdout().write_all(text.as_bytes()).context("cannot write the draft")?;
