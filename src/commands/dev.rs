@@ -25,7 +25,6 @@ use tokio::{
 
 use super::{
     init::{
-        STARTER_FILTER,
         names::{Approver, passkey_url},
         templates::{
             self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE,
@@ -333,9 +332,9 @@ approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approvalctl approve w1
 approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
-To hold Claude Code's dangerous commands, such as rm -r, run this. For other agents, see docs/coding-agents.md.
+To hold Claude Code's dangerous commands, such as git reset --hard, run this. For other agents, see docs/coding-agents.md.
 
-{ctl} hook install claude --server {address} --token-file {token} --workspace w1 --if '{STARTER_FILTER}'
+{ctl} hook install claude --server {address} --token-file {token} --workspace w1
 
 The hook applies to all your projects, and refuses those commands while this server is stopped. To remove it:
 

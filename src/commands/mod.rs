@@ -287,7 +287,9 @@ fn redirect(arguments: &[OsString]) -> Option<ExitCode> {
     let words: Vec<&str> = arguments.iter().map_while(|word| word.to_str()).collect();
     let (message, code) = match words[..] {
         ["hook", "report" | "wake", ..] => (pointer, 0),
-        ["hook", "install" | "uninstall" | "-h" | "--help", ..] => (pointer, USAGE_EXIT_CODE),
+        ["hook", "install" | "uninstall" | "status" | "test" | "-h" | "--help", ..] => {
+            (pointer, USAGE_EXIT_CODE)
+        }
         ["hook", ..] => {
             let reason = "approval-authority: not executed: this hook names the wrong program; ask \
                 the user to run `approvalctl hook install`";

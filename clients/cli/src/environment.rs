@@ -41,10 +41,16 @@ pub(crate) fn search_path() -> Vec<PathBuf> {
     env::split_paths(&env::var_os("PATH").unwrap_or_default()).collect()
 }
 
-/// The directory for the last login and the hooks' sessions. It follows the XDG Base Directory
-/// Specification, also on macOS, as `gh` does. `None`: the user has no home.
+/// The directory for the last login, and the hooks' sessions and key. It follows the XDG Base
+/// Directory Specification, also on macOS, as `gh` does. `None`: the user has no home.
 pub(crate) fn state_dir() -> Option<PathBuf> {
     Some(Xdg::new().ok()?.state_dir()?.join("approval-authority"))
+}
+
+/// The machine's name.
+pub(crate) fn host_name() -> String {
+    let name = unistd::gethostname().map(|name| name.to_string_lossy().into_owned());
+    name.unwrap_or_else(|_| "an unknown machine".to_owned())
 }
 
 /// The operating system user's name. Ignores `$USER`, which an agent can set.

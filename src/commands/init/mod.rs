@@ -33,9 +33,6 @@ pub(super) mod templates;
 /// The directory for an agent's token on a laptop.
 const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
 
-/// The commands that the hook holds by default. Users are expected to adapt the filter.
-pub(super) const STARTER_FILTER: &str = r"\b(rm +-\w*[rR]|git\b.*\bpush\b.* (-f|--force)|terraform\b.*\b(apply|destroy)|kubectl\b.*\bdelete)";
-
 /// Arguments of `init`.
 #[derive(clap::Args)]
 pub(super) struct InitArgs {
@@ -184,7 +181,7 @@ Connect the coding agent on {name}'s laptop:
 
   mkdir -p {AGENT_TOKEN_DIR} && scp {source} {AGENT_TOKEN_DIR}/agent
   approvalctl hook install claude --server {server} --workspace {name} --user {name} \\
-    --token-file {AGENT_TOKEN_DIR}/agent --if '{STARTER_FILTER}'"
+    --token-file {AGENT_TOKEN_DIR}/agent --skip-agent-prompt"
         );
     }
     print_line!(

@@ -15,9 +15,10 @@ use crate::{
     documents::read,
     harness::Caller,
     server::{ServerBuilder, TestServer, policy_text},
+    snapshot::assert_snapshot,
 };
 
-const HELD_MESSAGE: &str = "Held. Do not repeat it now";
+pub(super) const HELD_MESSAGE: &str = "Waiting for approval: ";
 
 /// The actions as `docs/coding-agents.md` defines them.
 pub(super) fn actions() -> String {
@@ -89,10 +90,13 @@ async fn a_command_runs_only_with_an_approval_and_once() {
         refusal(&held).starts_with(HELD_MESSAGE) && held.err.contains(short(&approval)),
         "{held:?}"
     );
-    assert!(held.err.contains("/approvals/"), "the page, for people: {held:?}");
+    let first_line = held.err.lines().next().expect("a line");
+    assert!(first_line.ends_with(&format!("/approvals/{}", approval.id)), "{held:?}");
+    assert!(held.err.contains("Do not repeat it now"), "{held:?}");
     assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
     assert_eq!(approval.title, "Run \"terraform destroy\" on prod");
-    assert_eq!(approval.reason, "as asked");
+    let host = nix::unistd::gethostname().expect("a name");
+    assert_eq!(approval.reason, format!("From {}: as asked", host.display()));
     let mut user = Command::new("id");
     user.arg("-un");
     let user = run(user).await;
@@ -135,7 +139,7 @@ impl Session {
 
     /// Whether the hook allows the call. Panics unless it is either allowed or held.
     async fn allows(&self, call: impl ToString) -> bool {
-        let command = self.agent.command(&["hook", "--workspace", "prod", "--wait", "0s"]);
+        let command = self.agent.command(&["hook", "--workspace", "prod", "--wait", "0s", "--all"]);
         let ran = hook(command, &call.to_string()).await;
         assert!(
             ran.code == Some(0) || ran.code == Some(2) && ran.err.starts_with(HELD_MESSAGE),
@@ -233,6 +237,8 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
         (list.replace("PreToolUse", "PostToolUse"), 2, "not a pre-tool event"),
         (list.replace("hook_event_name", "event"), 2, "`hook_event_name`"),
         (list.replace("Bash", "Monitor"), 0, ""),
+        (list.replace("Bash", "PowerShell"), 2, "Run ls on prod"),
+        (call("git reset --hard", "t"), 2, HELD_MESSAGE),
         (call("terraform", "t").replace("Bash", "Monitor"), 2, "Run terraform on prod"),
     ] {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
@@ -275,13 +281,16 @@ async fn invalid_description_does_not_prevent_a_request() {
 #[tokio::test]
 async fn without_a_valid_answer_the_command_is_blocked() {
     let gone = ["hook", "--server", "127.0.0.1:1", "--workspace", "prod"];
-    let delete = call("kubectl\ndelete ns a", "t");
+    let (delete, list) = (call("kubectl delete ns a", "t"), call("ls", "t"));
     let no_command = tool_call("Bash", json!({ "path": "a" })).to_string();
     for (arguments, input, code, words) in [
         (&["--wait", "0s"][..], delete.as_str(), 2, "cannot be reached"),
-        (&["--if", "terraform"], &delete, 0, ""),
-        (&["--if", "kubectl.*delete", "--wait", "0s"], &delete, 2, "cannot be reached"),
-        (&["--if", "("], &delete, 2, "unclosed group"),
+        (&["--token-file", "/nowhere"], &list, 0, ""),
+        (&["--skip", "kubernetes-delete"], &delete, 0, ""),
+        (&["--skip", "unknown"], &list, 2, "no such rule"),
+        (&["--all", "--if", "ls"], &list, 2, "cannot be used with"),
+        (&["--if", "make", "--if", "^ls", "--wait", "0s"], &list, 2, "cannot be reached"),
+        (&["--if", "("], &list, 2, "unclosed group"),
         (&["--wait", "25h"], &delete, 2, "24h"),
         (&["--what"], &delete, 2, "--what"),
         (&["--help"], &delete, 2, "--help cannot be combined"),
@@ -334,4 +343,21 @@ async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     assert_eq!(hook(shell(line), &call("ls", "t3")).await.code, Some(0));
     let uninstall = dev.output.lines().find(|line| line.contains(" hook uninstall "));
     assert!(run(shell(uninstall.expect("printed"))).await.out.starts_with("Removed"));
+}
+
+#[tokio::test]
+async fn hook_test_explains_a_command_offline() {
+    let mut printed = String::new();
+    for (arguments, code) in [
+        (&["rm -rf dist"][..], 0),
+        (&["--skip", "infra-apply", "terraform apply"], 0),
+        (&["git fetch && git reset --hard && DB_PASSWORD=hunter22 terraform apply"], 3),
+        (&["--if", "^make", "make deploy"], 3),
+        (&["echo 'a"], 3),
+    ] {
+        let ran = run(bare(&[&["hook", "test"], arguments].concat())).await;
+        assert_eq!((ran.code, ran.err.as_str()), (Some(code), ""), "{arguments:?}");
+        printed += &format!("{arguments:?}\n{}\n", ran.out);
+    }
+    assert_snapshot!("hook_test", printed);
 }

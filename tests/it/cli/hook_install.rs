@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::{
     CommandOutput, Person, bare, bare_server,
-    hook::{actions, call, hook, refusal, server},
+    hook::{HELD_MESSAGE, actions, call, hook, refusal, server},
     run,
 };
 use crate::{
@@ -103,6 +103,12 @@ async fn install_is_repeatable_and_uninstall_restores_the_file() {
         assert!(installed.contains(timeout) && installed.contains(" || exit 2"), "{installed}");
         assert_eq!(installed.contains(r#""onFailure": "block""#), agent == "claude");
 
+        let status = home.run(bare(&["hook", "status"])).await;
+        assert!(
+            status.code == Some(0) && status.out.contains(&format!("{agent}: ok")),
+            "{status:?}"
+        );
+
         let ran = home.install(&person, &[agent, "--tool", "Write", "--resume-within", "0s"]).await;
         assert!(ran.out.starts_with("Replaced the existing hook"), "{ran:?}");
         let changed = home.read(file);
@@ -131,7 +137,8 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     let (address, filter) = (server.address.to_string(), r#"--if=-rf '\$HOME\b"#);
     let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee", filter];
     let options = ["--server", &address, "--token-file", "agent's token", "--wait", "0s"];
-    let ran = home.run(bare(&[&install[..], &options].concat())).await;
+    let rules = ["--if", "^make", "--skip", "git-discard"];
+    let ran = home.run(bare(&[&install[..], &options, &rules].concat())).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
     let settings: Value = serde_json::from_str(&home.read(".gemini/settings.json")).expect("JSON");
@@ -143,7 +150,10 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
         hook(shell, &call(command, "t")).await
     };
     assert_eq!(ask("echo -rf").await.code, Some(0));
-    assert!(refusal(&ask("echo -rf '$HOME'").await).starts_with("Held."));
+    assert_eq!(ask("git reset --hard").await.code, Some(0));
+    for command in ["echo -rf '$HOME'", "make", "git push -f"] {
+        assert!(refusal(&ask(command).await).starts_with(HELD_MESSAGE));
+    }
     let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
     assert_eq!(listed.approvals[0].on_behalf_of, "Sam Lee");
 }
@@ -209,6 +219,9 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
         (&Person::of("alice", server.address), &["claude"], "has the approver role"),
         (&agent, &["claude", "--tool", "Write"], "add [actions.use_tool]"),
         (&agent, &["kimi", "--wait", "10m"], "at most 570s"),
+        (&agent, &["codex", "--skip-agent-prompt"], "only for claude"),
+        (&agent, &["claude", "--if", "("], "--if is not a valid pattern"),
+        (&agent, &["claude", "--tool", "("], "--tool is not a valid pattern"),
     ] {
         let ran = home.install(person, arguments).await;
         assert!(ran.code != Some(0) && ran.err.contains(words), "{words}: {ran:?}");
@@ -252,5 +265,40 @@ async fn install_replaces_every_entry_that_names_the_server() {
         let ran = home.install(&person, &["claude"]).await;
         assert!(ran.out.starts_with("Replaced the existing hook"), "{ran:?}");
         assert_eq!(home.read(CLAUDE_FILE), installed);
+    }
+}
+
+#[tokio::test]
+async fn status_finds_what_keeps_a_hook_from_working() {
+    let (_database, server) = server().await;
+    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let status = async || home.run(bare(&["hook", "status"])).await;
+    home.write(".codex/config.toml", "");
+    let ran = status().await;
+    assert!(ran.code == Some(1) && ran.err.contains("no hook is installed"), "{ran:?}");
+    assert!(ran.out.starts_with("codex: no hook") && ran.out.lines().count() == 1, "{ran:?}");
+
+    home.install(&person, &["claude", "--skip", "infra-apply", "--skip-agent-prompt"]).await;
+    let ran = status().await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert!(ran.out.contains("--skip=infra-apply --skip-agent-prompt"), "{ran:?}");
+
+    let installed = home.read(CLAUDE_FILE);
+    let (address, wrong_token) = (server.address.to_string(), crate::gate::Token::of("unknown"));
+    let token = installed.split("--token-file=").nth(1).and_then(|rest| rest.split(' ').next());
+    for (old, new, words) in [
+        ("|PowerShell", "", "outdated or was edited"),
+        (" || exit 2", "", "outdated or was edited"),
+        ("--wait=30s", "--wait=1h", "outdated or was edited"),
+        ("approvalctl hook", "approvalctl-gone hook", "not the path of an executable"),
+        ("infra-apply", "renamed", "no such rule"),
+        ("hook report claude", "hook", "more than once"),
+        ("\"hooks\": {", "\"disableAllHooks\": true, \"hooks\": {", "would not run"),
+        (address.as_str(), "127.0.0.1:1", "cannot be reached"),
+        (token.expect("a file"), wrong_token.path().to_str().expect("UTF-8"), "valid credential"),
+    ] {
+        home.write(CLAUDE_FILE, &installed.replace(old, new));
+        let ran = status().await;
+        assert!(ran.code == Some(1) && ran.out.contains(words), "{old}: {ran:?}");
     }
 }

@@ -9,7 +9,7 @@ use tokio::process::Command;
 
 use super::{
     CommandOutput, Person, bare,
-    hook::{actions, hook, refusal, server, stdin, tool_call},
+    hook::{HELD_MESSAGE, actions, hook, refusal, server, stdin, tool_call},
 };
 use crate::{
     database::Database,
@@ -20,6 +20,8 @@ use crate::{
 };
 
 const STOP: &str = r#"{"hook_event_name": "Stop", "session_id": "s1"}"#;
+
+const REPEAT: &str = "Repeat this call";
 
 struct Session {
     agent: Person,
@@ -58,7 +60,8 @@ impl Session {
     }
 
     async fn gate(&self, event: &Value, wait: &str) -> CommandOutput {
-        hook(self.command(&["--workspace", "prod", "--wait", wait]), &event.to_string()).await
+        hook(self.command(&["--workspace", "prod", "--all", "--wait", wait]), &event.to_string())
+            .await
     }
 
     async fn wake(&self, agent: &str, wait: &str) -> CommandOutput {
@@ -71,7 +74,7 @@ impl Session {
 
     /// Returns the id of the call's pending request.
     async fn hold(&self, event: &Value) -> String {
-        assert!(refusal(&self.gate(event, "0s").await).starts_with("Held."));
+        assert!(refusal(&self.gate(event, "0s").await).starts_with(HELD_MESSAGE));
         self.approvals().await.remove(0).id
     }
 
@@ -127,7 +130,8 @@ async fn wake_announces_an_approval_once_and_consumes_nothing() {
     let (woken, silent) = if first.code == Some(2) { (first, second) } else { (second, first) };
     assert!(is_silent(&silent), "{silent:?}");
     assert_eq!(woken.code, Some(2));
-    assert!(woken.err.starts_with("Approved. Repeat this call"), "{woken:?}");
+    assert!(woken.err.starts_with(REPEAT), "{woken:?}");
+    assert!(woken.err.contains("the hook will check the call again"), "{woken:?}");
     assert!(woken.err.contains(r#"{"command":"terraform destroy","cwd":"/srv""#), "{woken:?}");
     assert!(is_silent(&session.wake("claude", "1h").await));
     assert_eq!(session.state(&id).await, ApprovalState::Approved);
@@ -161,7 +165,7 @@ async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
     let codex = session.wake("codex", "1h").await;
     let output: Value = serde_json::from_str(&codex.out).expect("JSON");
     assert_eq!((codex.code, &output["decision"]), (Some(0), &json!("block")));
-    for words in ["Denied.", "Run two on", "Approved.", "Run three on", "was withdrawn"] {
+    for words in ["Denied.", "Run two on", REPEAT, "Run three on", "was withdrawn"] {
         assert!(codex.out.contains(words), "{words}: {codex:?}");
     }
     assert!(!format!("{codex:?}").contains("as discussed"), "{codex:?}");
@@ -190,7 +194,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
         };
         tokio::join!(session.wake("codex", "1h"), approve).0
     });
-    assert!(refusal(&gated).starts_with("Held.") && woken.out.contains("Approved."), "{woken:?}");
+    assert!(refusal(&gated).starts_with(HELD_MESSAGE) && woken.out.contains(REPEAT), "{woken:?}");
     assert_eq!(session.state(&id).await, ApprovalState::Approved);
     assert!(is_silent(&session.wake("codex", "1h").await));
 }
@@ -254,7 +258,7 @@ async fn wake_outlasts_a_crash_of_the_server() {
             .spawn()
             .await
     });
-    assert!(woken.err.starts_with("Approved."), "{woken:?}");
+    assert!(woken.err.starts_with(REPEAT), "{woken:?}");
 }
 
 #[tokio::test]
@@ -271,7 +275,7 @@ async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
             .spawn()
             .await
     });
-    assert!(woken.err.starts_with("Approved."), "{woken:?}");
+    assert!(woken.err.starts_with(REPEAT), "{woken:?}");
 }
 
 #[tokio::test]
@@ -291,7 +295,7 @@ async fn identical_waiting_calls_both_learn_the_decision() {
 #[tokio::test]
 async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
     let session = Session::start().await;
-    let mut command = session.command(&["--workspace", "prod", "--wait", "1h"]);
+    let mut command = session.command(&["--workspace", "prod", "--all", "--wait", "1h"]);
     command.stdin(stdin(&shell("one").to_string())).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut waiting = command.spawn().expect("started");
     let id = session.until_requested().await;
@@ -348,4 +352,66 @@ async fn result_is_reported_only_if_the_agent_states_one() {
     refused["hook_event_name"] = failure.into();
     hook(session.command(&["report", "kimi"]), &refused.to_string()).await;
     assert_eq!(session.alice.get(&earlier).await.expect("found").result(), Unspecified);
+}
+
+#[tokio::test]
+async fn rejected_token_does_not_make_wake_forget_a_held_call() {
+    let mut session = Session::start().await;
+    session.alice.approve(&session.hold(&shell("one")).await).await;
+    session.agent = Person::of("nobody-known", session.server.address);
+    for agent in ["claude", "codex"] {
+        let ran = session.wake(agent, "1h").await;
+        assert!(ran.code == Some(0) && ran.err.contains("valid credential"), "{ran:?}");
+    }
+    session.agent = Person::of("backend", session.server.address);
+    assert!(session.wake("claude", "1h").await.err.starts_with(REPEAT));
+}
+
+#[tokio::test]
+async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
+    let session = Session::start().await;
+    // The description exceeds the limit of a reason, which must not cut a secret in two.
+    let apply = |secret: &str| {
+        let command = format!("DB_PASSWORD={secret} terraform apply");
+        event("Bash", json!({ "command": command, "description": secret.repeat(300) }))
+    };
+    let id = session.hold(&apply("hunter-22")).await;
+    session.alice.approve(&id).await;
+    let sent = format!("{:?}", session.approvals().await);
+    assert!(!sent.contains("hunt") && sent.contains(" terraform apply"), "{sent}");
+
+    let woken = session.wake("claude", "1h").await;
+    assert!(woken.err.contains("Use your original command"), "{woken:?}");
+    let reason = session.approvals().await.remove(0).reason;
+    let hash = reason.split("masked-secret-").nth(1).expect("a placeholder");
+    let imitation = format!("masked-secret-{hash}");
+    for other in ["hunter-23", &imitation] {
+        assert_ne!(session.hold(&apply(other)).await, id);
+    }
+    let mut call = apply("hunter-22");
+    assert_eq!(session.gate(&call, "0s").await.code, Some(0));
+    call["hook_event_name"] = "PostToolUse".into();
+    hook(session.command(&["report", "claude"]), &call.to_string()).await;
+    let result = session.alice.get(&id).await.expect("found").result();
+    assert_eq!(result, proto::OperationResult::Succeeded);
+}
+
+#[tokio::test]
+async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
+    let database = Database::new().await;
+    let case = "[[actions.run_command.cases]]\nwhen = 'context.command == \"dropdb test\"'\nallow = true\nextra_fields = [\"tool\", \"cwd\"]";
+    let policy = format!("{}\n{}\n{case}", policy_text(), actions());
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+    let gate = async |command: &str| {
+        let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--skip-agent-prompt"];
+        hook(agent.command(&arguments), &shell(command).to_string()).await
+    };
+    assert!(is_silent(&gate("ls").await), "no rule selects it");
+    assert!(is_silent(&gate("dropdb test").await), "the policy allows it");
+    refusal(&gate("dropdb shop").await);
+    alice.approve(&alice.list(Default::default()).await.expect("a list").approvals[0].id).await;
+    let output: Value = serde_json::from_str(&gate("dropdb shop").await.out).expect("JSON");
+    assert_eq!(output["hookSpecificOutput"]["permissionDecision"], "allow");
+    refusal(&gate("dropdb shop").await);
 }

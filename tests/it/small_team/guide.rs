@@ -28,7 +28,7 @@ const SERVE: &str = "approval-authority serve &";
 const UNTIL_READY: &str = "until approval-authority health 2>/dev/null; do sleep 0.1; done";
 
 /// The command that the agent wants to run, in the laptop's temporary home.
-const COMMAND: &str = "rm -r scratch";
+const COMMAND: &str = "rm -r drafts";
 
 /// The shell blocks below a heading of the guide.
 fn blocks(heading: &str) -> Vec<String> {
@@ -170,12 +170,12 @@ async fn small_team_guide_works() {
 
     // The command is held until Alice approves. On a slow machine, the first attempt times out.
     let attempt = format!("{hook} && {COMMAND}");
-    laptop.run(&format!("mkdir scratch; {attempt} &")).await;
+    laptop.run(&format!("mkdir drafts; {attempt} &")).await;
     let link = notification_link(word(&printed, &ntfy_url), COMMAND).await;
     phone.sign_in_with_passkey(&link).await;
-    laptop.run("test -d scratch").await;
+    laptop.run("test -d drafts").await;
     approve(&mut phone).await;
-    laptop.run(&format!("wait $! || {{ {attempt}; }}; test ! -e scratch")).await;
+    laptop.run(&format!("wait $! || {{ {attempt}; }}; test ! -e drafts")).await;
 
     // It ran once: the next attempt is a new request.
     laptop.run(&format!("{hook} &")).await;

@@ -1,19 +1,32 @@
 //! The differences between the coding agents. `docs/coding-agents.md` names the tested versions.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
-use super::settings::{Entry, Format};
-use crate::environment::directory;
+use super::{
+    message::WAITING,
+    settings::{Entry, Format},
+};
+use crate::{
+    environment::{directory, search_path},
+    exit::{CommandFailure, Exit},
+};
 
 /// The extra time that the agent gives a hook beyond its wait. The hook needs at most 15 s, to read
 /// stdin and make its last two calls.
 pub(super) const TIMEOUT_MARGIN: Duration = Duration::from_secs(30);
 
+/// Ends the gate's command. Agents run the call after any other exit code, such as that of a
+/// missing binary.
+pub(super) const FAIL_CLOSED: &str = " || exit 2";
+
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(super) enum Agent {
+pub(crate) enum Agent {
     /// Claude Code
     Claude,
     /// Codex
@@ -35,13 +48,20 @@ pub(super) struct HookLine {
 }
 
 impl Agent {
-    /// The name on the command line.
-    pub(super) fn name(self) -> String {
+    /// The name on our command line, which is also that of the agent's binary.
+    pub(crate) fn name(self) -> String {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// The user's settings file. `None` if the user has no home.
-    pub(super) fn settings_file(self) -> Option<PathBuf> {
+    /// Whether the agent is in `PATH`, or has the directory of its settings, as with an editor's
+    /// extension.
+    pub(crate) fn is_on_this_machine(self) -> bool {
+        search_path().iter().any(|directory| directory.join(self.name()).is_file())
+            || self.settings_file().is_ok_and(|file| file.parent().is_some_and(Path::is_dir))
+    }
+
+    /// The user's settings file.
+    pub(super) fn settings_file(self) -> Result<PathBuf, CommandFailure> {
         let (variable, default, file) = match self {
             Self::Claude => ("CLAUDE_CONFIG_DIR", ".claude", "settings.json"),
             Self::Codex => ("CODEX_HOME", ".codex", "hooks.json"),
@@ -51,7 +71,7 @@ impl Agent {
             Self::Kimi => ("KIMI_CODE_HOME", ".kimi-code", "config.toml"),
         };
         let base = directory(variable).or_else(|| Some(directory("HOME")?.join(default)));
-        Some(base?.join(file))
+        Ok(base.ok_or_else(|| CommandFailure::new(Exit::Failure, "HOME is not set"))?.join(file))
     }
 
     pub(super) fn format(self) -> Format {
@@ -97,39 +117,51 @@ impl Agent {
         report: HookLine,
         wake: Option<HookLine>,
     ) -> Vec<Entry> {
-        // The hook applies `--tool` itself, because the agents' regular expressions differ.
-        let matcher = (!all_tools).then_some(match self {
-            Self::Claude => "^(Bash|Monitor)$",
-            Self::Codex | Self::Copilot | Self::Kimi => "^Bash$",
-            Self::Gemini => "^run_shell_command$",
-            Self::Qwen => "^(run_shell_command|monitor)$",
-        });
-        let (before, after): (_, &[_]) = match self {
-            Self::Gemini => ("BeforeTool", &["AfterTool"]),
-            Self::Codex => ("PreToolUse", &["PostToolUse"]),
+        let after: &[_] = match self {
+            Self::Gemini => &["AfterTool"],
+            Self::Codex => &["PostToolUse"],
             Self::Claude | Self::Copilot | Self::Qwen | Self::Kimi => {
-                ("PreToolUse", &["PostToolUse", "PostToolUseFailure"])
+                &["PostToolUse", "PostToolUseFailure"]
             }
         };
-        // Agents run the call after any other exit code, such as that of a missing binary.
-        let gate = HookLine { command: gate.command + " || exit 2", ..gate };
-        let gate = match self {
-            // This also covers a timeout, in the versions that support it.
-            Self::Claude => self.handler(&gate, &[("onFailure", "block".into())]),
-            _ => self.handler(&gate, &[]),
-        };
-        let mut entries = vec![self.entry(before, matcher, gate)];
+        let matcher = self.matcher(all_tools);
+        let mut entries = vec![self.gate_entry(all_tools, gate)];
         let report = self.handler(&report, &[]);
         entries.extend(after.iter().map(|event| self.entry(event, matcher, report.clone())));
         let wake_option = match self {
             Self::Claude => Some(("asyncRewake", true.into())),
-            Self::Codex => Some(("statusMessage", "Waiting for an approver".into())),
+            Self::Codex => Some(("statusMessage", WAITING.into())),
             Self::Gemini | Self::Copilot | Self::Qwen | Self::Kimi => None,
         };
         if let (Some(wake), Some(option)) = (wake, wake_option) {
             entries.push(self.entry("Stop", None, self.handler(&wake, &[option])));
         }
         entries
+    }
+
+    /// The one of the [`entries`](Self::entries) that runs before a tool.
+    pub(super) fn gate_entry(self, all_tools: bool, gate: HookLine) -> Entry {
+        let gate = HookLine { command: gate.command + FAIL_CLOSED, ..gate };
+        let handler = match self {
+            Self::Claude => self.handler(
+                &gate,
+                // `onFailure` also covers a timeout, in the versions that support it.
+                &[("onFailure", "block".into()), ("statusMessage", WAITING.into())],
+            ),
+            _ => self.handler(&gate, &[]),
+        };
+        let event = if self == Self::Gemini { "BeforeTool" } else { "PreToolUse" };
+        self.entry(event, self.matcher(all_tools), handler)
+    }
+
+    /// The hook applies `--tool` itself, because the agents' regular expressions differ.
+    fn matcher(self, all_tools: bool) -> Option<&'static str> {
+        (!all_tools).then_some(match self {
+            Self::Claude => "^(Bash|Monitor|PowerShell)$",
+            Self::Codex | Self::Copilot | Self::Kimi => "^Bash$",
+            Self::Gemini => "^run_shell_command$",
+            Self::Qwen => "^(run_shell_command|monitor)$",
+        })
     }
 
     fn handler(self, line: &HookLine, options: &[(&str, Value)]) -> Value {

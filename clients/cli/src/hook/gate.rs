@@ -12,7 +12,6 @@ use approval_client::{
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
-use regex::{Regex, RegexBuilder};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -20,11 +19,13 @@ use super::{
     changes::Changes,
     message,
     payload::{self, ToolCall, ToolEvent},
+    reason, secrets,
+    selection::{Selection, regex},
     session::{Running, Session},
 };
 use crate::{
     authority::{Authority, ConnectionArgs},
-    environment::system_user,
+    environment::{state_dir, system_user},
     exit::{CommandFailure, Exit},
     runtime::on_this_thread,
 };
@@ -36,28 +37,26 @@ const EVENTS: [&str; 3] = ["PreToolUse", "BeforeTool", "pre_tool"];
 #[derive(Args)]
 pub(super) struct GateArgs {
     /// The workspace in which the agent works.
-    #[arg(long)]
+    // clap leaves the group of a struct with flattened fields empty, and `Hook` would find no gate.
+    #[arg(long, group = "GateArgs")]
     pub(super) workspace: String,
     /// The person that the agent works for [default: the system user]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
-    /// Hold only the shell commands that match this regular expression [default: every command]
-    #[arg(long = "if", value_name = "REGEX", value_parser = parse_regex)]
-    commands: Option<Regex>,
+    #[command(flatten)]
+    selection: Selection,
     /// Also hold other tools whose name matches this regular expression, such as
     /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; without this
     /// option, `install` sets up shell commands only]
-    #[arg(long = "tool", value_name = "PATTERN", value_parser = parse_regex)]
-    pub(super) tools: Option<Regex>,
+    #[arg(long = "tool", value_name = "PATTERN")]
+    pub(super) tools: Option<String>,
     /// How long a call waits for a decision, at most 24h. The agent's timeout for the hook must be
     /// 30s longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "30s")]
     pub(super) wait: Duration,
-}
-
-/// A regular expression whose `.` also matches newlines, since a command can have several lines.
-fn parse_regex(text: &str) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(text).dot_matches_new_line(true).build()
+    /// Run an approved call without Claude Code's own permission prompt. All other calls keep it.
+    #[arg(long)]
+    pub(super) skip_agent_prompt: bool,
 }
 
 pub(super) enum Verdict {
@@ -76,7 +75,7 @@ impl GateArgs {
             return Err(payload::invalid(format!("{:?} is not a pre-tool event", event.name)));
         }
         let call = event.call()?;
-        if !self.selects(&call) {
+        if !self.selects(&call)? {
             return Ok(Verdict::Allow);
         }
         on_this_thread(self.ask(connection, event, call, deadline, parent))
@@ -95,9 +94,10 @@ impl GateArgs {
         // result to it.
         session.take_running(&call);
 
+        let masked = secrets::mask(&call, state_dir().as_deref())?;
         let authority = connection.open().await?;
         let operation = self.operation(&authority, call.action())?;
-        let operation = operation.reason(call.reason.as_str()).context(&call);
+        let operation = operation.reason(reason::of(&masked).as_str()).context(&masked);
         let request = operation.validate()?;
         // Never use the tool call's id as the key. The model chooses it, and a repeated key would
         // replay the approval and run the command again.
@@ -130,7 +130,7 @@ impl GateArgs {
             Answer::Permitted(Some(approval)) => {
                 session.take_pending(&approval.id);
                 let comments = message::comments(&approval);
-                message::add_to_context(&event.name, &comments);
+                message::print_permission(&event.name, &comments, self.skip_agent_prompt);
                 session.add_running(&call, &Running { approval_id: approval.id, comments });
                 Ok(Verdict::Allow)
             }
@@ -145,11 +145,18 @@ impl GateArgs {
         }
     }
 
-    fn selects(&self, call: &ToolCall) -> bool {
-        match &call.command {
-            Some(command) => self.commands.as_ref().is_none_or(|regex| regex.is_match(command)),
-            None => self.tools.as_ref().is_none_or(|regex| regex.is_match(&call.tool)),
+    fn selects(&self, call: &ToolCall) -> Result<bool, CommandFailure> {
+        match (&call.command, &self.tools) {
+            (Some(command), _) => self.selection.holds(call, command),
+            (None, Some(pattern)) => Ok(regex("--tool", pattern)?.is_match(&call.tool)),
+            (None, None) => Ok(true),
         }
+    }
+
+    /// Checks the patterns, which a call compiles only if it needs them.
+    pub(super) fn validate(&self) -> Result<(), CommandFailure> {
+        self.selection.validate()?;
+        self.tools.iter().try_for_each(|pattern| regex("--tool", pattern).map(drop))
     }
 
     /// An operation of this agent, without a context.
@@ -171,11 +178,13 @@ impl GateArgs {
         let options = [
             ("--workspace", Some(self.workspace.clone())),
             ("--user", self.user.clone()),
-            ("--if", self.commands.as_ref().map(Regex::to_string)),
-            ("--tool", self.tools.as_ref().map(Regex::to_string)),
+            ("--tool", self.tools.clone()),
             ("--wait", Some(format!("{}s", self.wait.as_secs()))),
         ];
-        options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?))).collect()
+        let options =
+            options.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", value?)));
+        let flag = self.skip_agent_prompt.then(|| "--skip-agent-prompt".to_owned());
+        options.chain(self.selection.to_arguments()).chain(flag).collect()
     }
 }
 

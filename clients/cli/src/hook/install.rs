@@ -36,14 +36,15 @@ const BINARY_NAME: &str = Program::Ctl.name();
 
 #[derive(Args)]
 #[command(after_help = "\
-Checks the server, the token and the policy first. Replaces a previously installed hook, and \
-keeps the rest of the file.
+The hook holds the commands that a built-in rule finds dangerous, and those that it cannot \
+parse. This checks the server, the token and the policy first. It replaces a previously \
+installed hook, and keeps the rest of the file.
 
 Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
     --token-file agent.token --workspace prod
   approvalctl hook install codex --token-file agent.token --workspace prod \\
-    --if 'terraform|git push' --print")]
+    --if 'make deploy' --print")]
 pub(super) struct Install {
     /// The coding agent.
     agent: Agent,
@@ -90,6 +91,11 @@ impl Install {
             let why = format!("--wait can be at most {}s for {name}", max.as_secs());
             return Err(CommandFailure::new(Exit::Usage, why));
         }
+        if self.gate.skip_agent_prompt && self.agent != Agent::Claude {
+            let why = format!("--skip-agent-prompt works only for claude, not for {name}");
+            return Err(CommandFailure::new(Exit::Usage, why));
+        }
+        self.gate.validate()?;
         let (binary, connection) = (binary()?, self.connection.to_arguments()?);
         let line = |subcommand: &str, options: &[String], wait: Duration| {
             let words = connection.iter().chain(options).map(|word| shell::quote(word));
@@ -118,7 +124,7 @@ impl Uninstall {
 
 /// Checks that the hook's requests would be accepted and gated. Each call names an approval that
 /// does not exist, so it changes nothing, and `NOT_FOUND` means that all other checks passed.
-async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFailure> {
+pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), CommandFailure> {
     let unknown_id = Uuid::new_v4().to_string();
     let mut actions = vec![(
         RUN_COMMAND,
@@ -173,8 +179,7 @@ fn warn(text: &str) {
 
 /// Replaces our hooks in the agent's settings. Returns the file, and whether it had any.
 fn edit(agent: Agent, entries: &[Entry]) -> Result<(PathBuf, bool), CommandFailure> {
-    let file = agent.settings_file();
-    let file = file.ok_or_else(|| CommandFailure::new(Exit::Failure, "HOME is not set"))?;
+    let file = agent.settings_file()?;
     let unchanged = |why: String| {
         CommandFailure::new(Exit::Failure, format!("{} was not changed: {why}", file.display()))
     };
@@ -215,7 +220,7 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
 
 /// Whether a command runs `hook` of this binary, of another copy of it, or of the server's binary,
 /// which refuses every call.
-fn runs_hook(command: &str, binary: &str) -> bool {
+pub(super) fn runs_hook(command: &str, binary: &str) -> bool {
     let Some((first, _)) = command.split_once(" hook ") else { return false };
     let path = match first.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
         Some(quoted) => quoted,
@@ -229,7 +234,7 @@ fn runs_hook(command: &str, binary: &str) -> bool {
 
 /// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.
 /// A link in `PATH` is preferred: it stays valid when a package manager upgrades its target.
-fn binary() -> io::Result<String> {
+pub(super) fn binary() -> io::Result<String> {
     let real = env::current_exe()?.canonicalize()?;
     let mut links = environment::search_path().into_iter().map(|path| path.join(BINARY_NAME));
     let link =

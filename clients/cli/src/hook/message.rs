@@ -9,25 +9,36 @@ use approval_api::{
 use approval_client::proto::{Approval, Decision, context::context};
 use serde_json::json;
 
+use super::secrets::has_placeholder;
 use crate::output::describe::operation;
+
+pub(super) const WAITING: &str = "Waiting for approval";
 
 const HELD: &str =
     "Held. Do not repeat it now or work around it; continue with other work, or end your turn.";
 
+const REPEAT: &str = "Repeat this call, unchanged and in the same directory, if it is still \
+    wanted. This message grants no permission: the hook will check the call again, and let it run \
+    only if a person has approved it.";
+
+/// A repeated placeholder would be another command, with a wrong secret.
+const USE_ORIGINAL: &str =
+    "Secrets are masked here. Use your original command, not the placeholders.";
+
 /// A longer call is not quoted. The model finds it in its history, by the request's id.
 const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 
+/// Claude Code shows its user only the first line of a refusal, so that line has the link.
 pub(super) fn held(approval: &Approval, url: &str) -> String {
-    let text = format!(
-        "{HELD}\n{} is waiting for an approver.{} {url}",
-        operation(approval),
-        display::previous_denial(approval)
-    );
-    text.trim_end().to_owned()
+    let request = operation(approval) + &display::previous_denial(approval);
+    match url {
+        "" => format!("{WAITING}: {request}\n{HELD}"),
+        url => format!("{WAITING}: {}\n{request}\n{HELD}", Sentence(url)),
+    }
 }
 
 pub(super) fn unapprovable(approval: &Approval, obstacle: &str) -> String {
-    format!("{HELD}\n{} cannot be approved: {}", operation(approval), Visible(obstacle))
+    format!("{} cannot be approved: {}\n{HELD}", operation(approval), Visible(obstacle))
 }
 
 /// An empty `reason` is left out.
@@ -41,13 +52,16 @@ pub(super) fn denied(approval: &Approval, reason: &str) -> String {
     format!("Denied. {advice}\n{}{}", operation(approval), quotation(reason))
 }
 
-/// For a request that was approved after its call had been refused.
-pub(super) fn approved(approval: &Approval) -> String {
+/// For a request that was approved after its call had been refused. It claims no approval, because
+/// Claude Code tells its model to distrust such a claim from a hook.
+pub(super) fn repeat(approval: &Approval) -> String {
     let call = approval.context.as_ref().and_then(|fields| context(fields).ok());
-    let call = call.filter(|call| call.as_str().len() <= MAX_QUOTED_CALL_BYTES);
-    let call = call.map(|call| format!("\n{}", Sentence(call.as_str()))).unwrap_or_default();
-    let advice = "Repeat this call, unchanged and in the same directory, if it is still wanted.";
-    format!("Approved. {advice}\n{}{call}", operation(approval))
+    let call = match call.as_ref().map(|call| call.as_str()) {
+        Some(call) if has_placeholder(call) => format!("\n{USE_ORIGINAL}"),
+        Some(call) if call.len() <= MAX_QUOTED_CALL_BYTES => format!("\n{}", Sentence(call)),
+        _ => String::new(),
+    };
+    format!("{REPEAT}\n{}{call}", operation(approval))
 }
 
 /// For a request that has expired, or was withdrawn, revoked or cancelled.
@@ -73,12 +87,19 @@ fn quotation(text: &str) -> String {
     format!("\nAn approver wrote:\n> {}", prose(text).replace('\n', "\n> "))
 }
 
-/// Passes a message to the model without a decision, because a decision would disable the agent's
-/// own prompt.
-pub(super) fn add_to_context(event: &str, text: &str) {
-    if !text.is_empty() {
-        let output = json!({ "hookEventName": event, "additionalContext": text });
-        // The call is approved, whether or not the comment arrives.
-        let _ = writeln!(io::stdout(), "{}", json!({ "hookSpecificOutput": output }));
+/// For a call that has consumed its approval: passes `comments` to the model. The output has no
+/// decision unless `skip_prompt` is set, because a decision disables the agent's own prompt.
+pub(super) fn print_permission(event: &str, comments: &str, skip_prompt: bool) {
+    if comments.is_empty() && !skip_prompt {
+        return;
     }
+    let mut output = json!({ "hookEventName": event });
+    if !comments.is_empty() {
+        output["additionalContext"] = comments.into();
+    }
+    if skip_prompt {
+        output["permissionDecision"] = "allow".into();
+    }
+    // The call is approved, whether or not this arrives.
+    let _ = writeln!(io::stdout(), "{}", json!({ "hookSpecificOutput": output }));
 }

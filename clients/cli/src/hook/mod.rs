@@ -16,15 +16,19 @@ use super::{
     runtime::on_this_thread,
 };
 
-mod agent;
+pub(crate) mod agent;
 mod changes;
 mod gate;
 mod install;
 mod message;
 mod payload;
+mod reason;
 mod report;
+mod secrets;
+mod selection;
 mod session;
 mod settings;
+mod status;
 mod wake;
 
 /// The only exit code with which every coding agent skips the call.
@@ -43,8 +47,8 @@ shown to the model. Give the agent a requester's token, and keep approvers' toke
 Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
     --token-file agent.token --workspace prod
-  approvalctl hook --workspace prod \\
-    --if 'kubectl\\b.*\\bdelete|terraform\\b.*\\b(apply|destroy)'"
+  approvalctl hook test 'git reset --hard'
+  approvalctl hook --workspace prod --if 'make deploy' --skip infra-apply"
 )]
 pub struct Hook {
     #[command(subcommand)]
@@ -61,6 +65,10 @@ enum HookCommand {
     Install(Box<install::Install>),
     /// Remove the hook from a coding agent's settings.
     Uninstall(install::Uninstall),
+    /// List the installed hooks, and check that they work.
+    Status(status::Status),
+    /// Show whether a command would be held, and by which rules.
+    Test(selection::Test),
     /// Report the result of an approved call. The agent runs this after a tool.
     Report(Box<report::Report>),
     /// Wait for a decision, and resume the agent. The agent runs this at the end of a turn.
@@ -72,6 +80,8 @@ impl Hook {
         match self.command {
             Some(HookCommand::Install(install)) => on_this_thread(install.run()),
             Some(HookCommand::Uninstall(uninstall)) => uninstall.run(),
+            Some(HookCommand::Status(status)) => on_this_thread(status.run()),
+            Some(HookCommand::Test(test)) => test.run(),
             Some(HookCommand::Report(report)) => {
                 ignore_panics();
                 report.run().or_else(ignore)
@@ -116,7 +126,7 @@ fn ignore_panics() {
 pub fn exit_if_run_by_agent(arguments: &[OsString], error: &clap::Error) {
     let arguments: Vec<_> = arguments.iter().map(|word| word.to_str().unwrap_or("")).collect();
     match arguments[..] {
-        [_, "hook", "install" | "uninstall", ..] => error.exit(),
+        [_, "hook", "install" | "uninstall" | "status" | "test", ..] => error.exit(),
         [_, "hook", "-h" | "--help"] => error.exit(),
         [_, "hook", "report" | "wake", ..] => {
             // After a turn, clap's exit code 2 would resume the agent, again and again.

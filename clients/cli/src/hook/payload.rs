@@ -19,15 +19,18 @@ pub(super) const USE_TOOL: &str = "use_tool";
 
 /// The names that coding agents give their shell tools. In any other tool, `command`, `description`
 /// and `timeout` are ordinary arguments.
-const SHELL_TOOLS: [&str; 5] =
-    ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal"];
+const SHELL_TOOLS: [&str; 6] =
+    ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal", POWERSHELL_TOOL];
+
+/// Claude Code has it on every system. It is the only shell tool that does not take bash.
+const POWERSHELL_TOOL: &str = "PowerShell";
 
 /// The tools of Claude Code and Qwen Code that run a shell command in the background and stream its
 /// output. Without a `command`, they watch something else.
 const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
 
-/// The API's limit for a reason.
-const MAX_REASON_CHARS: usize = 2_000;
+/// The fields in which agents let the model choose the directory of a shell command.
+const DIRECTORY_FIELDS: [&str; 4] = ["cwd", "dir_path", "directory", "workdir"];
 
 /// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
 pub(super) fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
@@ -63,12 +66,12 @@ pub(super) struct ToolEvent {
 }
 
 /// A tool call. It serializes to the context, which approvers see and an approval covers.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct ToolCall {
     pub(super) tool: String,
-    cwd: String,
+    pub(super) cwd: String,
     /// Set only for a shell tool. Otherwise a model could add a harmless `command` to any call, to
-    /// get past `--if` or to match a less strict case of the policy.
+    /// get past the rules or to match a less strict case of the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<String>,
     /// The rest of the input. It is omitted if empty, so that a case can allow a plain command
@@ -77,7 +80,7 @@ pub(super) struct ToolCall {
     input: Map<String, Value>,
     /// The model's description of a shell command.
     #[serde(skip)]
-    pub(super) reason: String,
+    pub(super) description: String,
     #[serde(skip)]
     id: Option<String>,
 }
@@ -95,7 +98,7 @@ impl ToolEvent {
             cwd: self.cwd.clone(),
             command: None,
             input: self.tool_input.clone(),
-            reason: String::new(),
+            description: String::new(),
             id: self.tool_use_id.clone().or_else(|| self.tool_call_id.clone()),
         };
         let is_shell = SHELL_TOOLS.contains(&tool)
@@ -110,7 +113,7 @@ impl ToolEvent {
         // An approval covers neither of these, because models rewrite them for each attempt.
         call.input.remove("timeout");
         if let Some(Value::String(description)) = call.input.remove("description") {
-            call.reason = description.replace('\0', "").chars().take(MAX_REASON_CHARS).collect();
+            call.description = description.replace('\0', "");
         }
         Ok(call)
     }
@@ -119,6 +122,17 @@ impl ToolEvent {
 impl ToolCall {
     pub(super) fn action(&self) -> &'static str {
         if self.command.is_some() { RUN_COMMAND } else { USE_TOOL }
+    }
+
+    pub(super) fn is_powershell(&self) -> bool {
+        self.tool == POWERSHELL_TOOL
+    }
+
+    /// Where a shell command starts instead of `cwd`. A path can be relative to it.
+    pub(super) fn chosen_directories(&self) -> impl Iterator<Item = &str> {
+        let paths =
+            DIRECTORY_FIELDS.into_iter().filter_map(|field| self.input.get(field)?.as_str());
+        paths.filter(|path| self.command.is_some() && !path.is_empty())
     }
 
     /// Whether the tool returns before the command has finished.
@@ -133,5 +147,16 @@ impl ToolCall {
     /// repeat ids. The directory is left out, because the command can change it.
     pub(super) fn key(&self) -> String {
         serde_json::json!([self.id, self.tool, self.command, self.input]).to_string()
+    }
+}
+
+#[cfg(test)]
+impl ToolCall {
+    /// A call in `/srv`.
+    pub(super) fn example(tool: &str, input: Value) -> Self {
+        let event = serde_json::json!({
+            "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input,
+        });
+        serde_json::from_value::<ToolEvent>(event).expect("an event").call().expect("a call")
     }
 }

@@ -29,7 +29,7 @@ impl Report {
         };
         // These two drop the comments that the gate printed before the tool.
         if matches!(self.agent, Agent::Gemini | Agent::Qwen) {
-            message::add_to_context(&event.name, &running.comments);
+            message::print_permission(&event.name, &running.comments, false);
         }
         let Some(result) = stated_result(self.agent, &event, &call) else { return Ok(()) };
         on_this_thread(self.send(running.approval_id, result))

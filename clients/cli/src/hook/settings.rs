@@ -1,15 +1,18 @@
-//! Replaces our hooks in the text of a settings file. Everything else stays, including comments
-//! and the order of keys.
+//! Reads and replaces hooks in the text of a settings file. Everything else stays, including
+//! comments and the order of keys.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, slice};
 
 use jsonc_parser::{
     ParseOptions,
     cst::{CstInputValue, CstNode, CstObject, CstRootNode},
 };
 use serde::de::IgnoredAny;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use toml_edit::{ArrayOfTables, DocumentMut, Item, Table};
+
+/// Copilot CLI uses the second.
+const COMMAND_KEYS: [&str; 2] = ["command", "bash"];
 
 #[derive(Clone, Copy)]
 pub(super) enum Format {
@@ -26,7 +29,65 @@ pub(super) struct Entry {
     pub(super) value: Value,
 }
 
+/// One command that an agent runs for an event.
+pub(super) struct Handler {
+    event: String,
+    /// Its own fields, and the `matcher` of its group.
+    fields: Map<String, Value>,
+}
+
+impl Handler {
+    /// The handlers in one element of an event's list, which is a group or a single handler.
+    pub(super) fn all_in(event: &str, element: &Value) -> Vec<Self> {
+        let handlers = element["hooks"].as_array().map_or(slice::from_ref(element), Vec::as_slice);
+        let objects = handlers.iter().filter_map(Value::as_object).cloned();
+        Vec::from_iter(objects.map(|mut fields| {
+            fields.insert("matcher".to_owned(), element["matcher"].clone());
+            Self { event: event.to_owned(), fields }
+        }))
+    }
+
+    /// Empty if it is another kind of hook.
+    pub(super) fn command(&self) -> &str {
+        COMMAND_KEYS.into_iter().find_map(|key| self.fields.get(key)?.as_str()).unwrap_or_default()
+    }
+
+    /// Whether it has the event and every field of `other`.
+    pub(super) fn includes(&self, other: &Self) -> bool {
+        self.event == other.event
+            && other.fields.iter().all(|(key, value)| self.fields.get(key) == Some(value))
+    }
+}
+
 impl Format {
+    /// All hooks in a file. Errors never quote the text.
+    pub(super) fn handlers(self, text: &str) -> Result<Vec<Handler>, String> {
+        let mut handlers = Vec::new();
+        match self {
+            Self::Json { .. } => {
+                let settings = parse_json(text)?.to_serde_value().unwrap_or_default();
+                for (event, list) in settings["hooks"].as_object().into_iter().flatten() {
+                    let elements = list.as_array().into_iter().flatten();
+                    handlers.extend(elements.flat_map(|element| Handler::all_in(event, element)));
+                }
+            }
+            Self::Toml => {
+                let (_, hooks) = parse_toml(text)?;
+                for table in hooks.iter() {
+                    let hook = Value::from_iter(table.iter().map(|(key, item)| {
+                        (
+                            key,
+                            item.as_integer()
+                                .map_or_else(|| Value::from(item.as_str()), Value::from),
+                        )
+                    }));
+                    handlers.extend(Handler::all_in(hook["event"].as_str().unwrap_or(""), &hook));
+                }
+            }
+        }
+        Ok(handlers)
+    }
+
     /// Removes the hooks whose command `is_ours`, and adds `entries`. A blank `text` stands for a
     /// file without settings.
     ///
@@ -47,18 +108,7 @@ impl Format {
     }
 }
 
-fn replace_in_json(
-    text: &str,
-    has_comments: bool,
-    entries: &[Entry],
-    is_ours: &dyn Fn(&str) -> bool,
-) -> Result<String, String> {
-    // No more lenient than the agent, which may ignore a file that it cannot parse.
-    if !has_comments {
-        // The syntax tree of jsonc-parser 0.34.2 accepts comments whatever its options say.
-        serde_json::from_str::<IgnoredAny>(text)
-            .map_err(|error| format!("it is not valid JSON: {error}"))?;
-    }
+fn parse_json(text: &str) -> Result<CstRootNode, String> {
     let options = ParseOptions {
         allow_comments: true,
         allow_loose_object_property_names: false,
@@ -71,7 +121,22 @@ fn replace_in_json(
         allow_non_finite_numbers: false,
         allow_extended_string_escapes: false,
     };
-    let root = CstRootNode::parse(text, &options).map_err(|error| error.to_string())?;
+    CstRootNode::parse(text, &options).map_err(|error| error.to_string())
+}
+
+fn replace_in_json(
+    text: &str,
+    has_comments: bool,
+    entries: &[Entry],
+    is_ours: &dyn Fn(&str) -> bool,
+) -> Result<String, String> {
+    // No more lenient than the agent, which may ignore a file that it cannot parse.
+    if !has_comments {
+        // The syntax tree of jsonc-parser 0.34.2 accepts comments whatever its options say.
+        serde_json::from_str::<IgnoredAny>(text)
+            .map_err(|error| format!("it is not valid JSON: {error}"))?;
+    }
+    let root = parse_json(text)?;
     let settings = root.object_value_or_create().ok_or("it is not a JSON object")?;
     check_unique_keys(&settings)?;
     if entries.is_empty() && settings.get("hooks").is_none() {
@@ -84,7 +149,7 @@ fn replace_in_json(
     check_unique_keys(&hooks)?;
 
     let is_our_handler = |handler: &CstNode| {
-        let command = ["command", "bash"].into_iter().find_map(|key| {
+        let command = COMMAND_KEYS.into_iter().find_map(|key| {
             handler.as_object()?.get(key)?.value()?.as_string_lit()?.decoded_value().ok()
         });
         command.is_some_and(|command| is_ours(&command))
@@ -161,20 +226,26 @@ fn to_cst(value: &Value) -> CstInputValue {
     }
 }
 
+/// The settings without their hooks, and the hooks.
+fn parse_toml(text: &str) -> Result<(DocumentMut, ArrayOfTables), String> {
+    let mut settings = text.parse::<DocumentMut>().map_err(|error| {
+        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+        format!("{} on line {}", error.message(), before.matches('\n').count() + 1)
+    })?;
+    let hooks = match settings.remove("hooks") {
+        None => ArrayOfTables::new(),
+        Some(item) if item.as_array().is_some_and(|list| list.is_empty()) => ArrayOfTables::new(),
+        Some(item) => item.into_array_of_tables().map_err(|_| "`hooks` is not a list of tables")?,
+    };
+    Ok((settings, hooks))
+}
+
 fn replace_in_toml(
     text: &str,
     entries: &[Entry],
     is_ours: &dyn Fn(&str) -> bool,
 ) -> Result<String, String> {
-    let mut settings = text.parse::<DocumentMut>().map_err(|error| {
-        let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-        format!("{} on line {}", error.message(), before.matches('\n').count() + 1)
-    })?;
-    let mut hooks = match settings.remove("hooks") {
-        None => ArrayOfTables::new(),
-        Some(item) if item.as_array().is_some_and(|list| list.is_empty()) => ArrayOfTables::new(),
-        Some(item) => item.into_array_of_tables().map_err(|_| "`hooks` is not a list of tables")?,
-    };
+    let (mut settings, mut hooks) = parse_toml(text)?;
     let count = hooks.len();
     hooks.retain(|hook| !hook.get("command").and_then(Item::as_str).is_some_and(is_ours));
     if entries.is_empty() && hooks.len() == count {

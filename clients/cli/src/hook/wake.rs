@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{Approval, ApprovalState, Decision};
+use approval_client::proto::{Approval, ApprovalState, Decision, GetApprovalRequest};
 use clap::Args;
 use serde::Deserialize;
 use serde_json::json;
@@ -14,7 +14,7 @@ use super::{
     BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, payload, session::Session,
 };
 use crate::{
-    authority::ConnectionArgs,
+    authority::{Authority, ConnectionArgs, expect_approval},
     exit::{CommandFailure, Exit},
     output::{plain, print_stderr},
     runtime::on_this_thread,
@@ -74,10 +74,13 @@ impl Wake {
         // after every turn, and the newest one waits.
         let mut waiter = None;
         loop {
-            let mut messages = Vec::new();
+            let (mut messages, mut problem) = (Vec::new(), None);
             for id in session.pending() {
-                match authority.get(&id).await {
-                    Ok(approval) => {
+                match find(&authority, &id).await {
+                    Ok(None) => {
+                        session.take_pending(&id);
+                    }
+                    Ok(Some(approval)) => {
                         waiter.get_or_insert_with(|| session.become_waiter());
                         if approval.state() != ApprovalState::Pending && session.take_pending(&id) {
                             messages.extend(announcement(self.agent, &approval));
@@ -92,14 +95,15 @@ impl Wake {
                         waiter.get_or_insert_with(|| session.become_waiter());
                         break;
                     }
-                    Err(failure) => {
-                        session.take_pending(&id);
-                        failure.report();
-                    }
+                    // For example, a rejected token. The call stays held, for the next turn.
+                    Err(failure) => problem = Some(failure),
                 }
             }
             if !messages.is_empty() {
                 return Ok(Some(messages.join("\n\n")));
+            }
+            if let Some(failure) = problem {
+                return Err(failure);
             }
             if session.pending().is_empty()
                 || !changes.next().await
@@ -111,9 +115,23 @@ impl Wake {
     }
 }
 
+/// `None` only if the authority says that the approval does not exist.
+async fn find(authority: &Authority, id: &str) -> Result<Option<Approval>, CommandFailure> {
+    let request =
+        GetApprovalRequest { namespace: authority.namespace.clone(), approval_id: id.to_owned() };
+    let response = authority
+        .gate
+        .call(request, async |mut approvals, request| approvals.get_approval(request).await);
+    match response.await {
+        Ok(response) => expect_approval(response.approval).map(Some),
+        Err(error) if error.reason() == "APPROVAL_NOT_FOUND" => Ok(None),
+        Err(error) => Err(CommandFailure::from(error).at(&authority.server)),
+    }
+}
+
 fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
     match approval.state() {
-        ApprovalState::Approved => Some(message::approved(approval)),
+        ApprovalState::Approved => Some(message::repeat(approval)),
         ApprovalState::Denied => {
             let denial = approval.verdicts.iter().find(|v| v.decision() == Decision::Deny);
             // Codex presents the message as the user's own words.

@@ -130,10 +130,33 @@ def test_file_write_is_held_as_use_tool(kind, tmp_path):
 @pytest.mark.parametrize("kind", [Claude, Codex])
 def test_agent_resumes_after_an_approval_without_user_input(kind, tmp_path):
     machine = Machine(kind, tmp_path)
-    machine.install("--wait", "0s")
+    machine.install("--all", "--wait", "0s")
     read = machine.run(machine.agent.shell(COMMAND), proto.DECISION_APPROVE, machine.is_waiting_after_its_turn)
     assert HELD in read and read.count("Repeat this call") == 1
     assert machine.executed() == ["destroy"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
+
+
+@pytest.mark.parametrize("options", [[], ["--skip-agent-prompt"]])
+def test_approval_replaces_claudes_own_prompt_only_on_request(options, tmp_path):
+    machine = Machine(Claude, tmp_path)
+    # With nobody to answer its prompt, Claude Code refuses the call.
+    machine.agent.arguments[2:] = ["--permission-mode", "default"]
+    machine.install("--if", "destroy", "--wait", "2m", *options)
+    machine.run(machine.agent.shell(COMMAND), proto.DECISION_APPROVE)
+    machine.run(machine.agent.shell(f"{SCRIPT} plan"))
+    assert machine.executed() == (["destroy"] if options else [])
+
+
+def test_claudes_powershell_tool_is_held(tmp_path):
+    machine = Machine(Claude, tmp_path)
+    # Claude Code offers the tool only if it finds `pwsh`.
+    pwsh = machine.binary.with_name("pwsh")
+    write(pwsh, "#!/bin/sh\n")
+    pwsh.chmod(0o755)
+    machine.agent.variables["CLAUDE_CODE_USE_POWERSHELL_TOOL"] = "1"
+    machine.install("--wait", "0s", "--resume-within", "0s")
+    assert HELD in machine.run(("PowerShell", {"command": COMMAND}))
+    assert [approval.action for approval in machine.approver.approvals(machine.workspace)] == ["run_command"]
 
 
 def test_codex_resumes_a_call_that_its_model_stopped_waiting_for(tmp_path):
@@ -142,7 +165,7 @@ def test_codex_resumes_a_call_that_its_model_stopped_waiting_for(tmp_path):
     # after 30 seconds.
     machine.agent.arguments += ["--model", "gpt-6.1-sol"]
     script = f'// @exec: {{"yield_time_ms": 5000}}\nawait tools.exec_command({{cmd: "{COMMAND}", login: false}});'
-    machine.install("--wait", "1h")
+    machine.install("--all", "--wait", "1h")
     read = machine.run(("exec", script), proto.DECISION_APPROVE, machine.is_waiting_after_its_turn)
     assert "Script running" in read and read.count("Repeat this call") == 1
     assert machine.executed() == ["destroy"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]
@@ -151,7 +174,7 @@ def test_codex_resumes_a_call_that_its_model_stopped_waiting_for(tmp_path):
 @pytest.mark.parametrize("kind", [Claude, Codex])
 def test_denial_wakes_the_agent(kind, tmp_path):
     machine = Machine(kind, tmp_path)
-    machine.install("--wait", "0s")
+    machine.install("--all", "--wait", "0s")
     read = machine.run(machine.agent.shell(COMMAND), proto.DECISION_DENY, machine.is_waiting_after_its_turn)
     assert read.count("Denied. Do not repeat it") == 1 and (QUOTATION in read) == (kind is Claude)
     assert machine.executed() == []
