@@ -7,6 +7,8 @@ use super::*;
 use crate::tool::{optional_tool, tool};
 
 const POLICY: &str = r#"
+[actions.refund]
+
 [[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true

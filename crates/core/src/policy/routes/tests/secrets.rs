@@ -4,6 +4,8 @@ use super::*;
 use crate::policy::routes::without_hidden_values;
 
 const POLICY: &str = r#"
+[actions.write]
+
 [backends.vault]
 secret_fields = ["secret_id"]
 
