@@ -10,8 +10,7 @@ use approval_api::names::Action;
 use super::{
     Group, RefusalRule,
     group::{READS, is_name},
-    held::check_is_harmless,
-    path_template::{ID, example_path},
+    path_template::{ID, check_is_harmless, example_path},
 };
 use crate::policy::{
     Policy, Role, Selector,

@@ -7,7 +7,7 @@ use super::{
     Advice, Count, Group, Outcome,
     advice::{literal_template, route_table},
     group::TOOL_CALL,
-    path_template::example_path,
+    path_template::{check_is_harmless, example_path},
 };
 use crate::{
     approval::Operation,
@@ -18,10 +18,6 @@ use crate::{
         title::RequestLine,
     },
 };
-
-/// Words of paths on which the body chooses the operation.
-const DISPATCHER_WORDS: &str = "graphql gql rpc jsonrpc xmlrpc mcp batch bulk sql exec execute \
-                                eval command";
 
 /// Query fields that choose the operation, as in AWS and MediaWiki.
 const DISPATCHER_FIELDS: &str = "action op cmd command";
@@ -113,21 +109,6 @@ impl<'a> Offers<'a> {
         }
         self.routes = extended;
         Ok(request)
-    }
-}
-
-/// Whether an `allow` route for a path's template can be suggested, or why not.
-pub(super) fn check_is_harmless(method: &str, target: &str) -> Result<(), &'static str> {
-    let words = words::split(target);
-    if method == "DELETE" || words::is_destructive(&words) {
-        Err("It sounds destructive.")
-    } else if target == "/" || words.iter().any(|word| words::is_in(DISPATCHER_WORDS, word)) {
-        Err("This path may carry any operation.")
-    } else if target.ends_with('}') || target.contains('%') {
-        // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
-        Err("A route with this field could also match other operations.")
-    } else {
-        Ok(())
     }
 }
 

@@ -21,6 +21,10 @@ const MAX_WORD_BYTES: usize = 20;
 /// Maximum number of consecutive letters. Longer runs are rarely words, and can be tokens.
 const MAX_LETTERS: usize = 13;
 
+/// Words of paths on which the body chooses the operation.
+const DISPATCHER_WORDS: &str = "graphql gql rpc jsonrpc xmlrpc mcp batch bulk sql exec execute \
+                                eval command";
+
 impl Routes {
     /// The path with [`ID`] for each segment that no route names, unless it is a short lower-case
     /// word. It keeps what decides the route: an encoded slash as `{id}%2F{id}`, other escapes as
@@ -81,6 +85,21 @@ fn is_short_word(segment: &str) -> bool {
     };
     matches!(segment.as_bytes(), [b'v', b'0'..=b'9'] | [b'v', b'0'..=b'9', b'0'..=b'9'])
         || segment.len() <= MAX_WORD_BYTES && segment.split(['-', '_']).all(is_letters)
+}
+
+/// Whether an `allow` route for a path's template can be suggested, or why not.
+pub(super) fn check_is_harmless(method: &str, target: &str) -> Result<(), &'static str> {
+    let words = words::split(target);
+    if method == "DELETE" || words::is_destructive(&words) {
+        Err("It sounds destructive.")
+    } else if target == "/" || words.iter().any(|word| words::is_in(DISPATCHER_WORDS, word)) {
+        Err("This path may carry any operation.")
+    } else if target.ends_with('}') || target.contains('%') {
+        // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
+        Err("A route with this field could also match other operations.")
+    } else {
+        Ok(())
+    }
 }
 
 /// A path that has this template.
