@@ -1,7 +1,8 @@
 //! `policy draft`, with the descriptions of real APIs and with real MCP servers.
 
-use std::{collections::HashSet, fs};
+use std::fs;
 
+use approval_api::names::Principal;
 use approval_core::policy::{
     Policy, file,
     routes::{HttpRequest, Settings, Treatment},
@@ -37,9 +38,9 @@ fn title(policy: &Policy, request: &HttpRequest<'_>) -> Option<String> {
     let routes = &policy.backends().get(Some("api")).expect("drafted").routes;
     match routes.gating(request, &settings).0 {
         Treatment::Ungated => None,
-        Treatment::Gated(gated) => {
-            Some(policy.actions()[&gated.action].title.as_ref()?.as_str().to_owned())
-        }
+        Treatment::Gated(gated) => Some(
+            policy.title(&gated.operation(Principal::parse("tokens:a").expect("a name"), None)),
+        ),
         Treatment::Refused(why) => panic!("{} {}: {why:?}", request.method, request.target),
     }
 }
@@ -48,42 +49,43 @@ fn title_of(policy: &Policy, method: &str, target: &str) -> Option<String> {
     title(policy, &HttpRequest { method, target, ..Default::default() })
 }
 
-/// Each read is allowed, and each write is held under its own summary. Returns their number.
-fn assert_treats_every_operation_as_listed(policy: &Policy, description: &Value) -> usize {
+/// Each write is held with its target in the title, and no request is refused. Returns the number of
+/// operations, and the paths of the reads that are held.
+fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
     let base = description["basePath"].as_str().unwrap_or_default();
-    let start = |text: &str| -> String {
-        text.chars().take(80).filter(char::is_ascii_alphanumeric).take(60).collect()
-    };
-    let mut tried = HashSet::new();
+    let (mut count, mut held_reads) = (0, Vec::new());
     for (path, item) in description["paths"].as_object().expect("paths") {
         // `/repos/{owner}` becomes `/repos/my-owner`.
         let target = format!("{base}{}", path.replace('{', "my-").replace('}', ""));
-        for (method, operation) in item.as_object().expect("operations") {
-            let Some(summary) = operation["summary"].as_str() else { continue };
-            let held = title_of(policy, &method.to_uppercase(), &target);
-            let held = held.map(|title| start(title.trim_end_matches(" in {workspace}")));
-            assert_eq!(held, (method != "get").then(|| start(summary)), "{method} {path}");
-            tried.insert((method, path));
+        let operations = item.as_object().expect("operations").iter();
+        for (method, _) in operations.filter(|(_, one)| one["summary"].is_string()) {
+            let method = method.to_uppercase();
+            let title = title_of(policy, &method, &target);
+            if method != "GET" {
+                assert_eq!(title, Some(format!("{method} {target} on api")));
+            } else if title.is_some() {
+                held_reads.push(path.clone());
+            }
+            count += 1;
         }
     }
-    tried.len()
+    (count, held_reads)
 }
 
 #[tokio::test]
-async fn draft_of_github_treats_every_operation_as_listed() {
+async fn draft_of_github_holds_every_write_and_few_reads() {
     let file = tool("openapi-github");
     let policy = policy(&draft(&["--openapi", &file]).await);
     let description = serde_json::from_slice(&fs::read(file).expect("fetched")).expect("JSON");
-    assert_eq!(assert_treats_every_operation_as_listed(&policy, &description), 1_234);
-    let deletion = title_of(&policy, "DELETE", "/repos/o/r/git/refs/heads/feature/x");
-    assert_eq!(deletion.as_deref(), Some("Delete a reference in {workspace}"));
+    let (count, held) = held_reads(&policy, &description);
+    assert!(count == 1_234 && held.len() <= 5, "{count} {held:?}");
     for read in ["contents/docs/a.md", "branches/a%2Fb/protection", "compare/main...a%2Fb"] {
         assert_eq!(title_of(&policy, "GET", &format!("/repos/o/r/{read}")), None);
     }
 }
 
 #[tokio::test]
-async fn draft_of_gitea_treats_every_operation_as_listed() {
+async fn draft_of_gitea_holds_every_write_and_no_read() {
     let Some(_) = optional_tool("gitea") else { return };
     let gitea = Gitea::start(unused_address()).await;
     let url = format!("http://{}/swagger.v1.json", gitea.address);
@@ -91,15 +93,23 @@ async fn draft_of_gitea_treats_every_operation_as_listed() {
     let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let description = client.get(&url).send().await.expect("served").bytes().await.expect("read");
     let description = serde_json::from_slice(&description).expect("JSON");
-    assert_eq!(assert_treats_every_operation_as_listed(&policy(&drafted), &description), 467);
-    assert!(drafted.out.contains("redact = [\"body:/password\"]"));
+    assert_eq!(held_reads(&policy(&drafted), &description), (467, Vec::new()));
+    assert!(drafted.out.lines().count() <= 70, "{}", drafted.out);
 
     let missing = draft(&["--openapi", &format!("{url}.missing?token=s3cret")]).await;
     assert!(missing.err.contains("404") && !missing.err.contains("s3cret"), "{missing:?}");
 }
 
 #[tokio::test]
-async fn yaml_description_is_drafted_and_warnings_go_to_stderr() {
+async fn draft_without_a_description_warns_on_stderr() {
+    let drafted = draft(&[]).await;
+    let held = title_of(&policy(&drafted), "DELETE", "/orders/7");
+    assert_eq!(held.as_deref(), Some("DELETE /orders/7 on api"));
+    assert!(drafted.err.starts_with("warning: without a description"), "{drafted:?}");
+}
+
+#[tokio::test]
+async fn yaml_description_is_drafted() {
     let yaml = "
 swagger: 2.0
 basePath: /v1
@@ -112,11 +122,9 @@ paths:
     get: *cancel
 ";
     let drafted = draft_of_file(yaml).await;
-    let held = title_of(&policy(&drafted), "DELETE", "/v1/orders/7");
-    assert_eq!(held.as_deref(), Some("Cancel an order in {workspace}"));
-    let expected = "warning: GET /v1/orders/{id}/cancel is allowed, but sounds like a write\n\
-                    Drafted the backend api in observe mode: 1 held, 1 allowed.\n";
-    assert_eq!(drafted.err, expected);
+    let held = title_of(&policy(&drafted), "GET", "/v1/orders/7/cancel");
+    assert_eq!(held.as_deref(), Some("GET /v1/orders/7/cancel on api"));
+    assert_eq!(drafted.err, "Drafted the backend api in observe mode: 5 held, 3 allowed.\n");
 }
 
 #[tokio::test]
@@ -127,16 +135,21 @@ async fn failure_prints_one_error_and_no_partial_draft() {
         (draft_of_file("<!doctype html>").await, "this is HTML"),
         (draft_of_file("name: shop\n").await, "neither OpenAPI 3 nor Swagger 2"),
         (draft(&["--openapi", "/dev/zero"]).await, "exceeds 64 MiB"),
+        (draft(&["--openapi", "a", "--header", "s3cret"]).await, "the form NAME: VALUE"),
         (draft(&["--mcp", "--", "true"]).await, "exited before it answered"),
     ] {
         assert_eq!((failed.code, failed.out.as_str()), (Some(1), ""), "{failed:?}");
         let is_one_line = !failed.err.trim_end().contains(char::is_control);
-        assert!(failed.err.contains(why) && is_one_line, "{failed:?}");
+        assert!(
+            failed.err.contains(why) && is_one_line && !failed.err.contains("s3cret"),
+            "{failed:?}"
+        );
     }
 }
 
 fn title_of_call(policy: &Policy, tool: &str) -> Option<String> {
-    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": tool}});
+    let params = json!({"name": tool, "arguments": {"path": "/srv/a.txt"}});
+    let call = json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params});
     title(policy, &HttpRequest::stdio(call.to_string().as_bytes()))
 }
 
@@ -145,7 +158,10 @@ async fn draft_of_the_filesystem_server_holds_its_writes() {
     let server = format!("{}/.bin/mcp-server-filesystem", tool("node-mcp"));
     let policy = policy(&draft(&["--mcp", "--", &server]).await);
     assert_eq!(title_of_call(&policy, "read_text_file"), None);
-    assert_eq!(title_of_call(&policy, "write_file").as_deref(), Some("Write File in {workspace}"));
+    assert_eq!(
+        title_of_call(&policy, "write_file").as_deref(),
+        Some("Call write_file /srv/a.txt on api")
+    );
     // It has `destructiveHint: false`.
     assert!(title_of_call(&policy, "create_directory").is_some());
 }

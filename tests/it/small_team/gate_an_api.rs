@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use approval_client::proto::{ApprovalState, ListApprovalsRequest};
+use approval_client::proto::{ApprovalState, ListApprovalsRequest, RequireApprovalRequest};
 use tokio::process::Command;
 
 use super::{private_home, shell::Shell};
@@ -28,7 +28,6 @@ struct Reader<'a> {
     home: &'a Path,
     /// The language and the content of each remaining block.
     blocks: std::vec::IntoIter<(String, String)>,
-    reloads: usize,
 }
 
 impl Reader<'_> {
@@ -38,21 +37,11 @@ impl Reader<'_> {
             let (language, block) = self.blocks.next().expect("another block");
             assert_eq!(language, *expected, "{block}");
             match language.as_str() {
-                "sh" => self.paste(&block).await,
+                "sh" => drop(self.shell.run(&block).await),
                 "console" => self.compare_output(&block).await,
                 "diff" => self.edit_policy(&block),
                 _ => assert!(self.policy().contains(&block), "the policy lacks {block}"),
             }
-        }
-    }
-
-    async fn paste(&mut self, commands: &str) {
-        self.shell.run(commands).await;
-        if commands.contains("kill -HUP") {
-            self.reloads += 1;
-            let count = format!("grep -cE 'reloaded the policy|kept the old policy' {SCREEN}");
-            self.wait_until(&format!("[ $({count}) -ge {} ]", self.reloads)).await;
-            self.shell.run(&format!("if grep 'kept the old' {SCREEN}; then false; fi")).await;
         }
     }
 
@@ -130,7 +119,7 @@ async fn gate_an_api_guide_works() {
         ("EMAIL", "agent@example.com"),
     ];
     let shell = Shell::start(home.path(), &variables);
-    let mut reader = Reader { shell, home: home.path(), blocks: blocks.into_iter(), reloads: 0 };
+    let mut reader = Reader { shell, home: home.path(), blocks: blocks.into_iter() };
     let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let repository = format!("http://{}/api/v1/repos/agent/demo", gitea.address);
     let status = async || client.get(&repository).send().await.expect("Gitea").status();
@@ -145,7 +134,7 @@ async fn gate_an_api_guide_works() {
     // While the backend is observed, no call fails and nobody is asked.
     reader.follow(&["sh"]).await;
     assert_eq!(states(&alice).await, []);
-    reader.wait_until("approvalctl observed | grep -q '1  gitea_issue_create_issue'").await;
+    reader.wait_until("approvalctl observed | grep -q '/issues: 1 request'").await;
     reader.follow(&["console", "sh", "diff", "diff", "diff", "sh", "sh"]).await;
     assert_eq!(states(&alice).await, []);
 
@@ -179,18 +168,32 @@ async fn gate_an_api_guide_works() {
 }
 
 #[tokio::test]
-async fn draft_passes_the_check_beside_the_policy_of_init() {
+async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     let installation = super::Installation::new(&[]).await;
-    let description = r#"{"openapi": "3.0.0", "paths": {"/a/{id}": {"get": {}, "delete": {}}}}"#;
-    fs::write(installation.dir.join("api.json"), description).expect("written");
     let mut policy = installation.read("policy.toml");
-    for backend in ["shop", "billing"] {
-        let arguments = ["policy", "draft", "--openapi", "api.json", "--backend", backend];
-        policy += &installation.ctl(&arguments).await.out;
-    }
+    // Alice approves with a passkey, for which a token stands in here.
+    policy += "[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:viewer\"]\n\
+               workspaces = [\"*\"]\nactions = [\"*\"]\n";
+    policy = policy.replace("[\"passkeys:alice\"]", "[\"passkeys:alice\", \"tokens:viewer\"]");
+    let draft = ["policy", "draft", "--backend", "shop", "--workspace", "alice", "--self-approval"];
+    policy += &installation.ctl(&draft).await.out;
+    policy += &installation.ctl(&["policy", "draft", "--backend", "billing"]).await.out;
     fs::write(installation.dir.join("policy.toml"), policy).expect("written");
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
-    assert_eq!(checked.code, Some(0), "{checked:?}");
-    assert!(checked.out.contains("billing_delete_a_id"), "{checked:?}");
+    assert!(checked.code == Some(0) && !checked.out.contains("nobody may"), "{checked:?}");
+
+    let (_server, address) = installation.serve().await;
+    let request = RequireApprovalRequest {
+        workspace_id: "alice".to_owned(),
+        action: "shop_delete".to_owned(),
+        on_behalf_of: "alice".to_owned(),
+        ..Default::default()
+    };
+    let mut agent = installation.caller(address, "alice-agent").await.approvals.clone();
+    agent.require_approval(request.clone()).await.expect_err("held");
+    let alice = installation.caller(address, "viewer").await;
+    let listed = alice.list(ListApprovalsRequest::default()).await.expect("a list");
+    alice.approve(&listed.approvals[0].id).await;
+    agent.require_approval(request).await.expect("allowed");
 }

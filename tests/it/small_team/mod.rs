@@ -21,6 +21,7 @@ mod gate_an_api;
 mod guide;
 mod init;
 mod private_database;
+mod sessions;
 mod shell;
 
 const URL: &str = "https://approvals.example.com";

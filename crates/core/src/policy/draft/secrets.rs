@@ -9,6 +9,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use super::words::{is_in, split};
+use crate::policy::routes::is_secret_name;
 
 /// Words that make a token a position in a list, or a request's id.
 const PAGING_WORDS: &str = "page paging pagination next previous prev continuation continue cursor \
@@ -85,7 +86,8 @@ impl<'a> SecretFinder<'a> {
         let is_plain = name.len() <= MAX_NAME_BYTES
             && name.starts_with(|c: char| c.is_ascii_alphabetic())
             && name.chars().all(|c| c.is_ascii_alphanumeric() || "_-.".contains(c));
-        if is_plain && (is_password || is_string && has_secret_name) {
+        // The gate hides some names by itself.
+        if is_plain && !is_secret_name(name) && (is_password || is_string && has_secret_name) {
             self.names.insert(name.to_owned());
         }
     }
@@ -108,5 +110,8 @@ pub(super) fn target<'a>(root: &'a Value, reference: &str) -> Option<&'a Value> 
 
 /// Whether a name has any word that suggests a secret. It errs towards yes.
 pub(super) fn may_be_secret(name: &str) -> bool {
-    split(name).iter().any(|word| SECRET_WORDS.split(' ').any(|secret| word.ends_with(secret)))
+    is_secret_name(name)
+        || split(name)
+            .iter()
+            .any(|word| SECRET_WORDS.split(' ').any(|secret| word.ends_with(secret)))
 }

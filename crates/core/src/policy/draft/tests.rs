@@ -281,6 +281,7 @@ fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
     let properties = json!({
         "pin": {"allOf": [{"format": "password"}]},
         "hooks": {"items": {"properties": {"webhookSecret": {"type": ["string", "null"]}}}},
+        "client_secret": string,
         "has_secret": {"type": "boolean"},
         "authorized_keys": {"type": "string", "writeOnly": true},
         "nextPageToken": string,

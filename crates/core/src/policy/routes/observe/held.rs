@@ -116,6 +116,6 @@ impl Routes {
     fn allows(&self, method: &str, target: &str) -> bool {
         let (request, settings) =
             (HttpRequest { method, target, ..HttpRequest::default() }, Settings::default());
-        self.parse(&request, &settings).route().is_ok_and(|route| route.gate.is_none())
+        self.parse(&request, &settings).route().is_ok_and(|route| !route.is_guarded())
     }
 }

@@ -10,7 +10,8 @@ fn drafted() -> String {
     let options = Options { backend, workspace: None, self_approval: false };
     without_description(&options).expect("a draft").text
         + "[[backends.git.routes]]\nrequest = \"POST /keys/{id}/sign\"\naction = \"git_post\"\n\
-           workspace_id = \"git\"\n"
+           workspace_id = \"git\"\n\
+           [[backends.git.routes]]\nrequest = \"DELETE /audit/log\"\nrefuse = \"never\"\n"
 }
 
 /// The offered routes, without their comment signs.
@@ -51,6 +52,13 @@ fn no_route_is_offered_that_may_allow_a_dangerous_request() {
         let report = report(&policy, &policy, &[line]);
         assert_eq!((report.held.len(), offered(&report)), (1, String::new()), "{line}");
     }
+}
+
+#[test]
+fn no_route_is_offered_on_a_path_that_the_policy_has_since_refused() {
+    let before = policy(&drafted().replace("/audit/log", "/other"));
+    let report = report(&policy(&drafted()), &before, &["POST /audit/log"]);
+    assert_eq!(report.held[0].2, Advice::text("The policy names it."));
 }
 
 #[test]
