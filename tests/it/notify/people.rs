@@ -14,7 +14,7 @@ use crate::{
     cli::dev::Dev,
     database::Database,
     documents::read,
-    harness::{id, request},
+    harness::{id, request, request_with},
     server::{ServerBuilder, policy_text},
     snapshot::assert_snapshot,
 };
@@ -83,6 +83,28 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
         let message = chat.next().await.json();
         let text = message["text"].as_str().expect("a text");
         assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `tokens:alice`"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
+    let (database, mut chat) = (Database::new().await, Receiver::new().await);
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let policy = policy_text() + "\n[actions.write]\ntitle = \"{request} on {workspace}\"\n";
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
+    let server = server.spawn().await;
+    until_followed(&database, "chat").await;
+    let context = json!({"request": {"method": "DELETE", "path": "/a", "query": "pin=s3cret"}});
+    let backend = server.caller("backend").await;
+    let held = backend.ask(request_with("w1", "write", context)).await.expect("held");
+    let requested = chat.next().await.json().to_string();
+    let denied = server.caller("alice").await.deny(&id(&held)).await;
+    assert_eq!(denied.title, "DELETE /a?pin=s3cret on w1");
+    for message in [requested, chat.next().await.json().to_string()] {
+        assert!(
+            message.contains("DELETE /a?pin on w1") && !message.contains("s3cret"),
+            "{message}"
+        );
     }
 }
 

@@ -1,6 +1,6 @@
 //! The counts of requests, and what `observed` makes of them.
 
-use approval_client::proto::GetTrafficRequest;
+use approval_client::proto::{GetTrafficRequest, ListApprovalsRequest};
 use jiff::SignedDuration;
 use tonic::Code;
 
@@ -52,6 +52,23 @@ async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
     assert_eq!(json["backends"][0]["refusals"][2]["queryNames"][0], "token", "{json}");
     assert_eq!(viewer.runs(&["observed", "--backend", "shpo"]).await.code, Some(1));
+}
+
+#[tokio::test]
+async fn route_is_offered_for_a_held_request_until_it_is_denied() {
+    let fallback = "[[backends.shop.routes]]\nrequest = \"PATCH /{rest...}\"\n\
+                    action = \"secret_write\"\nworkspace_id = \"w1\"\n";
+    let (_database, server, proxy) = start(&(enforcing() + fallback)).await;
+    assert_eq!(check(&proxy, "PATCH /Pr1/merge").await, "pending_approval");
+    let viewer = Person::of("viewer", server.address);
+    let offer = "# request = \"PATCH /{id1}/merge\"\n# allow = true\n";
+    assert!(viewer.runs(&["observed"]).await.out.contains(offer));
+
+    let alice = server.caller("alice").await;
+    let held = alice.list(ListApprovalsRequest::default()).await.expect("a list").approvals;
+    alice.deny(&held[0].id).await;
+    let printed = viewer.runs(&["observed"]).await.out;
+    assert!(printed.contains("was denied") && !printed.contains(offer), "{printed}");
 }
 
 #[tokio::test]

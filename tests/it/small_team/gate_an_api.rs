@@ -11,7 +11,7 @@ use crate::{
     database::installation,
     documents::read,
     gitea::Gitea,
-    harness::Caller,
+    harness::{Caller, id, request},
     port::unused_address,
     tool::{optional_tool, tool},
 };
@@ -184,16 +184,12 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     assert!(checked.code == Some(0) && !checked.out.contains("nobody may"), "{checked:?}");
 
     let (_server, address) = installation.serve().await;
-    let request = RequireApprovalRequest {
-        workspace_id: "alice".to_owned(),
-        action: "shop_delete".to_owned(),
+    let deletion = RequireApprovalRequest {
         on_behalf_of: "alice".to_owned(),
-        ..Default::default()
+        ..request("alice", "shop_delete")
     };
-    let mut agent = installation.caller(address, "alice-agent").await.approvals.clone();
-    agent.require_approval(request.clone()).await.expect_err("held");
-    let alice = installation.caller(address, "viewer").await;
-    let listed = alice.list(ListApprovalsRequest::default()).await.expect("a list");
-    alice.approve(&listed.approvals[0].id).await;
-    agent.require_approval(request).await.expect("allowed");
+    let agent = installation.caller(address, "alice-agent").await;
+    let held = agent.ask(deletion).await.expect("held");
+    let approved = installation.caller(address, "viewer").await.approve(&id(&held)).await;
+    assert_eq!(approved.state(), ApprovalState::Approved);
 }
