@@ -138,7 +138,7 @@ impl Decided {
     fn into_check_response(self) -> CheckResponse {
         let Reply { format, removed, has_key } = self.reply;
         match self.outcome {
-            Ok(pass) => pass.response(removed),
+            Ok(pass) => pass.response(removed, &format),
             Err(rejection) if has_key => rejection.of_possible_retry().response(&format),
             Err(rejection) => rejection.response(&format),
         }
@@ -248,14 +248,20 @@ impl AuthorizationService {
             true => backend.decide_by_headers(&request, &settings),
             false => Some(backend.decide(&request, &settings)),
         };
-        let Some(Decision { treatment, client, is_waived, may_upgrade, group }) = decision else {
+        let Some(Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }) =
+            decision
+        else {
             let reply = Reply { format: self.format(&request), removed, has_key };
             return Ok((Step::Respond(Err(Rejection::needs_body())), reply, None));
         };
         let mut counted = CheckedRequest::new(backend, group, &request);
         let named = extensions.consumes.named().or(client.as_ref().and_then(|client| client.shown));
         let consumes = Consumes::new(named, extensions.consumes.may_consume());
-        let format = client.map_or_else(|| self.format(&request), ResponseFormat::JsonRpc);
+        let format = match client {
+            Some(client) => ResponseFormat::JsonRpc(client),
+            None if is_graphql && !request.is_grpc() => ResponseFormat::Graphql,
+            None => self.format(&request),
+        };
         // An approval that the check names must not stay unused, because it could permit the same
         // operation later.
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));

@@ -188,6 +188,7 @@ fn request(group: &RequestGroup) -> String {
     match (method.as_str(), target.as_str()) {
         ("tools/call", "") => format!("tool {route}"),
         ("tools/call", _) => format!("tool {target}"),
+        ("graphql", field) if !field.is_empty() => field.to_owned(),
         (_, "") if !route.is_empty() => route.clone(),
         _ => format!("{method}{}", after(" ", target)),
     }

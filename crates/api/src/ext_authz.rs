@@ -24,6 +24,8 @@ pub const MAX_WARNING_CHARS: usize = 600;
 pub enum Flag {
     /// No other request can pass on the approval that this check has consumed.
     Exclusive,
+    /// The approved request is a GraphQL operation, so its result is in the response's body.
+    Graphql,
     /// The request is pending, and its route lets it wait for the decision.
     MayWait,
     /// The check had only the headers, and the decision needs the body.
@@ -38,6 +40,7 @@ impl Flag {
     fn field(self) -> &'static str {
         match self {
             Self::Exclusive => "exclusive",
+            Self::Graphql => "graphql",
             Self::MayWait => "may_wait",
             Self::NeedsBody => "needs_body",
             Self::OutcomeUnknown => "outcome_unknown",

@@ -1,5 +1,5 @@
-//! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, or JSON-RPC
-//! for a tool call.
+//! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, GraphQL, or
+//! JSON-RPC for a tool call.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -63,6 +63,8 @@ pub(super) enum ResponseFormat {
     Http(PendingStatus),
     /// A gRPC status with details, and this content type.
     Grpc(String),
+    /// A GraphQL error.
+    Graphql,
     /// The result of a tool call.
     JsonRpc(ClientRequest),
 }
@@ -167,7 +169,11 @@ pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
 
 impl Pass {
     /// Lets a request pass without some of its headers.
-    pub(super) fn response(self, mut removed: Vec<String>) -> CheckResponse {
+    pub(super) fn response(
+        self,
+        mut removed: Vec<String>,
+        format: &ResponseFormat,
+    ) -> CheckResponse {
         let (mut headers, mut fields) = (Vec::new(), BTreeMap::new());
         if let Some(approval) = self.approval {
             // Ours replaces it. Envoy removes headers after it has set others.
@@ -175,6 +181,7 @@ impl Pass {
             headers.push(header(APPROVAL_ID_HEADER, &approval.id));
             fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
             fields.extend(self.is_exclusive.then(|| Flag::Exclusive.entry()));
+            fields.extend(matches!(format, ResponseFormat::Graphql).then(|| Flag::Graphql.entry()));
         }
         if self.may_upgrade {
             removed.retain(|name| name != UPGRADE_HEADER);
@@ -348,6 +355,16 @@ impl Rejection {
             }
             ResponseFormat::Grpc(content_type) => {
                 (200, self.grpc_headers(content_type), String::new())
+            }
+            // With another status, Apollo Client reports only that status.
+            ResponseFormat::Graphql => {
+                let mut extensions = json!({ "code": label.to_ascii_uppercase() });
+                if let Some(approval) = &self.approval {
+                    extensions["approval_id"] = approval.id.as_str().into();
+                }
+                let error = json!({ "message": self.http_message(), "extensions": extensions });
+                let headers = vec![json, header("cache-control", "no-store")];
+                (200, headers, json!({ "errors": [error] }).to_string())
             }
             ResponseFormat::JsonRpc(client) => {
                 let result =

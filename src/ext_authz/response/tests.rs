@@ -5,7 +5,8 @@ fn a_request_that_passes_loses_the_headers_that_could_change_it() {
     let headers = ["x-team", "x-envoy-retry-on", "x-approval-id"];
     let headers = headers.map(|name| (name, "x"));
     for (approval, forged) in [(None, &["x-approval-id"][..]), (Some(Box::default()), &[])] {
-        let response = Pass { approval, ..Pass::default() }.response(removed(&headers));
+        let response = Pass { approval, ..Pass::default() }
+            .response(removed(&headers), &ResponseFormat::Graphql);
         let Some(HttpResponse::OkResponse(changes)) = response.http_response else {
             panic!("it passes");
         };
@@ -27,6 +28,7 @@ fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
     };
     let http = denied(ResponseFormat::Http(PendingStatus(202)));
     assert_eq!(http, (Some(202), "application/json".to_owned()));
+    assert_eq!(denied(ResponseFormat::Graphql), (Some(200), "application/json".to_owned()));
     let web = "application/grpc-web+proto".to_owned();
     assert_eq!(denied(ResponseFormat::Grpc(web.clone())), (Some(200), web));
 }

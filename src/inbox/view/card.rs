@@ -193,7 +193,7 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
         (limit == Some(BudgetLimit::Blocked)).then(|| "Refused before".to_owned()),
-        Unshown::of(context).map(|unshown| unshown.flag().to_owned()),
+        Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),
     ];
     flags.into_iter().flatten().collect()
 }

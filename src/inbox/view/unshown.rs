@@ -1,7 +1,7 @@
 //! The parts of a proxied request that an approval covers, but that approvers cannot read.
 
 use approval_api::digest::Context;
-use approval_core::policy::routes::{REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE};
+use approval_core::policy::routes::{GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE};
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -10,13 +10,16 @@ pub(in crate::inbox) enum Unshown {
     Body,
     GrpcMessage,
     GrpcFields,
+    GraphqlDocument,
+    /// Only the server knows the defaults of arguments that were not sent.
+    GraphqlDefaults,
 }
 
 impl Unshown {
     pub(in crate::inbox) fn of(context: &Context) -> Option<Self> {
         // A list has up to 1,000 contexts, and most need not be parsed.
         let text = context.as_str();
-        if !text.contains("_sha256") && !text.contains(UNKNOWN_FIELD) {
+        if !["_sha256", UNKNOWN_FIELD, GRAPHQL_FIELD].iter().any(|name| text.contains(name)) {
             return None;
         }
         let context: Value = serde_json::from_str(text).ok()?;
@@ -26,15 +29,17 @@ impl Unshown {
             Some(unknown) if unknown[0] == UNKNOWN_MESSAGE => Some(Self::GrpcMessage),
             _ if has_hash => Some(Self::Body),
             Some(_) => Some(Self::GrpcFields),
-            None => None,
+            None if request.get("graphql_sha256").is_some() => Some(Self::GraphqlDocument),
+            None => request.get(GRAPHQL_FIELD).map(|_| Self::GraphqlDefaults),
         }
     }
 
     /// The badge in lists.
-    pub(in crate::inbox) fn flag(&self) -> &'static str {
+    pub(in crate::inbox) fn flag(&self) -> Option<&'static str> {
         match self {
-            Self::Body | Self::GrpcMessage => "Body not shown",
-            Self::GrpcFields => "Unknown fields",
+            Self::Body | Self::GrpcMessage | Self::GraphqlDocument => Some("Body not shown"),
+            Self::GrpcFields => Some("Unknown fields"),
+            Self::GraphqlDefaults => None,
         }
     }
 
@@ -48,6 +53,13 @@ impl Unshown {
             Self::GrpcFields => {
                 "Part of the gRPC message cannot be shown, because it is not in the descriptors. \
                  The backend may still act on it."
+            }
+            Self::GraphqlDocument => {
+                "The GraphQL document is too large, so only its hash is shown. It can have further \
+                 fields with arguments. The schema's defaults are not shown either."
+            }
+            Self::GraphqlDefaults => {
+                "The schema's defaults are not shown. They apply to arguments that were not sent."
             }
         }
     }
@@ -68,6 +80,8 @@ mod tests {
                 r#"{"body_sha256":"ab","not_in_descriptors":["the message"]}"#,
                 Some(Unshown::GrpcMessage),
             ),
+            (r#"{"graphql":"{}"}"#, Some(Unshown::GraphqlDefaults)),
+            (r#"{"graphql_sha256":"ab"}"#, Some(Unshown::GraphqlDocument)),
             (r#"{"body":"body_sha256"}"#, None),
         ] {
             let context = format!(r#"{{"image_sha256":"ab","request":{request}}}"#);

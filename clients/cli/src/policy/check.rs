@@ -181,6 +181,12 @@ fn requests(routes: &Routes) -> String {
             tool.refuse.as_ref(),
         ));
     }
+    if let Some(graphql) = &routes.graphql {
+        for rule in &graphql.rules {
+            let request = format!("{}: {}", graphql.endpoint, rule.tool);
+            table.row(request_row(request, rule.gate.as_ref(), rule.refuse.as_ref()));
+        }
+    }
     for path in &routes.mcp_paths {
         let empty = EMPTY_CELL;
         table.row(

@@ -67,6 +67,7 @@ pub(super) enum Checked {
         changes: OkHttpResponse,
         approval: ConsumedApproval,
         is_exclusive: bool,
+        is_graphql: bool,
     },
     /// The request may wait for the decision about this approval.
     Pending(Uuid),
@@ -183,12 +184,13 @@ impl Checker {
 const INVALID_ANSWER: &str = "the authority gave no valid answer";
 
 fn read(response: CheckResponse) -> Checked {
-    let [may_upgrade, is_exclusive, may_wait] =
-        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait].map(|flag| flag.is_set(&response));
+    let [may_upgrade, is_exclusive, may_wait, is_graphql] =
+        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait, Flag::Graphql]
+            .map(|flag| flag.is_set(&response));
     match Decision::from(response) {
         Decision::Pass(changes, None) => Checked::Allowed { changes, may_upgrade },
         Decision::Pass(changes, Some(approval)) => {
-            Checked::Approved { changes, approval, is_exclusive }
+            Checked::Approved { changes, approval, is_exclusive, is_graphql }
         }
         Decision::Reject(denied) => match approval_id(&denied.headers) {
             Some(approval) if may_wait => Checked::Pending(approval),

@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::{escape::Sentence, ext_authz::RejectionKind};
 use approval_core::approval::gate::Consumes;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode, header::ACCEPT_ENCODING};
 use http_body_util::{Either, Full};
 use hyper::{body::Incoming, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
@@ -20,6 +20,7 @@ use uuid::Uuid;
 use super::{
     check::{Checked, Checker},
     client::{Busy, Client},
+    graphql::Answer,
     grpc,
     record::{self, METRICS, Record},
     rejection::Rejection,
@@ -149,10 +150,11 @@ impl Gateway {
                 exchange.request.apply(changes, may_upgrade);
                 Step::Forward(exchange)
             }
-            Checked::Approved { changes, approval, is_exclusive } => {
+            Checked::Approved { changes, approval, is_exclusive, is_graphql } => {
                 exchange.request.apply(changes, false);
                 // Boxed, so that other requests need no memory for it.
-                return Box::pin(self.execute(*exchange, approval, is_exclusive, next)).await;
+                return Box::pin(self.execute(*exchange, approval, is_exclusive, is_graphql, next))
+                    .await;
             }
             Checked::Pending(approval) => {
                 exchange.record.outcome = RejectionKind::Pending.label().into();
@@ -205,6 +207,7 @@ impl Gateway {
         Exchange { mut request, mut record, client, .. }: Exchange,
         approval: ConsumedApproval,
         is_exclusive: bool,
+        is_graphql: bool,
         next: oneshot::Sender<Step>,
     ) {
         (record.outcome, record.approval) = (record::APPROVED.into(), Some(approval.id));
@@ -220,12 +223,17 @@ impl Gateway {
             if let Some(deadline) = request.deadline {
                 deadline.write(&mut request.headers);
             }
+            if is_graphql {
+                // The result is in the body.
+                request.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+            }
             self.rules.add_credential(&mut request);
             let sending = self.upstream.send(request, Connection::New);
             self.closing.run_until_cancelled(sending).await.unwrap_or(Err(Failure::NoResponse))
         };
         let head = sent.as_ref().map(Response::status).map_err(|failure| *failure);
         let watcher = match &mut sent {
+            Ok(response) if is_graphql => Some(Watcher::of_graphql(response)),
             Ok(response) if is_grpc || grpc::content_type(response.headers()).is_some() => {
                 Some(Watcher::new(response))
             }
@@ -237,6 +245,10 @@ impl Gateway {
         })));
         drop(client);
         let outcome = match (head, watcher) {
+            (Ok(status), Some(watcher)) if is_graphql => {
+                let answer = self.closing.run_until_cancelled(watcher.graphql_answer()).await;
+                Outcome::Graphql(status, answer.unwrap_or(Answer::Unreadable))
+            }
             (Ok(status), Some(watcher)) => {
                 let ending = self.closing.run_until_cancelled(watcher.ending()).await;
                 Outcome::Grpc(status, ending.unwrap_or_default())

@@ -49,6 +49,7 @@ mod check;
 mod client;
 mod credentials;
 mod gateway;
+mod graphql;
 mod grpc;
 mod headers;
 mod pool;

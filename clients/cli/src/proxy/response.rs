@@ -14,7 +14,11 @@ use hyper::body::Incoming;
 use tokio::{sync::oneshot, time::timeout};
 use tonic::{Code, codegen::Bytes};
 
-use super::{grpc, pool::Lease};
+use super::{
+    graphql::{Answer, MAX_RESPONSE_BYTES},
+    grpc,
+    pool::Lease,
+};
 
 /// How long an approved call may continue after its client has left the response. A stream might
 /// never end by itself.
@@ -32,6 +36,8 @@ pub(super) struct ResponseBody {
     /// `None` only while it is dropped.
     rest: Option<Incoming>,
     seen: Ending,
+    /// The start of a GraphQL response.
+    kept: Option<Vec<u8>>,
     /// Gets the body when the client is done with it.
     watcher: Option<oneshot::Sender<ResponseBody>>,
     lease: Option<Lease>,
@@ -39,11 +45,11 @@ pub(super) struct ResponseBody {
 
 impl ResponseBody {
     pub(super) fn new(body: Incoming, lease: Option<Lease>) -> Self {
-        Self { rest: Some(body), seen: Ending::default(), watcher: None, lease }
+        Self { rest: Some(body), seen: Ending::default(), kept: None, watcher: None, lease }
     }
 }
 
-/// Learns how a gRPC response ends, while its client reads it.
+/// Learns how a gRPC or GraphQL response ends, while its client reads it.
 pub(super) struct Watcher(oneshot::Receiver<ResponseBody>);
 
 impl Watcher {
@@ -57,20 +63,34 @@ impl Watcher {
         Self(receiver)
     }
 
-    /// Reads whatever the client leaves unread.
+    pub(super) fn of_graphql(response: &mut Response<ResponseBody>) -> Self {
+        response.body_mut().kept = Some(Vec::new());
+        Self::new(response)
+    }
+
     pub(super) async fn ending(self) -> Ending {
-        let Ok(mut body) = self.0.await else { return Ending::default() };
+        self.finished().await.map(|body| body.seen).unwrap_or_default()
+    }
+
+    pub(super) async fn graphql_answer(self) -> Answer {
+        let kept = self.finished().await.and_then(|mut body| body.kept.take());
+        Answer::of(&kept.unwrap_or_default())
+    }
+
+    /// Reads whatever the client leaves unread.
+    async fn finished(self) -> Option<ResponseBody> {
+        let mut body = self.0.await.ok()?;
         let read = async { while let Some(Ok(_)) = body.frame().await {} };
         let _ = timeout(ABANDONED_TIMEOUT, read).await;
-        body.seen
+        Some(body)
     }
 }
 
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         if let Some(watcher) = self.watcher.take() {
-            let (rest, lease) = (self.rest.take(), self.lease.take());
-            drop(watcher.send(Self { rest, seen: self.seen, watcher: None, lease }));
+            let (rest, kept, lease) = (self.rest.take(), self.kept.take(), self.lease.take());
+            drop(watcher.send(Self { rest, seen: self.seen, kept, watcher: None, lease }));
         }
     }
 }
@@ -87,6 +107,9 @@ impl Body for ResponseBody {
         let mut next = ready!(Pin::new(rest).poll_frame(cx));
         if let Some(Ok(frame)) = &mut next {
             self.seen.has_message |= frame.data_ref().is_some_and(|data| !data.is_empty());
+            if let (Some(kept), Some(data)) = (&mut self.kept, frame.data_ref()) {
+                kept.extend_from_slice(&data[..data.len().min(MAX_RESPONSE_BYTES - kept.len())]);
+            }
             if let Some(trailers) = frame.trailers_mut() {
                 // It is not valid there, and could carry a session for the proxy's credential.
                 trailers.remove(SET_COOKIE);

@@ -4,7 +4,7 @@ use approval_api::proto::OperationResult;
 use http::StatusCode;
 use tonic::Code;
 
-use super::{response::Ending, upstream::Failure};
+use super::{graphql::Answer, response::Ending, upstream::Failure};
 
 /// What became of an approved request.
 #[derive(Clone, Copy)]
@@ -12,6 +12,7 @@ pub(super) enum Outcome {
     Http(StatusCode),
     /// A gRPC response has the status 200, whatever its result is.
     Grpc(StatusCode, Ending),
+    Graphql(StatusCode, Answer),
     Failure(Failure),
 }
 
@@ -41,6 +42,18 @@ impl Outcome {
             }
             Self::Grpc(status, _) => {
                 (OperationResult::Unknown, format!("HTTP {status}, no gRPC status"))
+            }
+            Self::Graphql(status, answer) => {
+                let (result, what) = match (status.as_u16(), answer) {
+                    (200..300, Answer::Data) => (OperationResult::Succeeded, ""),
+                    (400..500, Answer::Errors { has_data: false } | Answer::Unreadable) => {
+                        (refused, "")
+                    }
+                    (_, Answer::Errors { .. }) => (OperationResult::Unknown, ", GraphQL errors"),
+                    (_, Answer::Unreadable) => (OperationResult::Unknown, ", no GraphQL result"),
+                    (_, Answer::Data) => (OperationResult::Unknown, ""),
+                };
+                (result, format!("HTTP {status}{what}"))
             }
             Self::Failure(Failure::NoResponse) => {
                 (OperationResult::Unknown, "no response".to_owned())
@@ -82,6 +95,27 @@ mod tests {
 
     fn result(status: StatusCode, ending: Ending, is_exclusive: bool) -> OperationResult {
         Outcome::Grpc(status, ending).report(is_exclusive).expect("a result").0
+    }
+
+    #[test]
+    fn graphql_operation_succeeds_only_with_data_and_without_errors() {
+        use OperationResult::{Failed, Succeeded, Unknown};
+        for (status, body, expected) in [
+            (200, r#"{"data":{"a":true}}"#, Succeeded),
+            (200, r#"{"data":{"errors":[1]},"errors":[ ]}"#, Succeeded),
+            (200, r#"{"data":{"a":true},"errors":[{}]}"#, Unknown),
+            (200, r#"{"errors":[{}]}"#, Unknown),
+            (200, r#"{"data":null}"#, Unknown),
+            (200, r#"{"data":{"a":true}"#, Unknown),
+            (400, r#"{"errors":[{}]}"#, Failed),
+            (401, "Unauthorized", Failed),
+            (403, r#"{"data":null,"errors":[{}]}"#, Unknown),
+            (500, r#"{"data":{"a":true}}"#, Unknown),
+        ] {
+            let status = StatusCode::from_u16(status).expect("a status");
+            let report = Outcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
+            assert_eq!(report.expect("a result").0, expected, "{status} {body}");
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The fields of a proxied `request` that hold JSON in a string.
-const ENCODED_FIELDS: [&str; 2] = ["arguments", "body"];
+const ENCODED_FIELDS: [&str; 3] = ["arguments", "body", "graphql"];
 
 pub(super) type Fields = BTreeMap<String, Node>;
 

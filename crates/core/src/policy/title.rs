@@ -45,6 +45,12 @@ pub(super) struct RequestLine {
     pub(super) path: String,
     #[serde(default)]
     query: String,
+    /// The type and the top-level field of a GraphQL operation, or else empty.
+    #[serde(default)]
+    field: String,
+    /// In JSON.
+    #[serde(default)]
+    arguments: String,
     /// Empty for the default backend.
     #[serde(default)]
     pub(super) backend: String,
@@ -57,7 +63,14 @@ impl RequestLine {
 
     /// The path and the query are shortened separately, so that padding hides nothing of the path.
     fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
-        let Self { method, path, query, .. } = self;
+        let Self { method, path, query, field, arguments, .. } = self;
+        if let Some((kind, field)) = field.split_once(' ') {
+            let arguments = without_hidden_values(arguments);
+            let arguments = matches!(detail, Detail::All).then_some(arguments.as_str());
+            let parts = [kind, field].into_iter().chain(arguments.filter(|all| !all.is_empty()));
+            let parts = parts.map(|part| abbreviate(part, MAX_VALUE_CHARS, name));
+            return parts.collect::<Vec<_>>().join(" ");
+        }
         let method = abbreviate(method, MAX_VALUE_CHARS, name);
         let line = format!("{method} {}", abbreviate(path, MAX_PATH_CHARS, name));
         if query.is_empty() {

@@ -10,11 +10,13 @@ use approval_api::names::{BackendName, WorkspaceId};
 
 pub use self::{
     grpc::from_descriptors,
+    graphql::for_graphql,
     http::{from_openapi, without_description},
     tools::from_tools,
 };
 
 mod grpc;
+mod graphql;
 mod http;
 mod openapi;
 mod output;

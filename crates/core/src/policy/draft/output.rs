@@ -170,7 +170,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-fn workspace(options: &Options) -> &str {
+pub(super) fn workspace(options: &Options) -> &str {
     options.workspace.as_ref().map_or(options.backend.as_str(), |workspace| workspace.as_str())
 }
 

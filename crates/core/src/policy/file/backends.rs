@@ -15,7 +15,7 @@ use crate::{
     policy::{
         Selector,
         backend::{Backend, Backends, Mode},
-        routes::{Routes, Source, Template, Wait},
+        routes::{Graphql, Routes, Source, Template, Wait},
     },
 };
 
@@ -33,6 +33,45 @@ pub(super) struct BackendTable {
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
     mcp: Option<McpTable>,
+    graphql: Option<GraphqlTable>,
+}
+
+/// `[backends.NAME.graphql]`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GraphqlTable {
+    path: Spanned<String>,
+    #[serde(default)]
+    rules: Vec<Spanned<GateTable>>,
+}
+
+impl GraphqlTable {
+    fn add_to(
+        self,
+        routes: &mut Routes,
+        defaults: &GateDefaults<'_>,
+        actions: &ActionRules<'_>,
+        errors: &mut FileErrors<'_>,
+    ) {
+        let span = self.path.span();
+        // Many servers accept a socket on any path, and run mutations that arrive on it.
+        if routes.routes.iter().any(|route| route.websocket) {
+            let message = "a backend with GraphQL rules cannot have websocket = true, because a \
+                 socket could carry any operation";
+            errors.add(&span, message);
+        }
+        let rules = routes::graphql_rules(self.rules, defaults, actions, errors);
+        match Graphql::new(self.path.get_ref()) {
+            Ok(mut graphql) => {
+                if routes.mcp_paths.iter().any(|path| path.includes(&graphql.endpoint)) {
+                    errors.add(&span, "graphql.path must differ from mcp.path");
+                }
+                graphql.rules = rules;
+                routes.set_graphql(graphql);
+            }
+            Err(why) => errors.add(&span, format!("graphql.path {why}")),
+        }
+    }
 }
 
 /// `[mcp]` or `[backends.NAME.mcp]`.
@@ -89,7 +128,12 @@ pub(super) fn backends(
         }
         // A `[[routes]]` below `[backends.NAME]` looks nested, but is a top-level table in TOML.
         // An observed backend can start empty, and get its routes from `observed`.
-        if table.routes.is_empty() && table.tools.is_empty() && table.mode == Mode::Enforce {
+        let has_graphql = table.graphql.as_ref().is_some_and(|one| !one.rules.is_empty());
+        if table.routes.is_empty()
+            && table.tools.is_empty()
+            && !has_graphql
+            && table.mode == Mode::Enforce
+        {
             let message = format!(
                 "the backend {name} has no routes or tools: add [[backends.{name}.routes]] or \
                  [[backends.{name}.tools]]"
@@ -139,6 +183,9 @@ impl BackendTable {
         let mut routes = routes::routes(self.routes, self.tools, &defaults, actions, errors);
         routes.mcp_paths = self.mcp.map(|mcp| mcp.templates(&routes, errors)).unwrap_or_default();
         routes.assume_json = self.assume_json;
+        if let Some(graphql) = self.graphql {
+            graphql.add_to(&mut routes, &defaults, actions, errors);
+        }
         let principals = self.principals.unwrap_or_else(Selector::all);
         let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
         Backend { name, mode: self.mode, namespace, principals, routes, wait: self.wait, enforced }

@@ -1,4 +1,4 @@
-//! Reads `[[routes]]` and `[[tools]]`.
+//! Reads `[[routes]]`, `[[tools]]` and `[[graphql.rules]]`.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -7,7 +7,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    parse::document::FileErrors,
+    parse::{document::FileErrors, graphql::OperationType},
     policy::{
         Rule, UnlistedActions,
         condition::FieldType,
@@ -22,13 +22,14 @@ use crate::{
 /// The field of a template that names the workspace if the route does not.
 const WORKSPACE_ID: &str = "workspace_id";
 
-/// A table of `[[routes]]` or `[[tools]]`. They differ in their first key.
+/// A table of `[[routes]]`, `[[tools]]` or `[[graphql.rules]]`. They differ in their first key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct GateTable {
     /// Parsed later, so that one run reports every malformed template.
     request: Option<Spanned<String>>,
     tool: Option<String>,
+    field: Option<String>,
     action: Option<Action>,
     #[serde(default)]
     allow: bool,
@@ -79,8 +80,10 @@ pub(super) fn routes(
         let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
-        let (Some(request), None) = (table.request.take(), table.tool.take()) else {
-            errors.add(&span, "a route must set request, and not tool");
+        let (Some(request), None) =
+            (table.request.take(), table.tool.take().or(table.field.take()))
+        else {
+            errors.add(&span, "a route must set request, and not tool or field");
             continue;
         };
         let request = match Template::try_from(request.get_ref().clone()) {
@@ -113,8 +116,8 @@ pub(super) fn routes(
         let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
-        let (Some(tool), None) = (table.tool.take(), table.request.take()) else {
-            errors.add(&span, "a tool must set tool, and not request");
+        let (Some(tool), None, None) = (table.tool.take(), &table.request, &table.field) else {
+            errors.add(&span, "a tool must set tool, and not request or field");
             continue;
         };
         if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
@@ -137,6 +140,45 @@ pub(super) fn routes(
         read.add_tool(Tool { tool, gate, refuse });
     }
     read
+}
+
+pub(super) fn graphql_rules(
+    tables: Vec<Spanned<GateTable>>,
+    defaults: &GateDefaults<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) -> Vec<Tool> {
+    let mut rules: Vec<Tool> = Vec::new();
+    for table in tables {
+        let span = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(defaults.ignore);
+        table.wait.get_or_insert(defaults.wait);
+        let (Some(field), None, None, false) =
+            (table.field.take(), &table.request, &table.tool, table.websocket)
+        else {
+            errors.add(&span, "a GraphQL rule must set field, and not request, tool or websocket");
+            continue;
+        };
+        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '*';
+        let is_valid = field.split_once(' ').is_some_and(|(kind, name)| {
+            kind.parse::<OperationType>().is_ok() && !name.is_empty() && name.chars().all(is_name)
+        });
+        if !is_valid {
+            let message = "field must be query, mutation or subscription, a space and a name, as \
+                 in \"mutation volume*\"";
+            errors.add(&span, message);
+        }
+        if rules.iter().any(|earlier| glob_matches(&earlier.tool, &field)) {
+            let message = "this rule is unreachable: an earlier one matches all its fields, so \
+                 move this one up";
+            errors.add(&span, message);
+        }
+        let refuse = table.refuse_rule(&span, errors);
+        let gate = table.rule(None, defaults, actions, &span, errors);
+        rules.push(Tool { tool: field, gate, refuse });
+    }
+    rules
 }
 
 impl GateTable {

@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use approval_api::names::Namespace;
 
 use super::{
-    RefuseRule, Route, Routes, Tool,
+    Graphql, RefuseRule, Route, Routes, Tool,
     form_fields::Field,
     path::{Path, glob_matches, is_name_char},
 };
@@ -77,6 +77,12 @@ impl Routes {
         index.has_gated_tools |= tool.gate.is_some();
         index.gated_namespaces.extend(tool.gate.as_ref().map(|gate| gate.namespace.clone()));
         self.tools.push(tool);
+    }
+
+    pub(in crate::policy) fn set_graphql(&mut self, graphql: Graphql) {
+        let gates = graphql.rules.iter().filter_map(|rule| rule.gate.as_ref());
+        self.index.gated_namespaces.extend(gates.map(|gate| gate.namespace.clone()));
+        self.graphql = Some(graphql);
     }
 
     /// The namespaces of the gated routes and tools.

@@ -17,17 +17,18 @@ pub use self::covered::without_hidden_values;
 pub(super) use self::path::glob_matches;
 use self::{
     body::{Body, BodyKind},
+    call::Call,
     closed::closing_gate,
     form_fields::{Field, pairs},
     index::RouteIndex,
-    path::{Path, is_same},
-    request::names_method,
+    path::Path,
     source::RequestParts,
     tool_call::ToolCall,
 };
 pub use self::{
     closed::{ClosedPath, RefuseRule},
     gated::GatedRequest,
+    graphql::{GRAPHQL_FIELD, Graphql},
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
     request::{BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias},
     secrets::is_secret_name,
@@ -40,6 +41,7 @@ pub use self::{
 use crate::parse::grpc::Descriptors;
 
 mod body;
+mod call;
 mod closed;
 mod covered;
 mod credentials;
@@ -47,11 +49,13 @@ mod form_fields;
 #[cfg(test)]
 mod fuzz_tests;
 mod gated;
+mod graphql;
 mod grpc;
 mod index;
 mod longer_paths;
 pub mod observe;
 mod operation;
+mod overrides;
 mod path;
 mod request;
 mod secrets;
@@ -72,10 +76,6 @@ mod websocket;
 /// route names.
 pub const REQUEST_FIELD: &str = "request";
 
-/// The methods that a field can name instead of the request's own, besides those of gated routes.
-const METHODS: [&str; 9] =
-    ["GET", "HEAD", "OPTIONS", "POST", "PUT", "PATCH", "DELETE", "LINK", "UNLINK"];
-
 /// The configuration that affects how requests are interpreted.
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
@@ -94,6 +94,7 @@ pub struct Routes {
     pub tools: Vec<Tool>,
     /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
     pub mcp_paths: Vec<Template>,
+    pub graphql: Option<Graphql>,
     /// The messages of its gRPC methods, if the backend names them.
     pub descriptors: Option<Descriptors>,
     /// Whether a body without a `Content-Type` is JSON.
@@ -113,7 +114,7 @@ pub struct Route {
     pub websocket: bool,
 }
 
-/// A tool of an MCP server.
+/// A tool of an MCP server, or a top-level field of a GraphQL operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tool {
     /// Its name, in which `*` matches any string.
@@ -180,14 +181,19 @@ pub enum Refusal {
 }
 
 impl Routes {
-    /// Whether there are no routes and no tools.
+    /// Whether there are no routes, tools or GraphQL rules.
     pub fn is_empty(&self) -> bool {
-        self.routes.is_empty() && self.tools.is_empty()
+        self.routes.is_empty() && self.tools.is_empty() && self.graphql.is_none()
     }
 
-    /// The rules of the gated routes and tools.
+    /// The rules of the GraphQL endpoint, if there is one.
+    pub fn graphql_rules(&self) -> impl Iterator<Item = &Tool> {
+        self.graphql.iter().flat_map(|graphql| &graphql.rules)
+    }
+
+    /// The rules of the gated routes, tools and GraphQL fields.
     pub fn gate_rules(&self) -> impl Iterator<Item = &GateRule> {
-        let tools = self.tools.iter().map(|tool| &tool.gate);
+        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.gate);
         self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
     }
 
@@ -198,6 +204,9 @@ impl Routes {
         settings: &Settings,
     ) -> (Treatment, Option<ClientRequest>) {
         let parsed = self.parse(request, settings);
+        if let Some(judgement) = parsed.graphql() {
+            return (judgement.treatment, None);
+        }
         let (treatment, _, call) = parsed.gating();
         (treatment, call.map(|call| call.client))
     }
@@ -217,7 +226,8 @@ impl Routes {
         let routes = self
             .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
         let gated = routes.iter().filter(|route| route.is_guarded());
-        let gates = gated.map(|route| &route.request).chain(mcp).collect();
+        let graphql = self.graphql.iter().flat_map(|graphql| &graphql.mounts);
+        let gates = gated.map(|route| &route.request).chain(mcp).chain(graphql).collect();
         let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
         ParsedRequest {
             policy: self,
@@ -240,7 +250,7 @@ struct ParsedRequest<'a> {
     settings: &'a Settings,
     /// The routes that a backend may match for the request, in the order in which they are tried.
     routes: Vec<&'a Route>,
-    /// The gated and refused ones among them, and the paths of the MCP server.
+    /// The gated and refused ones among them, and the paths of MCP and GraphQL.
     gates: Vec<&'a Template>,
     request: &'a HttpRequest<'a>,
     path: Path<'a>,
@@ -329,7 +339,7 @@ impl ParsedRequest<'_> {
         let (rule, template, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
             (None, None) => return Ok(Treatment::Ungated),
             (Some((rule, template)), None) => (rule, Some(template), None),
-            (None, Some(rule)) => (rule, None, call),
+            (None, Some(rule)) => (rule, None, call.map(Call::of_tool)),
             (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
         };
         let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
@@ -338,6 +348,7 @@ impl ParsedRequest<'_> {
         let message = if template.is_some() { self.grpc_message(rule)? } else { None };
         let decoded = message.as_ref().map(grpc::Message::body);
         let body = decoded.as_ref().unwrap_or(&self.body);
+        let call = call.as_ref();
         let parts = RequestParts::new(self.request, &fields, body, call);
         let rival = template.and_then(|template| self.rival_gate(template));
         let operation = rule.operation(&parts, resolved.as_deref(), rival, call, self.settings);
@@ -444,45 +455,5 @@ impl ParsedRequest<'_> {
             (None, None) => String::new(),
         };
         Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
-    }
-
-    /// Refuses a request that names a second path or method. Returns whether some backends find a
-    /// gated path in it.
-    fn check_fields(&self) -> Result<bool, Refusal> {
-        self.check_fields_against(&self.gates)
-    }
-
-    fn check_fields_against(&self, gates: &[&Template]) -> Result<bool, Refusal> {
-        let Self { policy, request, path, query, destination, body, .. } = self;
-        let invalid = |why: String| Err(Refusal::Invalid(why + " for some backends"));
-        let fields = query.iter().chain(&body.form);
-        let mut is_on_gated_path = path.segments.is_none();
-        for gate in gates {
-            let is_named =
-                fields.clone().any(|(name, value)| gate.is_value(name) || gate.is_value(value));
-            if destination.as_ref().is_some_and(|path| gate.is_in(path)) {
-                return invalid(format!("the Destination header is the path of {gate}"));
-            } else if is_named && gate.is_for(request.method) {
-                return invalid(format!("a field is the path of {gate}"));
-            }
-            is_on_gated_path |= is_named || gate.is_in(path);
-        }
-        if !is_on_gated_path {
-            return Ok(false);
-        }
-        // In JSON, `method` is often an ordinary field, for example of a webhook.
-        let members = if request.is(&["POST"]) { body.members() } else { Vec::new() };
-        let fields = fields.chain(members.iter().filter(|(name, _)| name != "method"));
-        let methods = policy.index.gated_methods.iter().map(String::as_str).chain(METHODS);
-        let is_other = |text| methods.clone().any(|one| is_same(one, text) && !request.is(&[one]));
-        for (name, value) in fields.filter(|(name, _)| names_method(name)) {
-            // Backends disagree about where the value of a part begins, so its name is enough.
-            let is_part = body.kind == BodyKind::Multipart && name != "method";
-            // The value can be a list.
-            if is_part || value.split([',', '"']).map(str::trim).any(is_other) {
-                return invalid(format!("{name:?} overrides the method"));
-            }
-        }
-        Ok(true)
     }
 }

@@ -14,13 +14,14 @@ use serde_json::{Map, Value, json};
 use super::{
     GateRule, GatedRequest, HEADER_SEPARATOR, REQUEST_FIELD, Settings, Template, Transport,
     body::BodyKind,
+    call::{Call, CallKind},
     covered::Covered,
     form_fields::{Field, pairs},
+    graphql::{GRAPHQL_FIELD, coerced},
     grpc::UNKNOWN_FIELD,
     secrets::Secrets,
     source::{Location, RequestParts, Source, decimal},
     spellings::other_workspaces,
-    tool_call::ToolCall,
     unnamed,
     volatile::volatile_query_fields,
 };
@@ -29,8 +30,8 @@ use crate::approval::case_fold::fold;
 /// Maximum length of the request line in a reason, in characters.
 const MAX_REQUEST_LINE_CHARS: usize = 500;
 
-/// Context fields that are replaced by a hash if they make the context too long.
-const HASHABLE_FIELDS: [&str; 2] = ["arguments", "body"];
+/// Context fields that are replaced by a hash if they make the context too long, in this order.
+const HASHABLE_FIELDS: [&str; 3] = [GRAPHQL_FIELD, "arguments", "body"];
 
 /// The body of a request, or the arguments of a tool call.
 #[derive(Default)]
@@ -58,7 +59,7 @@ impl GateRule {
         parts: &RequestParts<'_>,
         resolved: Option<&[Field]>,
         rival: Option<&Template>,
-        call: Option<&ToolCall<'_>>,
+        call: Option<&Call<'_>>,
         settings: &Settings,
     ) -> Result<GatedRequest, String> {
         let key = settings.redaction_key.as_ref();
@@ -82,7 +83,7 @@ impl GateRule {
         let backend = self.backend.iter().map(|name| ("backend".to_owned(), name.as_str().into()));
         let request = [line, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
-        let tool = call.map(|call| &call.name);
+        let tool = call.map(|call| call.name);
         // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or
         // a form. Otherwise a budget would allow another spelling of a denied request.
         let unnamed_content = self.unnamed_content(parts, call);
@@ -104,7 +105,15 @@ impl GateRule {
                 let value = source.text(path).map(|text| self.typed(name, text.into()));
                 named.extend(value.map(|value| (name.clone(), value)));
             }
-            let denied = json!([workspace, self.action, path, named, tool, plain]);
+            let denied = match call.map(|call| call.kind) {
+                Some(CallKind::Graphql) => {
+                    let plain: Value = serde_json::from_str(plain).unwrap_or_default();
+                    coerced(json!([workspace, self.action, named, tool, plain]))
+                }
+                Some(CallKind::Tool) | None => {
+                    json!([workspace, self.action, path, named, tool, plain])
+                }
+            };
             RequestHash::parse(&sha256_hex(fold(&canonical(&denied)?)))
         };
         let own_hash = denial_hash(&workspace_id, path)?;
@@ -188,15 +197,15 @@ impl GateRule {
         Ok(line)
     }
 
-    /// The tool and its arguments. A named argument is already in the context, unless it was
+    /// The call and its arguments. A named argument is already in the context, unless it was
     /// altered there.
     fn of_call(
         &self,
-        call: &ToolCall<'_>,
+        call: &Call<'_>,
         named: &Map<String, Value>,
         key: Option<&hmac::Key>,
     ) -> Result<Content, String> {
-        let mut bound = Map::from_iter([("tool".to_owned(), Value::from(&*call.name))]);
+        let mut bound = call.bound.clone();
         let mut covered = self.covered(Location::Arguments, key);
         let mut plain = String::new();
         if let Some(arguments) = call.arguments {
@@ -213,11 +222,6 @@ impl GateRule {
             covered.ignored.extend(shown.filter_map(|(_, source)| Some(source.pointer()?.1)));
             let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
             bound.extend(rest.map(|rest| ("arguments".to_owned(), rest.into())));
-        }
-        if !call.others.is_empty() {
-            let others =
-                call.others.iter().map(|(name, value)| (name.clone(), value.as_str().into()));
-            bound.insert("params".to_owned(), Value::Object(others.collect()));
         }
         Ok(Content { bound, plain })
     }
@@ -312,17 +316,16 @@ impl GateRule {
     }
 
     /// The request line, and the requester's reason.
-    fn reason(
-        &self,
-        parts: &RequestParts<'_>,
-        call: Option<&ToolCall<'_>>,
-    ) -> Result<Text, String> {
+    fn reason(&self, parts: &RequestParts<'_>, call: Option<&Call<'_>>) -> Result<Text, String> {
         let mut text = match parts.request.transport {
             Transport::Http => format!("{} {}", parts.request.method, parts.request.path()),
             Transport::McpStdio => "MCP".to_owned(),
         };
         if let Some(call) = call {
-            text = format!("{text}: the tool {}", call.name);
+            text = match call.kind {
+                CallKind::Tool => format!("{text}: the tool {}", call.name),
+                CallKind::Graphql => format!("{text}: {}", call.name),
+            };
         }
         // Lists and notifications show the reason, but not the context.
         if let Some(backend) = &self.backend {
@@ -359,18 +362,15 @@ fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<C
         context.insert(REQUEST_FIELD.to_owned(), Value::Object(request.clone()));
         Context::new(context)
     };
-    let whole = with(request);
-    let long =
-        HASHABLE_FIELDS.into_iter().find_map(|name| Some((name, request.get(name)?.as_str()?)));
-    match (whole, long) {
-        (Err(_), Some((name, text))) => {
-            let mut short = request.clone();
-            short.insert(format!("{name}_sha256"), sha256_hex(text).into());
-            short.remove(name);
-            with(&short)
+    let (mut context, mut short) = (with(request), Cow::Borrowed(request));
+    for name in HASHABLE_FIELDS {
+        if let (Err(_), Some(text)) = (&context, request.get(name).and_then(Value::as_str)) {
+            short.to_mut().insert(format!("{name}_sha256"), sha256_hex(text).into());
+            short.to_mut().remove(name);
+            context = with(&*short);
         }
-        (whole, _) => whole,
     }
+    context
 }
 
 /// The parts of a form without its boundary (RFC 2046, section 5.1.1). `None`: a backend may find

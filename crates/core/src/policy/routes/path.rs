@@ -176,7 +176,11 @@ pub(super) fn is_name_char(c: char) -> bool {
 
 /// Whether a name matches a pattern, in which `*` matches any string.
 pub(in crate::policy) fn glob_matches(pattern: &str, name: &str) -> bool {
-    let (pattern, name) = (fold(pattern), fold(name));
+    glob_matches_exactly(&fold(pattern), &fold(name))
+}
+
+/// The same, without ignoring case.
+pub(super) fn glob_matches_exactly(pattern: &str, name: &str) -> bool {
     let Some((first, rest)) = pattern.split_once('*') else { return pattern == name };
     let Some(name) = name.strip_prefix(first) else { return false };
     let (between, last) = rest.rsplit_once('*').unwrap_or(("", rest));

@@ -10,9 +10,9 @@ use serde_json::{Number, Value, value::RawValue};
 use super::{
     HttpRequest,
     body::{Body, BodyKind},
+    call::Call,
     form_fields::{Field, at, is_field, names, pairs, plain},
     template::Template,
-    tool_call::ToolCall,
 };
 
 /// Headers that clients and proxies add automatically. They never conflict with a field of the same
@@ -112,10 +112,11 @@ impl Source {
                 }
             }
             (SourceKind::Arguments(_), Some(_)) => {
-                Err("is in the arguments, but only tools have arguments".to_owned())
+                Err("is in the arguments, but only tools and GraphQL rules have arguments"
+                    .to_owned())
             }
             (SourceKind::Body(_), None) => {
-                Err("is in the body: use arguments: for a tool".to_owned())
+                Err("is in the body: use arguments: for a tool or a GraphQL rule".to_owned())
             }
             (
                 SourceKind::Query(_)
@@ -276,7 +277,7 @@ impl<'a> RequestParts<'a> {
         request: &'a HttpRequest<'a>,
         path: &'a [(String, String)],
         body: &'a Body<'a>,
-        call: Option<&ToolCall<'a>>,
+        call: Option<&Call<'a>>,
     ) -> Self {
         let query = pairs(request.query().unwrap_or_default());
         let headers = request.headers.iter().map(|(name, _)| *name);

@@ -6,9 +6,9 @@ use serde_json::value::RawValue;
 use super::{
     GateRule, Settings,
     body::BodyKind,
+    call::Call,
     form_fields::{count, matches_pattern, uncovered},
     source::{Location, RequestParts, Source},
-    tool_call::ToolCall,
     volatile::volatile_query_fields,
 };
 
@@ -54,7 +54,7 @@ impl GateRule {
     pub(super) fn unnamed_content(
         &self,
         parts: &RequestParts<'_>,
-        call: Option<&ToolCall<'_>>,
+        call: Option<&Call<'_>>,
     ) -> Vec<String> {
         let body = parts.body;
         match (call, body.kind, body.json) {
@@ -62,7 +62,7 @@ impl GateRule {
                 let arguments = call.arguments.into_iter();
                 let arguments = arguments
                     .flat_map(|json| self.unnamed_json(json, Location::Arguments, "arguments"));
-                arguments.chain(call.unnamed.iter().map(|name| format!("params.{name}"))).collect()
+                arguments.chain(call.unnamed.iter().cloned()).collect()
             }
             (None, BodyKind::Empty, _) => Vec::new(),
             (None, BodyKind::Json, Some(json)) => self.unnamed_json(json, Location::Body, "body"),

@@ -308,7 +308,10 @@ fn incomplete_or_contradictory_route_is_rejected() {
         (&[DELETE, "action = \"deploy\""], "deploy is not in [actions]"),
         (&["request = \"DELETE /w\"", ACTION], "set workspace_id"),
         (&[DELETE, ACTION, "workspace_id = \"{org}\""], "workspace_id names a field that is not"),
-        (&[DELETE, ACTION, "workspace_id = \"arguments:/a\""], "only tools have arguments"),
+        (
+            &[DELETE, ACTION, "workspace_id = \"arguments:/a\""],
+            "only tools and GraphQL rules have arguments",
+        ),
         (&[DELETE, ACTION, "context = { request = \"x\" }"], "context.request is reserved"),
         (&[DELETE, ACTION, "context = { name = \"body:name\" }"], "begins with a slash"),
         (&["request = \"/w\"", "allow = true"], "must be a method, a space and a path"),

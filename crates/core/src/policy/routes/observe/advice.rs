@@ -103,6 +103,17 @@ impl<'a> Adviser<'a> {
                 "Only one protobuf message can be held. If this is a client stream, allow its \
                  method. If the method is new, update the backend's descriptors.",
             ),
+            Some(RefusalRule::UnlistedGraphqlField) => {
+                let graphql = backend.routes.graphql.as_ref();
+                Advice::text(match graphql.and_then(|graphql| graphql.rule(&group.target)) {
+                    Some(_) => NOW_LISTED,
+                    None => "No GraphQL rule matches this field. Add one to graphql.rules.",
+                })
+            }
+            Some(RefusalRule::AmbiguousGraphql) => never(
+                "it is not one GraphQL operation in JSON at the endpoint's own path, but for \
+                 example a batch, an upload or a WebSocket",
+            ),
             Some(RefusalRule::LookalikePath) => Advice::text(
                 "A segment that is not stored resembles a gated route. Run `approvalctl policy \
                  explain` with the real path.",

@@ -38,12 +38,20 @@ impl Routes {
                 });
             }
         }
+        if let Some(mut graphql) = self.graphql.clone() {
+            for rule in &mut graphql.rules {
+                (rule.gate, rule.refuse) = (enforced(&rule.gate), refused(&rule.refuse));
+            }
+            if graphql.rules.iter().any(Tool::is_guarded) {
+                copy.set_graphql(graphql);
+            }
+        }
         (copy.enforced_count() > 0).then_some(copy)
     }
 
     /// The number of routes and tools with `enforce = true`.
     pub fn enforced_count(&self) -> usize {
-        let tools = self.tools.iter().map(|tool| &tool.refuse);
+        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.refuse);
         let refusals = self.routes.iter().map(|route| &route.refuse).chain(tools).flatten();
         self.gate_rules().filter(|gate| gate.enforce).count()
             + refusals.filter(|refuse| refuse.enforce).count()
@@ -64,6 +72,9 @@ impl ParsedRequest<'_> {
     /// Whether a backend may interpret the request as a gated route or tool. Unlike
     /// [`gating`](Self::gating), this ignores whether the request is unlisted.
     pub(super) fn may_reach_gate(&self) -> bool {
+        if let Some(reaches) = self.may_reach_graphql_gate() {
+            return reaches;
+        }
         let has_tools = !self.policy.tools.is_empty();
         let call = match self.request.transport {
             Transport::McpStdio if !has_tools => return false,

@@ -19,7 +19,7 @@ pub(super) const TOOL_CALL: &str = "tools/call";
 const MCP_MESSAGE: &str = "(mcp)";
 
 /// Stands for a method or a tool whose name is not kept.
-const OTHER: &str = "(other)";
+pub(super) const OTHER: &str = "(other)";
 
 /// Methods that change nothing (RFC 9110, section 9.2.1), and Vault's `LIST`.
 pub(super) const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "LIST"];
@@ -107,6 +107,9 @@ pub enum RefusalRule {
     AmbiguousBody,
     /// A gated gRPC call is not one valid message of a method in the descriptors.
     UnreadableGrpc,
+    UnlistedGraphqlField,
+    /// It is unclear which operation a GraphQL server would run.
+    AmbiguousGraphql,
     /// The request lacks a value that its route or action needs, or has an invalid one.
     InvalidOperation,
     UnknownUser,
@@ -129,7 +132,7 @@ pub struct Group {
     pub outcome: Outcome,
     /// Set if the outcome is a refusal.
     pub rule: Option<RefusalRule>,
-    /// An HTTP method, or `tools/call`. Empty in an [overflow](Self::overflow) group.
+    /// An HTTP method, `tools/call` or `graphql`. Empty in an [overflow](Self::overflow) group.
     pub method: String,
     /// The route or tool that matched, as the policy writes it. Empty if none did.
     pub route: String,

@@ -6,6 +6,7 @@
 use super::{
     Advice, Count, Group, Outcome,
     advice::{literal_template, route_table},
+    graphql::GRAPHQL,
     group::TOOL_CALL,
     path_template::{check_is_harmless, example_path},
 };
@@ -64,7 +65,7 @@ impl<'a> Offers<'a> {
 
     fn offer(&mut self, group: &Group, count: &Count) -> Result<Template, &'static str> {
         const NAMED: &str = "The policy names it.";
-        if group.method == TOOL_CALL || group.target.is_empty() {
+        if [TOOL_CALL, GRAPHQL].contains(&&*group.method) || group.target.is_empty() {
             return Err("");
         }
         let method = if group.method == "HEAD" { "GET" } else { &group.method };

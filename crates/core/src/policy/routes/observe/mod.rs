@@ -16,6 +16,7 @@ use crate::policy::backend::{Backend, Mode};
 
 mod advice;
 mod enforced;
+mod graphql;
 mod group;
 mod grpc_method;
 mod held;
@@ -32,6 +33,8 @@ pub struct Decision {
     pub treatment: Treatment,
     /// The client's part, if the request calls a tool.
     pub client: Option<ClientRequest>,
+    /// Whether the sender expects a GraphQL response.
+    pub is_graphql: bool,
     /// Whether the request is allowed even though it is gated or refused, unless a stop applies.
     pub is_waived: bool,
     /// Whether it is a WebSocket handshake whose upgrade is allowed, unless a stop applies.
@@ -46,7 +49,17 @@ impl Backend {
     /// or tool is treated as in enforce mode.
     pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
         let parsed = self.routes.parse(request, settings);
-        let (treatment, route, call) = parsed.gating();
+        let (treatment, mut group, client, is_graphql) = match parsed.graphql() {
+            Some(judgement) => {
+                let group = judgement.group();
+                (judgement.treatment, group, None, judgement.is_graphql_client)
+            }
+            None => {
+                let (treatment, route, call) = parsed.gating();
+                let group = parsed.group(&treatment, route, call.as_ref());
+                (treatment, group, call.map(|call| call.client), false)
+            }
+        };
         let is_waived = match (self.mode, &treatment) {
             (Mode::Enforce, _) | (Mode::Observe, Treatment::Ungated) => false,
             (Mode::Observe, Treatment::Gated(_) | Treatment::Refused(_)) => {
@@ -54,7 +67,6 @@ impl Backend {
                 !enforced.is_some_and(|routes| routes.parse(request, settings).may_reach_gate())
             }
         };
-        let mut group = parsed.group(&treatment, route, call.as_ref());
         let mut may_upgrade = false;
         if request.is_websocket_handshake() {
             let is_listed = treatment == Treatment::Ungated && parsed.has_websocket_route();
@@ -67,8 +79,7 @@ impl Backend {
         if is_waived || may_upgrade {
             group.outcome = group.outcome.waived();
         }
-        let client = call.map(|call| call.client);
-        Decision { treatment, client, is_waived, may_upgrade, group }
+        Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }
     }
 
     /// The warning for the operator about a backend in observe mode.

@@ -131,7 +131,9 @@ fn unmatched(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
     let routes = routes.map(|route| route.request.to_string());
     let tools = backend.routes.tools.iter().filter(|tool| tool.gate.is_some());
     let tools = tools.filter(|tool| !reached.contains(&(true, tool.tool.as_str())));
+    let fields = backend.routes.graphql_rules().filter(|rule| rule.gate.is_some());
     routes
+        .chain(fields.map(|rule| rule.tool.clone()))
         .filter(|route| !reached.contains(&(false, route.as_str())))
         .chain(tools.map(|tool| format!("tool {}", tool.tool)))
         .collect()

@@ -1,0 +1,31 @@
+//! What a GraphQL response says about its operation. The HTTP status is 200 even if it has failed.
+
+use approval_api::json;
+
+/// How much of a response is kept. A longer one is unreadable.
+pub(super) const MAX_RESPONSE_BYTES: usize = 1 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    /// Data without errors.
+    Data,
+    /// A resolver can fail after it has done the work. Without `has_data`, not even as `null`, the
+    /// execution has not begun (GraphQL, section 7.1).
+    Errors { has_data: bool },
+    /// It is not one complete response in JSON.
+    Unreadable,
+}
+
+impl Answer {
+    pub(super) fn of(body: &[u8]) -> Self {
+        let fields = json::written(body).ok().and_then(json::members);
+        let Some(fields) = fields else { return Self::Unreadable };
+        let errors = fields.get("errors").map(|errors| json::compact(errors));
+        let has_no_errors = matches!(errors.as_deref(), None | Some("null" | "[]"));
+        match (fields.get("data"), has_no_errors) {
+            (Some(data), true) if data.get() != "null" => Self::Data,
+            (_, true) => Self::Unreadable,
+            (data, false) => Self::Errors { has_data: data.is_some() },
+        }
+    }
+}
