@@ -10,6 +10,7 @@ mod envoy;
 mod evidence;
 mod forward_auth;
 mod gate;
+mod graphql;
 mod grpc;
 mod guarantees;
 mod harness;

@@ -1,4 +1,4 @@
-//! `policy draft`: prints a backend for the policy, for an HTTP or gRPC API or an MCP server.
+//! `policy draft`: prints a backend for the policy, for an HTTP, gRPC or GraphQL API or an MCP server.
 
 use std::{
     ffi::OsString,
@@ -22,7 +22,7 @@ const MAX_PRINTED_WARNINGS: usize = 10;
 
 #[derive(clap::Args)]
 #[command(
-    group(clap::ArgGroup::new("input").args(["openapi", "grpc", "mcp"])),
+    group(clap::ArgGroup::new("input").args(["openapi", "grpc", "graphql", "mcp"])),
     after_help = "\
 The draft allows reads, holds every write, and starts in observe mode. Review it before you enforce it.
 
@@ -54,6 +54,9 @@ pub(crate) struct DraftArgs {
     /// server's descriptors are saved as NAME.binpb.
     #[arg(long, value_name = "ADDRESS|FILE")]
     grpc: Option<String>,
+    /// The path of a GraphQL endpoint, such as /graphql. No schema is needed.
+    #[arg(long, value_name = "PATH", conflicts_with = "header")]
+    graphql: Option<String>,
     /// A header for fetching the description, or @FILE with one on each line. Can be repeated.
     #[arg(long, value_name = "NAME: VALUE", conflicts_with = "mcp")]
     header: Vec<String>,
@@ -75,6 +78,7 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         self_approval,
         openapi,
         grpc,
+        graphql,
         header,
         base_path,
         mcp,
@@ -90,11 +94,12 @@ pub(super) async fn run(arguments: DraftArgs) -> Result<()> {
         None if mcp => {
             draft::from_tools(&tool_list::fetch(&command).await.context("--mcp")?, &options)
         }
-        None => match grpc {
-            Some(location) => {
+        None => match (grpc, graphql) {
+            (Some(location), _) => {
                 Ok(descriptors::draft(&location, headers, &options).await.context("--grpc")?)
             }
-            None => draft::without_description(&options),
+            (None, Some(path)) => draft::for_graphql(&path, &options),
+            (None, None) => draft::without_description(&options),
         },
     };
     let Draft { text, warnings, held, allowed } = draft.map_err(Error::msg)?;

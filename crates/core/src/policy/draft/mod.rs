@@ -9,14 +9,14 @@
 use approval_api::names::{BackendName, WorkspaceId};
 
 pub use self::{
-    grpc::from_descriptors,
     graphql::for_graphql,
+    grpc::from_descriptors,
     http::{from_openapi, without_description},
     tools::from_tools,
 };
 
-mod grpc;
 mod graphql;
+mod grpc;
 mod http;
 mod openapi;
 mod output;
