@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn commands_are_those_that_bash_runs() {
-        for line in include_str!("../../tests/it/lines/checked-against-bash.jsonl").lines() {
+        for line in include_str!("checked-against-bash.jsonl").lines() {
             let case: Value = serde_json::from_str(line).unwrap();
             let line = case["command"].as_str().unwrap();
             let mut found = commands(&Text::line(line));
