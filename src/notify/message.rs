@@ -133,7 +133,8 @@ impl Notice {
         }));
         let notices = |is_warning| {
             let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
-            escape(&kind.map(|notice| notice.text(TimeZone::UTC)).collect::<Vec<_>>().join(" "))
+            // One on each line, because a command has no final period.
+            kind.map(|notice| escape(&notice.text(TimeZone::UTC))).collect::<Vec<_>>().join("\n")
         };
         let details = [
             (WARNING_LABEL, notices(true)),

@@ -44,7 +44,15 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
         rule if rule.highlight.is_empty() => Highlights::default(),
         rule => Highlights::new(&operation.context, &presentation(rule)),
     };
+    let warnings = policy.rule(&operation.action).shell_warnings(operation).into_iter();
+    let warnings = warnings.map(|warning| proto::ShellWarning {
+        rule: warning.rule.to_owned(),
+        sentence: warning.sentence.to_owned(),
+        command: warning.command,
+        match_count: warning.count.try_into().unwrap_or(i32::MAX),
+    });
     let display = proto::DisplayHints {
+        shell_warnings: warnings.collect(),
         severity: severity(policy.severity(&approval.request)).into(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
         highlights: highlights.found,
@@ -410,7 +418,6 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         None => proto::Confirmation::Unspecified,
         Some(Confirmation::Login) => proto::Confirmation::Login,
     };
-    let fields = rule.fields.iter();
     proto::ActionPolicy {
         action: name.to_string(),
         title: title.as_str().to_owned(),
@@ -429,7 +436,6 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         confirm: confirm.into(),
         approvers_from: names(&rule.approvers_from),
         cases: rule.cases.iter().map(case).collect(),
-        fields: fields.map(|(name, kind)| (name.clone(), kind.as_str().to_owned())).collect(),
         ..presentation(rule)
     }
 }
@@ -440,11 +446,13 @@ pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
         let decimals = money.decimals.clone().into_iter().collect();
         (name.clone(), proto::MoneyField { currency: money.currency.clone(), decimals })
     });
+    let fields = rule.fields.iter().map(|(name, kind)| (name.clone(), kind.as_str().to_owned()));
     proto::ActionPolicy {
         required_context: rule.required_context.clone(),
         diff: rule.diff.iter().flatten().cloned().collect(),
         highlight: rule.highlight.clone(),
         money: money.collect(),
+        fields: fields.collect(),
         ..Default::default()
     }
 }

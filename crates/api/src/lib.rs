@@ -19,3 +19,5 @@ pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
+#[cfg(feature = "shell")]
+pub mod shell;

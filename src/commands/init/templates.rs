@@ -117,8 +117,8 @@ unlisted_actions = "gate"
 
 # A coding agent's shell command.
 [actions.run_command]
-title = "Run {{command}} on {{workspace}}"
-fields = {{ command = "string" }}
+title = "{{command}}, for {{workspace}}"
+fields = {{ command = "shell", cwd = "string", tool = "string" }}
 self_approval = true    # you may approve what your own agent asks for
 # confirm = "login"     # asks for the passkey with every decision; set it if you sign in where an agent runs
 

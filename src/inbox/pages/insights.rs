@@ -7,7 +7,11 @@ use approval_api::{
     names::WorkspaceId,
     proto::{DayStats, GetStatsResponse},
 };
-use approval_core::error::Error;
+use approval_core::{
+    approval::{self, period::Period},
+    error::Error,
+    policy::frequent::frequent_requests,
+};
 use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
@@ -21,13 +25,20 @@ use crate::{
         view::{
             chart::{Chart, OUTCOMES, Shape, outcomes},
             layout::{Layout, Problem, render},
+            text::{self, Html},
         },
     },
     proto::{fields::FieldParser, links::link},
+    rpc::read::ApprovalQuery,
 };
 
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
+
+/// How many of the newest requests are searched for repetitions, and how many denials.
+const SAMPLE_SIZE: usize = 500;
+
+const MAX_FREQUENT_ROWS: usize = 10;
 
 #[derive(Template)]
 #[template(path = "insights.html")]
@@ -45,8 +56,19 @@ struct InsightsPage {
     totals: [(&'static str, String); 4],
     /// Actions and their hints.
     hints: Vec<(String, String)>,
+    frequent: Vec<FrequentRow>,
+    /// How many requests `frequent` is based on, if the period has more.
+    sampled: Option<usize>,
     actions: Table,
     sections: [ChartSection; 2],
+}
+
+struct FrequentRow {
+    title: Html,
+    requests: usize,
+    approved: usize,
+    /// A table for the policy that would allow it.
+    case: Option<String>,
 }
 
 /// The first cell of a row is its heading.
@@ -81,6 +103,14 @@ pub(in crate::inbox) async fn page(
     let caller = user.caller.calling(Rpc::GetStats);
     let stats = inbox.service.stats_of(&caller, &user.namespace, root.as_slice(), true, period);
     let stats = stats.await.map_err(problem)?;
+    let start = stats.start_time.and_then(|time| Timestamp::from_second(time.seconds).ok());
+    let search = ApprovalQuery {
+        workspaces: root.into_iter().collect(),
+        include_descendants: true,
+        period: Period { since: start, ..period },
+        ..ApprovalQuery::default()
+    };
+    let (frequent, sampled) = frequent(&inbox, &user, search).await.map_err(problem)?;
     let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
     let (from, to) = (date(stats.days.first()), date(stats.days.last()));
     let today = Offset::UTC.to_datetime(user.now).date();
@@ -111,6 +141,8 @@ pub(in crate::inbox) async fn page(
             ("Allowed by budgets", total.budget_uses.to_string()),
         ],
         hints: hints.collect(),
+        frequent,
+        sampled,
         actions: Table {
             label: "Figures for each action",
             headings: ACTION_HEADINGS.into(),
@@ -119,6 +151,39 @@ pub(in crate::inbox) async fn page(
         sections: [requests(&stats), decision_times(&stats)],
     };
     Ok(render(StatusCode::OK, &page))
+}
+
+/// The most frequent requests, and the size of the sample if it is not the whole period.
+async fn frequent(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    search: ApprovalQuery,
+) -> Result<(Vec<FrequentRow>, Option<usize>), Error> {
+    let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
+    let mut repeated = frequent_requests(&found.approvals);
+    repeated.truncate(MAX_FREQUENT_ROWS);
+    if repeated.is_empty() {
+        return Ok((Vec::new(), None));
+    }
+    // At any time, and in any workspace that the person may see.
+    let search = ApprovalQuery {
+        states: vec![approval::State::Denied, approval::State::Revoked],
+        actions: repeated.iter().map(|one| one.operation.action.clone()).collect(),
+        ..ApprovalQuery::default()
+    };
+    let denials = inbox.find(user, search, None, SAMPLE_SIZE).await?;
+    let refused: Vec<_> = denials.approvals.iter().map(|one| &one.request.operation).collect();
+    let policy = &user.caller.policy;
+    let rows = repeated.into_iter().map(|one| {
+        let may_offer = one.approved > 0 && denials.rest.is_none();
+        FrequentRow {
+            title: text::sentence(&policy.title_with(one.operation, text::name)),
+            requests: one.requests,
+            approved: one.approved,
+            case: policy.case_for_command(one.operation, &refused).filter(|_| may_offer),
+        }
+    });
+    Ok((rows.collect(), found.rest.map(|_| found.approvals.len())))
 }
 
 /// The start of the UTC day that is `days_later` than the date in a field.

@@ -104,6 +104,11 @@ fn fold(line: &Line) -> Option<[&str; 3]> {
 }
 
 fn emphasised(line: &Line) -> String {
+    // Browsers would break `-auto-approve` at a hyphen. Other scripts need the line's direction.
+    if line.is_command && line.emphasis.is_empty() && line.text.is_ascii() {
+        let word = |word: &str| format!("<span class=\"word\">{}</span>", to_html(word));
+        return line.text.split(' ').map(word).collect::<Vec<_>>().join(" ");
+    }
     to_html(&with_emphasis(line))
 }
 

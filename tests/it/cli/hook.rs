@@ -94,7 +94,11 @@ async fn a_command_runs_only_with_an_approval_and_once() {
     assert!(first_line.ends_with(&format!("/approvals/{}", approval.id)), "{held:?}");
     assert!(held.err.contains("Do not repeat it now"), "{held:?}");
     assert_eq!((approval.action.as_str(), approval.workspace_id.as_str()), ("run_command", "prod"));
-    assert_eq!(approval.title, "Run \"terraform destroy\" on prod");
+    let title = &approval.title;
+    assert!(
+        title.starts_with("terraform destroy, in ") && title.ends_with(", for prod"),
+        "{title}"
+    );
     let host = nix::unistd::gethostname().expect("a name");
     assert_eq!(approval.reason, format!("From {}: as asked", host.display()));
     let mut user = Command::new("id");
@@ -237,9 +241,9 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
         (list.replace("PreToolUse", "PostToolUse"), 2, "not a pre-tool event"),
         (list.replace("hook_event_name", "event"), 2, "`hook_event_name`"),
         (list.replace("Bash", "Monitor"), 0, ""),
-        (list.replace("Bash", "PowerShell"), 2, "Run ls on prod"),
+        (list.replace("Bash", "PowerShell"), 2, "ls, for prod"),
         (call("git reset --hard", "t"), 2, HELD_MESSAGE),
-        (call("terraform", "t").replace("Bash", "Monitor"), 2, "Run terraform on prod"),
+        (call("terraform", "t").replace("Bash", "Monitor"), 2, "terraform, for prod"),
     ] {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
         let ran = hook(session.agent.command(&arguments), &input).await;

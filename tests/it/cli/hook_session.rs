@@ -165,7 +165,7 @@ async fn wake_gives_an_approvers_words_to_claude_but_not_to_codex() {
     let codex = session.wake("codex", "1h").await;
     let output: Value = serde_json::from_str(&codex.out).expect("JSON");
     assert_eq!((codex.code, &output["decision"]), (Some(0), &json!("block")));
-    for words in ["Denied.", "Run two on", REPEAT, "Run three on", "was withdrawn"] {
+    for words in ["Denied.", "two, for", REPEAT, "three, for", "was withdrawn"] {
         assert!(codex.out.contains(words), "{words}: {codex:?}");
     }
     assert!(!format!("{codex:?}").contains("as discussed"), "{codex:?}");

@@ -2,6 +2,7 @@
 
 mod attacks;
 pub mod browser;
+mod commands;
 mod deciding;
 mod earlier;
 mod groups;

@@ -2,7 +2,7 @@
 
 use std::{io, sync::mpsc, thread};
 
-use approval_api::{escape::is_blank, json};
+use approval_api::{escape::is_blank, json, shell::POWERSHELL_TOOL};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -21,9 +21,6 @@ pub(super) const USE_TOOL: &str = "use_tool";
 /// and `timeout` are ordinary arguments.
 const SHELL_TOOLS: [&str; 6] =
     ["Bash", "bash", "file_system.bash", "run_shell_command", "terminal", POWERSHELL_TOOL];
-
-/// Claude Code has it on every system. It is the only shell tool that does not take bash.
-const POWERSHELL_TOOL: &str = "PowerShell";
 
 /// The tools of Claude Code and Qwen Code that run a shell command in the background and stream its
 /// output. Without a `command`, they watch something else.

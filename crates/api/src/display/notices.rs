@@ -1,4 +1,4 @@
-//! Notices at the top of a request: earlier runs, the budget limit it exceeds, and its erasure.
+//! Notices at the top of a request: dangerous commands, earlier runs, budget limits and erasure.
 
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
@@ -77,7 +77,17 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     // The first notice says so already.
     let excess =
         approval.budget_excess.iter().filter(|excess| excess.limit() != BudgetLimit::Stale);
-    stale.into_iter().chain(restored).chain(excess.map(beyond_budget)).chain(earlier).collect()
+    let commands = approval.display.iter().flat_map(|hints| &hints.shell_warnings).map(command);
+    commands.chain(stale).chain(restored).chain(excess.map(beyond_budget)).chain(earlier).collect()
+}
+
+fn command(warning: &proto::ShellWarning) -> Notice {
+    let others = match warning.match_count {
+        ..=1 => String::new(),
+        count => format!(", and {} more", count - 1),
+    };
+    let before = format!("{}: {}{others}", Sentence(&warning.sentence), Sentence(&warning.command));
+    Notice { before, time: None, after: String::new(), is_warning: true }
 }
 
 /// Warns that a pending request repeats `earlier`, the last approved request for its workspace and

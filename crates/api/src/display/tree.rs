@@ -59,8 +59,10 @@ pub struct Line {
     /// For a line of a multi-line string: its number, from 1. Only a removed line has its number in
     /// the old value.
     pub number: Option<usize>,
-    /// Whether it contains one of the policy's `highlight` strings.
+    /// Whether it contains one of the policy's `highlight` strings, or a dangerous command.
     pub is_highlighted: bool,
+    /// Whether it is part of a shell command, whose words must not be broken.
+    pub is_command: bool,
     /// The bytes of `text` that are highlighted, or else those that changed. May be empty.
     pub emphasis: Range<usize>,
     pub(super) depth: usize,

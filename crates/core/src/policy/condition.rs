@@ -10,7 +10,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use approval_api::names::WorkspaceId;
+use approval_api::{names::WorkspaceId, shell::ShellLine};
 use cel::{
     Context, Env, IdedExpr, Program, Value,
     common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, operators as op},
@@ -23,12 +23,17 @@ static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
 /// The string functions that conditions may use.
 const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 
+/// The variable with the ids of the shell rules that match.
+const RULES_VARIABLE: &str = "rules";
+
 /// The type of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FieldType {
     Number,
     String,
+    /// A string with a command line in bash syntax.
+    Shell,
     Boolean,
 }
 
@@ -37,7 +42,7 @@ impl FieldType {
     pub fn matches(self, value: Option<&Json>) -> bool {
         match self {
             Self::Number => value.is_some_and(Json::is_number),
-            Self::String => value.is_some_and(Json::is_string),
+            Self::String | Self::Shell => value.is_some_and(Json::is_string),
             Self::Boolean => value.is_some_and(Json::is_boolean),
         }
     }
@@ -47,6 +52,7 @@ impl FieldType {
         match self {
             Self::Number => "number",
             Self::String => "string",
+            Self::Shell => approval_api::shell::FIELD_TYPE,
             Self::Boolean => "boolean",
         }
     }
@@ -54,6 +60,19 @@ impl FieldType {
 
 /// The context fields that an action's conditions read.
 pub type FieldTypes = BTreeMap<String, FieldType>;
+
+pub(super) fn shell_fields(fields: &FieldTypes) -> impl Iterator<Item = &String> {
+    fields.iter().filter(|(_, kind)| **kind == FieldType::Shell).map(|(name, _)| name)
+}
+
+/// The ids of the rules that match. `None` if a field cannot be parsed.
+fn matching_rules(fields: &FieldTypes, context: &Map<String, Json>) -> Option<Vec<&'static str>> {
+    let mut ids = Vec::new();
+    for field in shell_fields(fields) {
+        ids.extend(ShellLine::parse(context, field)?.rules().iter().map(|one| one.rule.id));
+    }
+    Some(ids)
+}
 
 /// A checked condition.
 #[derive(Clone)]
@@ -64,6 +83,7 @@ pub struct Condition {
     pub reads: BTreeSet<String>,
     /// Whether it reads the workspace's path.
     pub reads_path: bool,
+    reads_rules: bool,
 }
 
 /// The inputs of a condition.
@@ -77,19 +97,32 @@ pub struct ConditionInputs<'a> {
 impl Condition {
     /// Parses and checks a condition. The error describes the problem.
     pub fn parse(text: &str, fields: &FieldTypes) -> Result<Self, String> {
+        let condition = Self::parse_refusal(text, fields)?;
+        let why = "reads rules, which only a refusal can: a command that matches no rule can still \
+             be dangerous";
+        if condition.reads_rules { Err(why.to_owned()) } else { Ok(condition) }
+    }
+
+    /// Like `parse`, but the condition may read the shell rules that match.
+    pub(super) fn parse_refusal(text: &str, fields: &FieldTypes) -> Result<Self, String> {
         let program = CEL.compile(text).map_err(|why| {
             // The parser's own message can quote the input.
             let column = why.errors.first().map_or(0, |error| error.pos.1);
             format!("is not valid CEL: see character {column}")
         })?;
-        let mut check =
-            TypeChecker { fields, item: None, reads: BTreeSet::new(), reads_path: false };
+        let mut check = TypeChecker {
+            fields,
+            item: None,
+            reads: BTreeSet::new(),
+            reads_path: false,
+            reads_rules: false,
+        };
         match check.kind(program.expression())? {
             ExprType::Boolean => {}
             other => return Err(format!("must be a boolean, but is a {other}")),
         }
-        let TypeChecker { reads, reads_path, .. } = check;
-        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path })
+        let TypeChecker { reads, reads_path, reads_rules, .. } = check;
+        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path, reads_rules })
     }
 
     /// The parsed CEL expression.
@@ -121,10 +154,14 @@ impl Condition {
         });
         let mut context = Context::with_env(CEL.clone());
         let path = inputs.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
-        let fields: std::collections::HashMap<String, Value> = read.collect();
-        context.add_variable_from_value("context", fields);
+        let values: std::collections::HashMap<String, Value> = read.collect();
+        context.add_variable_from_value("context", values);
         context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
         context.add_variable_from_value("path", path.collect::<Vec<Value>>());
+        if self.reads_rules {
+            let rules = matching_rules(fields, inputs.context)?.into_iter().map(text);
+            context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
+        }
         match self.program.execute(&context) {
             Ok(Value::Bool(holds)) => Some(holds),
             Ok(_) | Err(_) => None,
@@ -188,6 +225,7 @@ struct TypeChecker<'a> {
     item: Option<&'a str>,
     reads: BTreeSet<String>,
     reads_path: bool,
+    reads_rules: bool,
 }
 
 impl<'a> TypeChecker<'a> {
@@ -207,6 +245,14 @@ impl<'a> TypeChecker<'a> {
                 "workspace" => Ok(ExprType::String),
                 "path" => {
                     self.reads_path = true;
+                    Ok(ExprType::Strings)
+                }
+                RULES_VARIABLE if shell_fields(self.fields).next().is_none() => {
+                    Err("reads rules, which needs a field of the type \"shell\"".to_owned())
+                }
+                RULES_VARIABLE => {
+                    self.reads.extend(shell_fields(self.fields).cloned());
+                    self.reads_rules = true;
                     Ok(ExprType::Strings)
                 }
                 _ => {
@@ -249,7 +295,7 @@ impl<'a> TypeChecker<'a> {
         self.reads.insert(field.clone());
         match self.fields.get(field) {
             Some(FieldType::Number) => Ok(ExprType::Number),
-            Some(FieldType::String) => Ok(ExprType::String),
+            Some(FieldType::String | FieldType::Shell) => Ok(ExprType::String),
             Some(FieldType::Boolean) => Ok(ExprType::Boolean),
             None => Err(format!("reads context.{field}: declare it and its type in `fields`")),
         }
@@ -281,7 +327,9 @@ impl<'a> TypeChecker<'a> {
                 }
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
-            (op::IN, [ExprType::String, ExprType::Strings]) => Ok(ExprType::Boolean),
+            (op::IN, [ExprType::String, ExprType::Strings]) => {
+                check_rule_id(args).map(|()| ExprType::Boolean)
+            }
             (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
             (test, [ExprType::String, ExprType::String])
                 if target.is_some() && STRING_FUNCTIONS.contains(&test) =>
@@ -311,7 +359,7 @@ impl<'a> TypeChecker<'a> {
         if !is_test || self.kind(iter_range)? != ExprType::Strings {
             return Err("has an unsupported macro: use path.exists or path.all".to_owned());
         }
-        if ["workspace", "path", "context"].contains(&iter_var.as_str()) {
+        if ["workspace", "path", "context", RULES_VARIABLE].contains(&iter_var.as_str()) {
             return Err(format!("uses the reserved name {iter_var} as a macro variable"));
         }
         self.item = Some(iter_var);
@@ -322,6 +370,20 @@ impl<'a> TypeChecker<'a> {
             [ExprType::Boolean] => Ok(ExprType::Boolean),
             _ => Err("has a macro whose predicate is not a boolean".to_owned()),
         }
+    }
+}
+
+/// A misspelt id in `"ID" in rules` would never refuse anything.
+fn check_rule_id(operands: &[IdedExpr]) -> Result<(), String> {
+    let [one, list] = operands else { return Ok(()) };
+    match (&one.expr, &list.expr) {
+        (Expr::Literal(LiteralValue::String(id)), Expr::Ident(list)) if list == RULES_VARIABLE => {
+            let id: &str = id.inner();
+            approval_shell::rule(id)
+                .map(drop)
+                .ok_or(format!("names {id:?}, which is no shell rule"))
+        }
+        _ => Ok(()),
     }
 }
 

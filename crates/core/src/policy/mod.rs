@@ -20,6 +20,7 @@ mod case;
 pub mod condition;
 pub mod draft;
 pub mod file;
+pub mod frequent;
 pub mod lint;
 mod money;
 pub mod proxy_config;
@@ -28,6 +29,7 @@ mod required;
 pub mod routes;
 mod series;
 pub mod severity;
+pub mod shell;
 pub mod title;
 
 use self::{

@@ -37,7 +37,7 @@ impl RefusalTable {
     ) -> Option<ActionRefusal> {
         let span = self.when.span();
         check_reason(&self.reason, &span, errors);
-        let when = Condition::parse(self.when.get_ref(), fields);
+        let when = Condition::parse_refusal(self.when.get_ref(), fields);
         let when = when.map_err(|why| errors.add(&span, format!("the condition {why}"))).ok()?;
         Some(ActionRefusal { when, reason: self.reason.clone() })
     }

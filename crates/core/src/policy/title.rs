@@ -1,17 +1,17 @@
 //! Titles of operations: the words that approvers read first.
 
-use std::collections::BTreeMap;
-
 use approval_api::{
-    escape::{is_invisible, quoted},
-    money::Money,
+    escape::{exact_line, is_invisible, quoted},
     names::Action,
+    shell::ShellLine,
 };
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{
-    Policy, context_fields,
+    Policy, Rule,
+    condition::FieldType,
+    context_fields,
     routes::{HttpRequest, REQUEST_FIELD, observe::FieldNames, without_hidden_values},
 };
 use crate::approval::Operation;
@@ -27,6 +27,9 @@ const MAX_VALUE_CHARS: usize = 60;
 
 /// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
 const MAX_PATH_CHARS: usize = 180;
+
+/// Maximum length of a matched command in a title or a warning. The page shows all of it.
+const MAX_COMMAND_CHARS: usize = 120;
 
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -122,7 +125,7 @@ impl Title {
     fn render(
         &self,
         operation: &Operation,
-        money: &BTreeMap<String, Money>,
+        rule: Option<&Rule>,
         name: fn(&str) -> String,
         detail: Detail,
     ) -> String {
@@ -134,10 +137,15 @@ impl Title {
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (field, words) in parts.filter_map(|part| part.split_once('}')) {
-            let amount = money.get(field).and_then(|money| money.format(field, &context));
+            let amount = rule.and_then(|rule| rule.money.get(field)?.format(field, &context));
+            let is_shell =
+                rule.is_some_and(|rule| rule.fields.get(field) == Some(&FieldType::Shell));
+            let line = is_shell.then(|| ShellLine::parse(&context, field)).flatten();
+            let dangerous = line.and_then(|line| shell_part(&line, name));
             let request = context.get(field).filter(|_| field == REQUEST_FIELD);
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
-            let formatted = request.map(|request| request.render(name, detail)).or(amount);
+            let formatted =
+                request.map(|request| request.render(name, detail)).or(amount).or(dangerous);
             title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
                 (_, Some(formatted), _) => formatted,
@@ -150,6 +158,31 @@ impl Title {
         }
         title
     }
+}
+
+/// A line in a title: `terraform destroy, in /srv/infra, and 6 more commands`. `None` if no rule
+/// matches. `name` formats a value.
+fn shell_part(line: &ShellLine<'_>, name: fn(&str) -> String) -> Option<String> {
+    let mut part = command(line.rules().first()?.first, name);
+    if let Some(directory) = line.directory {
+        part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, name));
+    }
+    let plural = |count| if count == 1 { "" } else { "s" };
+    Some(match line.others() {
+        (0, 0) => part,
+        (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
+        (0, matches) => format!("{part}, with {matches} more dangerous part{}", plural(matches)),
+        (commands, matches) => {
+            format!("{part}, and {commands} more command{} ({matches} dangerous)", plural(commands))
+        }
+    })
+}
+
+/// A command needs no quotes if it has nothing that separates the parts of a title.
+pub(super) fn command(source: &str, name: fn(&str) -> String) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c);
+    let format = if source.chars().all(is_plain) { exact_line } else { name };
+    abbreviate(source, MAX_COMMAND_CHARS, format)
 }
 
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
@@ -181,25 +214,20 @@ impl Policy {
 
     /// Like `title`, but formats values with `name`.
     pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
-        let money = &self.rule(&operation.action).money;
-        self.title_of(&operation.action).render(operation, money, name, Detail::All)
+        let rule = Some(self.rule(&operation.action));
+        self.title_of(&operation.action).render(operation, rule, name, Detail::All)
     }
 
     /// Like `title`, but without the values in the query of `{request}`. A message leaves the
     /// service, and a query can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
-        let money = &self.rule(&operation.action).money;
-        self.title_of(&operation.action).render(operation, money, quoted, Detail::QueryNames)
+        let rule = Some(self.rule(&operation.action));
+        self.title_of(&operation.action).render(operation, rule, quoted, Detail::QueryNames)
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).render(
-            operation,
-            &BTreeMap::new(),
-            quoted,
-            Detail::Workspace,
-        )
+        self.title_of(&operation.action).render(operation, None, quoted, Detail::Workspace)
     }
 
     fn title_of(&self, action: &Action) -> Title {
@@ -257,7 +285,7 @@ mod tests {
             ..Operation::example()
         };
         [Detail::All, Detail::Workspace]
-            .map(|detail| title.render(&operation, &BTreeMap::new(), quoted, detail))
+            .map(|detail| title.render(&operation, None, quoted, detail))
     }
 
     #[test]
@@ -310,7 +338,7 @@ mod tests {
             let context = Context::from_canonical(&json!({"request": request}).to_string());
             let operation = Operation { context, ..Operation::example() };
             [Detail::All, Detail::QueryNames, Detail::Workspace]
-                .map(|detail| title.render(&operation, &BTreeMap::new(), quoted, detail))
+                .map(|detail| title.render(&operation, None, quoted, detail))
         };
         assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
         assert_eq!(

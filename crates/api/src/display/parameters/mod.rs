@@ -15,7 +15,13 @@ use super::{
     highlight::Highlighter,
     tree::{self, Fields, Label, Node, field_name},
 };
-use crate::{digest::Context, money::Money, proto::ActionPolicy};
+use crate::{
+    digest::Context,
+    escape::exact_line,
+    money::Money,
+    proto::ActionPolicy,
+    shell::{self, ShellLine},
+};
 
 /// A longer list is a block, with a line for each item.
 const MAX_INLINE_LIST_BYTES: usize = 80;
@@ -29,7 +35,7 @@ const MAX_SHORT_VALUE_BYTES: usize = 200;
 /// All values of a context.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameters {
-    /// Those in `required_context` come first, then the short ones, then the long ones.
+    /// Commands and `required_context` come first, then the short ones, then the long ones.
     pub rows: Vec<Row>,
     /// The two fields in the action's `diff`. `None`: the context has neither.
     pub diff: Option<FieldDiff>,
@@ -74,7 +80,10 @@ impl Parameters {
             Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
         });
         let mut rows: Vec<Row> = rows.collect();
-        sort(&mut rows, &rule.required_context);
+        let shell = rule.fields.iter().filter(|(_, kind)| *kind == shell::FIELD_TYPE);
+        let mut first: Vec<String> = shell.map(|(name, _)| name.clone()).collect();
+        first.sort();
+        sort(&mut rows, &[first, rule.required_context.clone()].concat());
         let diff = match rule.diff.as_slice() {
             [before, after] if old.is_some() || new.is_some() => {
                 let Diff { mut lines, timed_out } =
@@ -159,9 +168,31 @@ fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2
     };
     let mut leaves = Vec::new();
     for (name, node) in &fields {
-        flatten(field_name(name), name, node, &mut leaves);
+        match commands(context, rule, name) {
+            Some(lines) => {
+                leaves.push(Leaf { name: field_name(name), line: Line::default(), lines })
+            }
+            None => flatten(field_name(name), name, node, &mut leaves),
+        }
     }
     (leaves, sides)
+}
+
+/// A line for each command of a shell field. `None` for other fields, and if it cannot be parsed.
+fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<Line>> {
+    rule.fields.get(field).filter(|kind| *kind == shell::FIELD_TYPE)?;
+    let values = serde_json::from_str(context.as_str()).ok()?;
+    let line =
+        ShellLine::parse(&values, field).filter(|line| !line.analysis.commands.is_empty())?;
+    let lines = line.pieces().into_iter().map(|(number, text, is_match)| Line {
+        text: exact_line(text),
+        source: text.to_owned(),
+        number: Some(number),
+        is_highlighted: is_match,
+        is_command: true,
+        ..Line::default()
+    });
+    Some(lines.collect())
 }
 
 /// The fields of a context, with amounts as money: `14.99 EUR (sent as 1499)`.

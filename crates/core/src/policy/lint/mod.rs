@@ -6,6 +6,8 @@
 
 use std::collections::BTreeSet;
 
+use approval_api::shell::{DIRECTORY_FIELD, TOOL_FIELD};
+
 use self::trial::{Trial, Variable, Variables, near_misses, trials, unlisted, variables};
 use super::{Case, CaseTerms, Rule, condition::FieldType};
 
@@ -53,7 +55,9 @@ impl<'a> Linter<'a> {
     }
 
     fn warnings(&self, index: usize, case: &Case) -> Vec<String> {
-        let whole = unread(self.rule, case).or_else(|| self.always_true(index));
+        let whole = unread(self.rule, case)
+            .or_else(|| unread_by_hook(self.rule, case))
+            .or_else(|| self.always_true(index));
         let mut warnings = match whole.or_else(|| self.shadowed(index)) {
             Some(warning) => vec![warning],
             None => [
@@ -219,6 +223,23 @@ fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
         "the case allows operations without recording them, so they do not count as runs of the \
          series and an earlier approval can still undo them: add a budget to the case"
             .to_owned()
+    })
+}
+
+/// A case on a shell command that forgets the other fields of every call from the hook.
+fn unread_by_hook(rule: &Rule, case: &Case) -> Option<String> {
+    let is_shell = rule.fields.get("command") == Some(&FieldType::Shell);
+    let is_unread = |name: &&str| {
+        !case.when.reads.contains(*name) && !case.extra_fields.iter().any(|extra| extra == name)
+    };
+    let unread: Vec<&str> = [DIRECTORY_FIELD, TOOL_FIELD].into_iter().filter(is_unread).collect();
+    let applies = is_shell && case.terms == CaseTerms::Allow && case.when.reads.contains("command");
+    (applies && !unread.is_empty()).then(|| {
+        format!(
+            "the case allows no command from `approvalctl hook`, which also sends {}. Declare \
+             them in `fields` and compare them, or add: extra_fields = {unread:?}",
+            unread.join(" and ")
+        )
     })
 }
 

@@ -1,0 +1,136 @@
+//! A context field of the type `"shell"`. Whoever shows it parses it, so that no summary comes from
+//! the requester. This is only a view: the request hash covers the source text.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use approval_shell::{Analysis, Rule};
+use serde_json::{Map, Value};
+
+/// The field's type in a policy.
+pub const FIELD_TYPE: &str = "shell";
+
+/// The fields in which a coding agent's hook sends the directory, the tool's name and the tool's
+/// other arguments.
+pub const DIRECTORY_FIELD: &str = "cwd";
+pub const TOOL_FIELD: &str = "tool";
+const INPUT_FIELD: &str = "input";
+
+/// The tool whose commands are not bash.
+pub const POWERSHELL_TOOL: &str = "PowerShell";
+
+/// A parsed command line.
+pub struct ShellLine<'a> {
+    pub source: &'a str,
+    pub analysis: Analysis,
+    /// The directory in which all its commands run, if that is known.
+    pub directory: Option<&'a str>,
+}
+
+/// The matches of one rule.
+pub struct RuleMatches<'a> {
+    pub rule: &'static Rule,
+    /// The first command that it matches, with its wrappers.
+    pub first: &'a str,
+    pub count: usize,
+}
+
+impl<'a> ShellLine<'a> {
+    /// `None` if the field is no string, is PowerShell, or cannot be parsed.
+    pub fn parse(context: &'a Map<String, Value>, field: &str) -> Option<Self> {
+        let text = |name: &str| context.get(name).and_then(Value::as_str);
+        let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
+        let analysis = approval_shell::analyze(source, None).ok()?;
+        // Another argument of the tool, such as `workdir`, can replace the directory.
+        let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
+        Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
+    }
+
+    /// The rules that match, in the order of their first matches.
+    pub fn rules(&self) -> Vec<RuleMatches<'a>> {
+        let mut rules: Vec<RuleMatches<'a>> = Vec::new();
+        for found in &self.analysis.matches {
+            match rules.iter_mut().find(|known| known.rule.id == found.rule.id) {
+                Some(known) => known.count += 1,
+                None => rules.push(RuleMatches {
+                    rule: found.rule,
+                    first: self.source.get(found.span.clone()).unwrap_or(self.source),
+                    count: 1,
+                }),
+            }
+        }
+        rules
+    }
+
+    /// The number of commands outside the first match, and the number of matches other than it.
+    pub fn others(&self) -> (usize, usize) {
+        let Analysis { commands, matches, .. } = &self.analysis;
+        let Some(first) = matches.first() else { return (commands.len(), 0) };
+        let spans: BTreeSet<_> = matches.iter().map(|one| (one.span.start, one.span.end)).collect();
+        (commands.iter().filter(|one| !overlap(one, &first.span)).count(), spans.len() - 1)
+    }
+
+    /// The source, cut at each line break and between the commands on one line. Each piece has its
+    /// line number and says whether it is part of a match. Only line breaks and the spaces before
+    /// a cut are left out.
+    pub fn pieces(&self) -> Vec<(usize, &'a str, bool)> {
+        let Analysis { commands, matches, .. } = &self.analysis;
+        let (mut pieces, mut line_start) = (Vec::new(), 0);
+        for (line, number) in self.source.split('\n').zip(1..) {
+            let line = line_start..line_start + line.len();
+            line_start = line.end + 1;
+            let later = &commands[commands.partition_point(|one| one.end <= line.start)..];
+            let on_line = later.iter().take_while(|one| one.start < line.end);
+            let mut start = line.start;
+            for end in on_line.skip(1).map(|one| one.start).chain([line.end]) {
+                let text = self.source.get(start..end).unwrap_or_default();
+                let text = if end == line.end { text } else { text.trim_end_matches(' ') };
+                let is_match = matches.iter().any(|one| overlap(&one.span, &(start..end)));
+                pieces.push((number, text, is_match));
+                start = end;
+            }
+        }
+        pieces
+    }
+}
+
+fn overlap(one: &Range<usize>, other: &Range<usize>) -> bool {
+    one.start < other.end && other.start < one.end
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn context(command: &str) -> Map<String, Value> {
+        Map::from_iter([("command".to_owned(), json!(command))])
+    }
+
+    #[test]
+    fn each_command_gets_a_line_and_matches_are_marked() {
+        let context = context("cd a && git reset --hard; ls\nif true; then dropdb x; fi");
+        let expected = [
+            (1, "cd a &&", false),
+            (1, "git reset --hard;", true),
+            (1, "ls", false),
+            (2, "if true; then", false),
+            (2, "dropdb x; fi", true),
+        ];
+        assert_eq!(ShellLine::parse(&context, "command").expect("bash").pieces(), expected);
+    }
+
+    proptest! {
+        #[test]
+        fn pieces_leave_out_only_white_space(
+            source in "(ls|é|rm -r x|;|&&|\\||\n| |'|#|\\(|\\)|\\$\\(|<<E|E|\\\\){0,16}",
+        ) {
+            let context = context(&source);
+            if let Some(line) = ShellLine::parse(&context, "command") {
+                let shown: String = line.pieces().into_iter().map(|(_, text, _)| text).collect();
+                prop_assert_eq!(shown.replace(' ', ""), source.replace([' ', '\n'], ""));
+            }
+        }
+    }
+}
