@@ -159,7 +159,8 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
         }
     }
     // The first 256 KiB are one complete gRPC message, which needs no length.
-    let head = "DELETE /workspaces/w1 HTTP/1.1\r\nhost: api\r\ncontent-type: application/grpc\r\n";
+    let head = "POST /refunds/w1?amount=99 HTTP/1.1\r\nhost: api\r\n";
+    let head = format!("{head}content-type: application/grpc\r\n");
     let head = format!("{head}transfer-encoding: chunked\r\n\r\n{:x}\r\n", CHECKED_BYTES + 5);
     let length = u32::try_from(CHECKED_BYTES - 5).expect("small").to_be_bytes();
     let mut client = proxy.open(&head).await;
