@@ -1,16 +1,18 @@
 //! A thief has decided with a stolen passkey, and the key is removed.
 
+use approval_api::names::{Principal, Text};
 use approval_client::proto::{ApprovalState, Outcome, StopRequest};
+use approval_core::error::Error;
 use reqwest::StatusCode;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
-use super::{Site, answer, session_cookie};
+use super::{Site, answer, session_cookie, signatures::site_with_evidence};
 
 impl Site {
     /// Registers a key that cannot sign, and returns its id and the cookie of its session.
     async fn session_of(&self, name: &str) -> (Uuid, String) {
-        let principal = approval_api::names::Principal::new("passkeys", name).expect("a name");
+        let principal = Principal::new("passkeys", name).expect("a name");
         let owner = self.database.owners_store();
         let id = owner.invite(&principal, &Sha256::digest("secret").into()).await.expect("invited");
         let credential = serde_json::json!({});
@@ -33,7 +35,7 @@ impl Site {
 
 #[tokio::test]
 async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
-    let site = Site::new().await;
+    let (site, _dir, _) = site_with_evidence().await;
     let Some(mut stolen) = site.phone_of("maria").await else { return };
     let listed = site.run(&["passkeys", "list"]).await;
     let key = listed.split(' ').next().expect("an id");
@@ -62,7 +64,7 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     let unused = site.request("w3", "drop_database").await;
     confirm("/decide", site.decision(&unused, "approve").await).await;
     let denied = site.request("w4", "delete_workspace").await;
-    site.decide(&own_session, &denied, "deny").await;
+    confirm("/decide", site.decision(&denied, "deny").await).await;
     let pending = site.request("w5", "org_token_mint").await;
     site.decide(&own_session, &pending, "approve").await;
 
@@ -87,6 +89,8 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     assert_eq!(site.state(&pending).await, ApprovalState::Pending);
     site.decide(&other_session, &pending, "approve").await;
     assert_eq!(site.backend.require("w5", "org_token_mint").await.outcome(), Outcome::Approved);
+    let (code, text) = site.audit(&[]).await;
+    assert!(code == 0 && text.contains("signed with a passkey: 2"), "{text}");
 }
 
 /// The key is removed without the command's sweep, as if that had been interrupted.
@@ -117,6 +121,13 @@ async fn removed_key_is_checked_under_the_logs_lock() {
     assert_eq!(site.state(&unused).await, ApprovalState::Revoked);
     site.decide(&noor, &pending, "approve").await;
     assert_eq!(site.state(&pending).await, ApprovalState::Pending);
+
+    let stop = StopRequest { reason: "a test".to_owned(), ..Default::default() };
+    site.process.caller("alice").await.approvals.clone().stop(stop).await.expect("stopped");
+    let store = site.database.store();
+    let stop = store.active_stops().await.expect("stops").remove(0);
+    let resumed = store.resume(&stop, &stop.stopped_by, &[key], Text::empty()).await;
+    assert_eq!(resumed, Err(Error::Unauthenticated));
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A site with `[evidence]`, the directory of its key, and the public key.
-async fn site_with_evidence() -> (Site, TempDir, String) {
+pub(super) async fn site_with_evidence() -> (Site, TempDir, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let key = new_key(dir.path()).await;
     let config = format!("[evidence]\nkey_file = '{}/evidence.key'\n", dir.path().display());
@@ -52,7 +52,7 @@ impl Site {
         }
     }
 
-    async fn audit(&self, more: &[&str]) -> (i32, String) {
+    pub(super) async fn audit(&self, more: &[&str]) -> (i32, String) {
         self.until_signed().await;
         result(self.run_as(&self.database.url, &[&["audit"][..], more].concat()).await)
     }
