@@ -27,7 +27,7 @@ use super::{
     init::{
         names::{Approver, passkey_url},
         templates::{
-            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, NTFY_FILE, NewFile, POLICY_FILE,
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile, POLICY_FILE,
             Settings, TOKENS_FILE,
         },
     },
@@ -43,8 +43,6 @@ use crate::{
     },
 };
 
-/// Rewritten at each start. Its name distinguishes a `dev` directory from an `init` one.
-const DEV_CONFIG_FILE: &str = "dev.toml";
 const BACKEND: &str = "workspace-server";
 const AGENT: &str = "coding-agent";
 const FIRST_APPROVER: &str = "alice";
@@ -112,9 +110,11 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
     })?);
     // A tunnel forwards to a fixed port, so there is no fallback to another one.
     let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
+    // For `reload`. The port stays reserved until the server needs it.
+    let admin = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     let settings = Settings {
         listen: arguments.listen,
-        admin: None,
+        admin: admin.local_addr()?,
         inbox: arguments.public_url.clone().map(|url| (tunnel_target, url)),
         has_external_database: false,
         has_ntfy: arguments.ntfy.is_some(),
@@ -158,7 +158,11 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         welcome(address, &dir, &environment);
         Ok(())
     };
-    with_database(&database, serve(&config, inbox, on_listening, stop)).await
+    let serving = async {
+        drop(admin);
+        serve(&config, inbox, on_listening, stop).await
+    };
+    with_database(&database, serving).await
 }
 
 /// Waits until the terminal is closed. Without a terminal, SIGHUP only reloads the policy and the

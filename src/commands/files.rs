@@ -1,11 +1,13 @@
-//! Reads the policy, tokens and key files, at startup and after each SIGHUP.
+//! Reads the policy, tokens and key files, at startup and for each reload.
 
 use std::{
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use anyhow::Result;
+use approval_api::digest::sha256_hex;
 use approval_command::files::{FileErrors, named_by, read};
 use approval_core::policy::{
     Policy, UnlistedActions,
@@ -23,45 +25,96 @@ use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
 use tokio::{
     signal::unix::{SignalKind, signal},
-    sync::watch,
+    sync::{mpsc, oneshot, watch},
     task::spawn_blocking,
+    time::sleep,
 };
 
 use crate::config::{Config, JwksSource, JwtConfig, ProxyConfig};
 
-/// Loads the files, and reloads them after each SIGHUP. If all are valid, they replace the old ones
-/// atomically. Otherwise nothing changes.
-pub(super) fn access(config: &Config) -> Result<watch::Receiver<Arc<Access>>> {
+/// The delay after a request with a wrong fingerprint. Anybody who reaches the admin listener can
+/// send one, and each makes the server read its files.
+const WRONG_FINGERPRINT_DELAY: Duration = Duration::from_secs(1);
+
+/// Asks for a reload, if the files have this [`fingerprint`].
+pub(super) struct ReloadRequest {
+    pub(super) fingerprint: String,
+    /// Receives the new policy's digest. It is dropped if the old files are kept.
+    pub(super) reply: oneshot::Sender<String>,
+}
+
+/// Loads the files, and reloads them after each SIGHUP or request. If all are valid, they replace
+/// the old ones atomically. Otherwise nothing changes.
+pub(super) fn access(
+    config: &Config,
+    mut requests: mpsc::Receiver<ReloadRequest>,
+) -> Result<watch::Receiver<Arc<Access>>> {
     // Before the first read, so that no signal is missed.
     let mut hangups = signal(SignalKind::hangup())?;
-    let files = AccessFiles::of(config)?;
-    let (active, access) = watch::channel(Arc::new(files.read()?));
+    let files = AccessFiles::of(config, |_| true)?;
+    let (first, _) = files.read()?;
+    announce(&first.policy);
+    let (active, access) = watch::channel(Arc::new(first));
     tokio::spawn(async move {
-        // A signal that arrives during a reload causes another one.
-        while hangups.recv().await.is_some() {
-            files.fetch_keys().await;
-            let files = files.clone();
-            let read = spawn_blocking(move || files.read()).await;
-            let is_good = matches!(read, Ok(Ok(_)));
-            failing("policy_reload").set((!is_good).into());
-            match read {
-                Ok(Ok(access)) => replace(&active, access).await,
-                Ok(Err(FileErrors(errors))) => {
-                    for error in errors {
-                        tracing::error!("{error}");
-                    }
-                    tracing::error!("kept the old policy and tokens");
-                }
-                Err(error) => tracing::error!(%error, "kept the old policy and tokens"),
+        loop {
+            // A signal that arrives during a reload causes another one.
+            tokio::select! {
+                Some(()) = hangups.recv() => reload_on_signal(&files, &active).await,
+                Some(request) = requests.recv() => reload_on_request(&files, &active, request).await,
+                else => break,
             }
         }
     });
     Ok(access)
 }
 
+/// Checks the files as a server does. Returns the policy and their [`fingerprint`].
+pub(super) fn check(config: &Config) -> Result<(Arc<Policy>, String), FileErrors> {
+    let files = AccessFiles::of(config, |keys| matches!(keys, JwksSource::File(_)));
+    let (access, fingerprint) = files.map_err(|why| FileErrors(vec![why.to_string()]))?.read()?;
+    Ok((access.policy, fingerprint))
+}
+
+/// SHA-256 (hex) of the policy's digest and the text of the tokens file. Viewers know the digest,
+/// but not the tokens' hashes.
+pub(super) fn fingerprint(policy: &Policy, tokens: &str) -> String {
+    sha256_hex(format!("{}\0{tokens}", policy.digest()))
+}
+
+async fn reload_on_signal(files: &AccessFiles, active: &watch::Sender<Arc<Access>>) {
+    files.fetch_keys().await;
+    match files.reread().await {
+        Some((access, _)) => replace(active, access).await,
+        None => {
+            failing("policy_reload").set(1);
+            tracing::error!("kept the old policy and tokens");
+        }
+    }
+}
+
+async fn reload_on_request(
+    files: &AccessFiles,
+    active: &watch::Sender<Arc<Access>>,
+    request: ReloadRequest,
+) {
+    let read = files.reread().await.filter(|(_, found)| *found == request.fingerprint);
+    let Some((access, _)) = read else {
+        tracing::warn!("ignored a reload request: its sender has checked different files");
+        drop(request);
+        return sleep(WRONG_FINGERPRINT_DELAY).await;
+    };
+    files.fetch_keys().await;
+    let digest = access.policy.digest().to_owned();
+    replace(active, access).await;
+    // The sender may have stopped waiting.
+    let _ = request.reply.send(digest);
+}
+
 /// Activates the new files. When this returns, no commit relies on the old ones any more.
 async fn replace(active: &watch::Sender<Arc<Access>>, access: Access) {
     let policy = access.policy.clone();
+    announce(&policy);
+    failing("policy_reload").set(0);
     let old = active.send_replace(Arc::new(access));
     old.commits.close().await;
     tracing::info!(policy_digest = policy.digest(), "reloaded the policy and the tokens");
@@ -128,10 +181,11 @@ fn key_set(file: &Path) -> Result<KeySet, FileErrors> {
 }
 
 impl AccessFiles {
-    /// Starts fetching the keys of issuers that have a URL.
-    fn of(config: &Config) -> Result<Self> {
+    /// Starts fetching the keys of issuers that have a URL. `includes` selects the issuers.
+    fn of(config: &Config, includes: fn(&JwksSource) -> bool) -> Result<Self> {
         let inbox = config.inbox.as_ref();
-        let issuers = config.auth.jwt.iter().map(|(name, config)| {
+        let issuers = config.auth.jwt.iter().filter(|(_, issuer)| includes(&issuer.jwks));
+let issuers = issuers.map(|(name, config)| {
             let client_id = inbox.filter(|inbox| inbox.login == *name);
             let client_id = client_id.map(|inbox| inbox.client_id.clone());
             let keys = match &config.jwks {
@@ -160,7 +214,22 @@ impl AccessFiles {
         join_all(refreshes).await;
     }
 
-    fn read(&self) -> Result<Access, FileErrors> {
+    /// Like [`read`](Self::read), but it blocks no task, and logs the errors.
+    async fn reread(&self) -> Option<(Access, String)> {
+        let files = self.clone();
+        let errors = match spawn_blocking(move || files.read()).await {
+            Ok(Ok(read)) => return Some(read),
+            Ok(Err(FileErrors(errors))) => errors,
+            Err(error) => vec![error.to_string()],
+        };
+        for error in errors {
+            tracing::error!("{error}");
+        }
+        None
+    }
+
+    /// The files' content, and their [`fingerprint`].
+    fn read(&self) -> Result<(Access, String), FileErrors> {
         let policy = match &self.policy {
             Some(path) => read(path, |text| file::parse_with(text, &named_by(path))),
             None => file::parse(BUILT_IN).map_err(|errors| {
@@ -173,14 +242,28 @@ impl AccessFiles {
         let policy = collect_errors(policy, &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
         errors.extend(backends.flat_map(|all| self.proxy.missing_settings(all)));
+        let with_text = |text: &str| Tokens::parse(text).map(|tokens| (tokens, text.to_owned()));
         let tokens = self.tokens.as_ref().map_or_else(
-            || Some(Tokens::default()),
-            |file| collect_errors(read(file, Tokens::parse), &mut errors),
+            || Some((Tokens::default(), String::new())),
+            |file| collect_errors(read(file, with_text), &mut errors),
         );
         let issuers =
             self.issuers.iter().filter_map(|one| collect_errors(one.read(), &mut errors)).collect();
         match (policy, tokens) {
-            (Some(policy), Some(tokens)) if errors.is_empty() => {
+            (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
+let fingerprint = fingerprint(&policy, &tokens_text);
+                let policy = Arc::new(policy);
+                let commits = Commits::default();
+Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
+            }
+            _ => Err(FileErrors(errors)),
+        }
+    }
+}
+
+/// Warns about a policy that takes effect. The backends in observe mode also appear in the metrics,
+/// so that nobody assumes they are protected.
+fn announce(policy: &Policy) {
                 let forgotten = policy.unlisted_built_ins();
                 if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
                     tracing::warn!(
@@ -188,18 +271,6 @@ impl AccessFiles {
                         "the policy does not list some built-in actions, so it refuses them"
                     );
                 }
-                announce_observed(&policy);
-                let policy = Arc::new(policy);
-                Ok(Access { tokens, mtls: self.mtls, issuers, policy, commits: Commits::default() })
-            }
-            _ => Err(FileErrors(errors)),
-        }
-    }
-}
-
-/// Reports the backends in observe mode in the log and the metrics, so that nobody assumes they are
-/// protected.
-fn announce_observed(policy: &Policy) {
     METRICS.backend_observed.reset();
     for backend in policy.backends().observed() {
         METRICS.backend_observed.with_label_values(&[backend.label()]).set(1);

@@ -14,8 +14,7 @@ use crate::config::Config;
 
 pub(super) async fn run(config: PathBuf, seconds: u64) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
-    let listen = config.admin.listen.context("`health` needs admin.listen, which is off")?;
-    let address = reachable(listen)?;
+    let address = reachable(&config, "health")?;
     let url = Url::parse(&format!("http://{address}/readyz"))?;
     match get(url, Duration::from_secs(seconds)).await {
         Ok((StatusCode::OK, _)) => Ok(()),
@@ -31,17 +30,24 @@ async fn get(url: Url, timeout: Duration) -> reqwest::Result<(StatusCode, String
     Ok((response.status(), response.text().await?))
 }
 
-/// The address at which a local client reaches a server that listens on `listen`.
-fn reachable(listen: SocketAddr) -> Result<SocketAddr> {
-    if listen.port() == 0 {
-        bail!("admin.listen = {listen} uses a random port, which `health` cannot find");
+/// The address at which `command` reaches the admin listener of the local server.
+pub(super) fn reachable(config: &Config, command: &str) -> Result<SocketAddr> {
+    match config.admin.listen {
+        None => bail!("`{command}` needs admin.listen, which is off"),
+        Some(listen) if listen.port() == 0 => {
+            bail!("admin.listen = {listen} uses a random port, which `{command}` cannot find")
+        }
+        Some(listen) => Ok(local_address(listen)),
     }
+}
+
+fn local_address(listen: SocketAddr) -> SocketAddr {
     let ip = match listen.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
         ip => ip,
     };
-    Ok(SocketAddr::new(ip, listen.port()))
+    SocketAddr::new(ip, listen.port())
 }
 
 #[cfg(test)]
@@ -56,8 +62,7 @@ mod tests {
             ("10.1.2.3:7", "10.1.2.3:7"),
         ] {
             let listen = listen.parse().expect("an address");
-            assert_eq!(reachable(listen).expect("known").to_string(), asked);
+            assert_eq!(local_address(listen).to_string(), asked);
         }
-        assert!(reachable(SocketAddr::from(([0, 0, 0, 0], 0))).is_err());
     }
 }

@@ -40,6 +40,7 @@ mod notify;
 mod open_store;
 mod owner_stops;
 mod passkeys;
+mod reload;
 mod serve;
 mod token;
 
@@ -84,6 +85,12 @@ Examples:
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
     },
+    /// Reload the local server's policy and tokens. Checks the files first, and fails unless the
+    /// server confirms the new policy. Prints which backends are enforced.
+    #[command(
+        after_help = "Examples:\n  approval-authority reload --config approval-authority.toml"
+    )]
+    Reload(reload::ReloadArgs),
     /// Upgrade the database schema to this version.
     #[command(after_help = "\
 Examples:
@@ -240,6 +247,7 @@ pub fn main() -> ExitCode {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
         Command::Init(arguments) => in_runtime(init::run(arguments)),
         Command::Serve { config } => in_runtime(serve::run(config)),
+        Command::Reload(arguments) => in_runtime(reload::run(arguments)),
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
         Command::Backup(arguments) => in_runtime(backup::run(arguments)),
         Command::Restore(arguments) => in_runtime(backup::restore::run(arguments)),

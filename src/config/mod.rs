@@ -114,8 +114,8 @@ impl Default for ServerConfig {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct AdminConfig {
-    /// The address for `/metrics`, `/livez` and `/readyz`. An empty string in the file means
-    /// `None`, which disables the listener.
+    /// The address for `/metrics`, `/livez`, `/readyz` and `/reload`. An empty string in the file
+    /// means `None`, which disables the listener.
     #[serde(deserialize_with = "address_or_none")]
     pub listen: Option<SocketAddr>,
 }

@@ -226,7 +226,8 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
-        ErrorReason::ActionUnknown | ErrorReason::RefusedByPolicy => (Exit::Refused, ""),
+        ErrorReason::ActionUnknown => (Exit::Refused, ""),
+ErrorReason::RefusedByPolicy => (Exit::Refused, "nobody can approve it, so do not repeat it or work around it"),
         ErrorReason::Stopped => (Exit::Refused, "see `approvalctl stops`"),
         ErrorReason::StoppedAfterUse | ErrorReason::RefusedAfterUse => {
             (Exit::Refused, "check whether the operation ran")

@@ -27,3 +27,29 @@ fn policy_file_is_explained_without_a_configuration() {
     assert!(over.starts_with("hold: ") && over.contains("\nOver budget: 201"), "{over}");
     assert!(explain(&[]).contains("pass --policy or --config"));
 }
+
+#[test]
+fn refusals_are_explained_and_listed_with_their_reasons() {
+    let refusals = r#"
+[[actions.refund.refuse]]
+when = "context.amount > 900"
+reason = "ask finance"
+[[routes]]
+request = "DELETE /orders"
+refuse = "orders are kept"
+"#;
+    let dir = tempfile::tempdir().expect("a directory");
+    fs::write(dir.path().join("new.toml"), format!("{POLICY}{refusals}")).expect("written");
+    let policy = |line: &str| {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
+        program.arg("policy").args(line.split(' ')).current_dir(dir.path());
+        String::from_utf8(program.output().expect("the program").stdout).expect("text")
+    };
+    assert_eq!(policy("explain --policy new.toml DELETE /orders"), "refuse: 403, orders are kept\n");
+    assert_eq!(
+        policy(r#"explain --policy new.toml --action refund --workspace w1 --context {"amount":901}"#),
+        "refuse: refund in w1, because the policy refuses it: ask finance\n"
+    );
+    let listed = policy("check new.toml");
+    assert!(listed.contains("ask finance") && listed.contains("orders are kept"), "{listed}");
+}

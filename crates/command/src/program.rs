@@ -40,7 +40,7 @@ impl Program {
                 ("Get started", &["dev", "init", "completions", "man"]),
                 (
                     "Operate",
-                    &["serve", "health", "migrate", "backup", "restore", "notify", "force-resume"],
+                    &["serve", "reload", "health", "migrate", "backup", "restore", "notify", "force-resume"],
                 ),
                 ("Credentials", &["token", "passkeys", "key"]),
                 ("Audit", &["receipt", "audit", "erase"]),

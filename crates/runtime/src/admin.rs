@@ -59,18 +59,18 @@ impl Readiness {
     }
 }
 
-/// Serves requests until it is dropped. `page` formats the metrics.
-pub async fn serve(
-    listener: TcpListener,
-    readiness: Readiness,
-    page: fn() -> prometheus::Result<String>,
-) {
-    let app = Router::new()
+/// The routes of every admin listener. `page` formats the metrics.
+pub fn routes(readiness: Readiness, page: fn() -> prometheus::Result<String>) -> Router {
+    Router::new()
         .route("/metrics", get(move || async move { metrics(page()) }))
         .route("/livez", get(async || "alive\n"))
         .route("/readyz", get(readyz))
-        .with_state(readiness);
-    http_server::serve(listener, app, LIMITS).await;
+        .with_state(readiness)
+}
+
+/// Serves requests until it is dropped.
+pub async fn serve(listener: TcpListener, routes: Router) {
+    http_server::serve(listener, routes, LIMITS).await;
 }
 
 async fn readyz(State(readiness): State<Readiness>) -> (StatusCode, &'static str) {

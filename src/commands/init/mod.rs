@@ -63,7 +63,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     let (listen, inbox) = (free_address(50051, &url)?, free_address(8080, &url)?);
     let settings = Settings {
         listen,
-        admin: Some(free_address(9464, &url)?),
+        admin: free_address(9464, &url)?,
         inbox: Some((inbox, url.clone())),
         has_external_database: database.is_some(),
         has_ntfy: topic.is_some(),

@@ -9,6 +9,8 @@ use super::names::{Approver, BACKEND, VIEWER};
 use crate::{commands::evidence::random_key, config::PublicUrl};
 
 pub(in crate::commands) const CONFIG_FILE: &str = "approval-authority.toml";
+/// `dev` rewrites it at each start. Its name distinguishes a `dev` directory from an `init` one.
+pub(in crate::commands) const DEV_CONFIG_FILE: &str = "dev.toml";
 pub(in crate::commands) const POLICY_FILE: &str = "policy.toml";
 pub(in crate::commands) const TOKENS_FILE: &str = "tokens.toml";
 pub(in crate::commands) const NTFY_FILE: &str = "ntfy-url";
@@ -40,7 +42,7 @@ impl NewFile {
 pub(in crate::commands) struct Settings {
     pub(in crate::commands) listen: SocketAddr,
     /// `None`: no metrics and probes.
-    pub(in crate::commands) admin: Option<SocketAddr>,
+    pub(in crate::commands) admin: SocketAddr,
     /// The listener and the public address of a page with passkeys.
     pub(in crate::commands) inbox: Option<(SocketAddr, PublicUrl)>,
     pub(in crate::commands) has_external_database: bool,
@@ -49,7 +51,6 @@ pub(in crate::commands) struct Settings {
 
 pub(in crate::commands) fn config(settings: &Settings) -> String {
     let Settings { listen, admin, inbox, has_external_database, has_ntfy } = settings;
-    let admin = admin.map(|address| address.to_string()).unwrap_or_default();
     let database = if *has_external_database {
         format!("url_file = \"{DATABASE_URL_FILE}\"\nowner_url_file = \"{OWNER_URL_FILE}\"")
     } else {
@@ -109,7 +110,7 @@ pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let mut policy = format!(
         r#"# What needs an approval, and who can request, approve and view. docs/policy.md explains every key.
-# After a change, run `approvalctl policy check policy.toml` and send the server a SIGHUP.
+# After a change, run `approval-authority reload`.
 version = 1
 
 # An action that is not listed here needs one approval, too.

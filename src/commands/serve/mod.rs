@@ -24,10 +24,13 @@ use approval_store::{
         role::{LogPrivileges, ROLE},
     },
 };
-use tokio::net::TcpListener;
+use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::files;
+use super::{
+    files::{self, ReloadRequest},
+    reload,
+};
 use crate::{
     commands::open_store::open_store,
     config::{Config, InboxConfig, LimitsConfig, route_settings},
@@ -121,10 +124,11 @@ pub(super) async fn serve(
 ) -> Result<()> {
     let mut stop = pin!(stop);
     let readiness = Readiness::default();
+    let (reloads, reload_requests) = mpsc::channel(1);
     // The listener starts before the database is reachable, and stops after the last call.
-    let _admin_listener = start_admin_listener(config, readiness.clone()).await?;
+    let _admin_listener = start_admin_listener(config, readiness.clone(), reloads).await?;
     let mut server = tokio::select! {
-        server = prepare(config, readiness.clone()) => server?,
+        server = prepare(config, readiness.clone(), reload_requests) => server?,
         () = &mut stop => return Ok(()),
     };
     server.inbox = inbox.or(server.inbox);
@@ -162,18 +166,20 @@ pub(super) async fn serve(
 async fn start_admin_listener(
     config: &Config,
     readiness: Readiness,
+    reloads: mpsc::Sender<ReloadRequest>,
 ) -> Result<Option<AbortOnDropHandle<()>>> {
     let Some(listen) = config.admin.listen else { return Ok(None) };
     let listener = TcpListener::bind(listen).await;
     let listener = listener.with_context(|| format!("cannot listen on admin.listen = {listen}"))?;
     tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
-    let serving = admin::serve(listener, readiness, || METRICS.page());
+    let routes = admin::routes(readiness, || METRICS.page()).merge(reload::route(reloads));
+let serving = admin::serve(listener, routes);
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(serving))))
 }
 
 /// Checks all parts of the server, and waits for a database that cannot be reached yet.
-async fn prepare(config: &Config, readiness: Readiness) -> Result<Server> {
-    let access = files::access(config)?;
+async fn prepare(config: &Config, readiness: Readiness, reloads: mpsc::Receiver<ReloadRequest>) -> Result<Server> {
+    let access = files::access(config, reloads)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {
         Some(files) => Some(tls_reload::watched(files.clone(), "server.tls").await?),

@@ -365,3 +365,17 @@ async fn hook_test_explains_a_command_offline() {
     }
     assert_snapshot!("hook_test", printed);
 }
+
+#[tokio::test]
+async fn model_reads_the_reason_of_a_refusal() {
+    let (database, server) = server().await;
+    let never = "[[actions.run_command.refuse]]\nwhen = \"true\"\nreason = \"use the pipeline\"\n";
+    let policy = format!("{}\n{}{never}", policy_text(), actions());
+    server.reload(&policy, &crate::server::tokens_text()).await;
+    let agent = Person::of("backend", server.address);
+    let command = agent.command(&["hook", "--workspace", "prod"]);
+    let ran = hook(command, &call("terraform destroy", "t1")).await;
+    let reason = refusal(&ran);
+    assert!(reason.contains("use the pipeline") && reason.contains("work around it"), "{reason}");
+    assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
+}

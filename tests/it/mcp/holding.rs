@@ -279,3 +279,30 @@ workspace_id = "w1"
     let expected = ["1 approved", "1 held", "1 would_hold", "1 would_refuse unlisted_tool"];
     assert_eq!(crate::observe::outcomes(&traffic), expected);
 }
+
+#[tokio::test]
+async fn refused_call_gets_the_reason_and_nobody_is_asked() {
+    let backend = r#"
+[[backends.files.tools]]
+tool = "format"
+refuse = "the disk is shared"
+[[backends.files.tools]]
+tool = "write"
+action = "secret_write"
+workspace_id = "arguments:/path"
+[[actions.secret_write.refuse]]
+when = "workspace == 'passwd'"
+reason = "it is a system file"
+"#;
+    let scene = Scene::with_policy(&(policy_text() + backend)).await;
+    let mut client = scene.around_cat(&["--backend", "files"]);
+    for (refused, reason) in [
+        (call(1, "format", json!({})), "the disk is shared"),
+        (write(2, "passwd"), "it is a system file"),
+    ] {
+        let response = client.exchange(refused).await;
+        assert!(text(&response).ends_with(&format!("the policy refuses it: {reason}")), "{response}");
+        assert_eq!(response["result"]["isError"], true);
+    }
+    assert_eq!(scene.approvals().await, []);
+}

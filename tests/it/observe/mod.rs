@@ -18,6 +18,7 @@ use crate::{
 
 mod counts;
 mod mode;
+mod refusals;
 mod websockets;
 
 const SHOP: &str = r#"

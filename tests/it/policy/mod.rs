@@ -8,5 +8,6 @@ mod check;
 mod draft;
 mod expiry_and_escalation;
 mod explain;
+mod refusals;
 mod reload;
 pub mod series;

@@ -1,4 +1,4 @@
-//! SIGHUP reloads the policy and the tokens together, or neither.
+//! SIGHUP and `reload` reload the policy and the tokens together, or neither.
 
 use std::{
     path::Path,
@@ -288,4 +288,46 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
     until(&mut log, RELOADED_MESSAGE).await;
     kill(pid, Signal::SIGTERM).expect("signalled");
     assert_eq!(child.wait().await.expect("exited").code(), Some(0));
+}
+
+#[tokio::test]
+async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let (admin, backend) = (process.admin().await.to_string(), process.caller("backend").await);
+    let reload = async |config: &Path| {
+        let mut command = program();
+        command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", &admin);
+        let output = command.arg("reload").arg("--config").arg(config).output().await;
+        let output = output.expect("the program");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        (output.status.success(), text)
+    };
+    let config = process.file("approval-authority.toml");
+    let new = policy_text()
+        + "[backends.wiki]\nmode = \"observe\"\n\
+           [[backends.shop.tools]]\ntool = \"*\"\nallow = true\n";
+
+    process.write("policy.toml", &new.replace("observe", "obsreve"));
+    let (is_success, text) = reload(&config).await;
+    assert!(!is_success && text.contains("policy.toml: line "), "{text}");
+
+    // Whoever knows the policy, but not the tokens, cannot activate it.
+    process.write("policy.toml", &new);
+    let other = tempfile::tempdir().expect("a directory");
+    let other_config = write_deployment(other.path(), &database.url, "");
+    std::fs::write(other.path().join("policy.toml"), &new).expect("written");
+    std::fs::write(other.path().join("tokens.toml"), tokens_with("guess")).expect("written");
+    let (is_success, text) = reload(&other_config).await;
+    assert!(!is_success && text.contains("kept its old policy"), "{text}");
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
+
+    let (is_success, text) = reload(&config).await;
+    let expected = format!("digest {}\nshop: enforced\nwiki: only observed\n", digest(&new));
+    assert!(is_success && text.ends_with(&expected), "{text}");
+    assert_eq!(active_digest(&backend).await, digest(&new));
+
+    process.child.kill().await.expect("killed");
+    let (is_success, text) = reload(&config).await;
+    assert!(!is_success && text.contains("is not confirmed"), "{text}");
 }

@@ -1,0 +1,99 @@
+//! `reload`: makes this machine's server read its policy and tokens again, and reports the result.
+//!
+//! Unlike SIGHUP, `POST /reload` on the admin listener has a response. That listener has no
+//! credentials, so the request carries a [fingerprint](files::fingerprint) of the files, and the
+//! server activates only files that have it. That takes read access to them, and also detects a
+//! server that reads other files.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context, Result, anyhow, bail};
+use approval_core::policy::{Policy, backend::Mode};
+use approval_engine::auth::http_client;
+use axum::{Router, extract::DefaultBodyLimit, routing::post};
+use reqwest::{StatusCode, Url};
+use tokio::sync::{mpsc, oneshot};
+
+use super::{
+    files::{self, ReloadRequest},
+    health::reachable,
+    init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
+};
+use crate::config::{Config, default_data_dir};
+
+const PATH: &str = "/reload";
+
+/// A fingerprint has 64 hex digits.
+const MAX_BODY_BYTES: usize = 64;
+
+/// The admin listener closes a connection after this time.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(clap::Args)]
+pub(super) struct ReloadArgs {
+    /// The configuration file [default: approval-authority.toml or dev.toml in this directory, or
+    /// else that of `dev`]
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
+    let defaults =
+        [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), default_data_dir().join(DEV_CONFIG_FILE)];
+    let file = arguments.config.or_else(|| defaults.into_iter().find(|file| file.exists()));
+    let file = file.with_context(|| format!("this directory has no {CONFIG_FILE}: pass --config"))?;
+    let config = match file.ends_with(DEV_CONFIG_FILE) {
+        true => Config::load_without_environment(&file),
+        false => Config::load(&file),
+    };
+    let config = config.map_err(|why| anyhow!(why))?;
+    let (policy, fingerprint) = files::check(&config).map_err(|mut errors| {
+        errors.0.push("nothing was reloaded: the server keeps its old policy".to_owned());
+        errors
+    })?;
+    let address = reachable(&config, "reload")?;
+    let url = Url::parse(&format!("http://{address}{PATH}"))?;
+    let request = http_client::new(&url)?.post(url).timeout(TIMEOUT).body(fingerprint);
+    let response = async {
+        let response = request.send().await?;
+        Ok::<_, reqwest::Error>((response.status(), response.text().await?))
+    };
+    let (status, digest) = response.await.map_err(reqwest::Error::without_url).with_context(|| {
+        format!("the reload is not confirmed: no response from a server on {address}")
+    })?;
+    if status != StatusCode::OK || digest != policy.digest() {
+        bail!(
+            "the server on {address} kept its old policy, because it does not read the files \
+             that {} names; see its log",
+            file.display()
+        );
+    }
+    print_line!("reloaded {}: policy digest {digest}{}", file.display(), modes(&policy));
+    Ok(())
+}
+
+/// A line for each backend. Each begins with a line feed.
+fn modes(policy: &Policy) -> String {
+    let lines = policy.backends().iter().map(|backend| {
+        let name = backend.name.as_ref().map_or("top-level routes and tools", |name| name.as_str());
+        match (backend.mode, backend.routes.enforced_count()) {
+            (Mode::Enforce, _) => format!("\n{name}: enforced"),
+            (Mode::Observe, 0) => format!("\n{name}: only observed"),
+            (Mode::Observe, count) => {
+                format!("\n{name}: only observed, except where enforce = true ({count})")
+            }
+        }
+    });
+    lines.collect()
+}
+
+/// The server's side. It responds with the digest of the policy that has taken effect.
+pub(super) fn route(requests: mpsc::Sender<ReloadRequest>) -> Router {
+    let reload = move |fingerprint: String| async move {
+        let (reply, digest) = oneshot::channel();
+        // If this fails, the reply is dropped, too.
+        let _ = requests.send(ReloadRequest { fingerprint, reply }).await;
+        digest.await.map_err(|_| StatusCode::CONFLICT)
+    };
+    Router::new().route(PATH, post(reload)).layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+}
