@@ -27,8 +27,8 @@ use super::{
     init::{
         names::{Approver, passkey_url},
         templates::{
-            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile, POLICY_FILE,
-            Settings, TOKENS_FILE,
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
+            POLICY_FILE, Settings, TOKENS_FILE,
         },
     },
     open_store::OwnerStore,

@@ -185,7 +185,7 @@ impl AccessFiles {
     fn of(config: &Config, includes: fn(&JwksSource) -> bool) -> Result<Self> {
         let inbox = config.inbox.as_ref();
         let issuers = config.auth.jwt.iter().filter(|(_, issuer)| includes(&issuer.jwks));
-let issuers = issuers.map(|(name, config)| {
+        let issuers = issuers.map(|(name, config)| {
             let client_id = inbox.filter(|inbox| inbox.login == *name);
             let client_id = client_id.map(|inbox| inbox.client_id.clone());
             let keys = match &config.jwks {
@@ -251,10 +251,10 @@ let issuers = issuers.map(|(name, config)| {
             self.issuers.iter().filter_map(|one| collect_errors(one.read(), &mut errors)).collect();
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
-let fingerprint = fingerprint(&policy, &tokens_text);
+                let fingerprint = fingerprint(&policy, &tokens_text);
                 let policy = Arc::new(policy);
                 let commits = Commits::default();
-Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
+                Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
             }
             _ => Err(FileErrors(errors)),
         }
@@ -264,13 +264,13 @@ Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
 /// Warns about a policy that takes effect. The backends in observe mode also appear in the metrics,
 /// so that nobody assumes they are protected.
 fn announce(policy: &Policy) {
-                let forgotten = policy.unlisted_built_ins();
-                if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
-                    tracing::warn!(
-                        ?forgotten,
-                        "the policy does not list some built-in actions, so it refuses them"
-                    );
-                }
+    let forgotten = policy.unlisted_built_ins();
+    if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
+        tracing::warn!(
+            ?forgotten,
+            "the policy does not list some built-in actions, so it refuses them"
+        );
+    }
     METRICS.backend_observed.reset();
     for backend in policy.backends().observed() {
         METRICS.backend_observed.with_label_values(&[backend.label()]).set(1);

@@ -41,7 +41,8 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
     let defaults =
         [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), default_data_dir().join(DEV_CONFIG_FILE)];
     let file = arguments.config.or_else(|| defaults.into_iter().find(|file| file.exists()));
-    let file = file.with_context(|| format!("this directory has no {CONFIG_FILE}: pass --config"))?;
+    let file =
+        file.with_context(|| format!("this directory has no {CONFIG_FILE}: pass --config"))?;
     let config = match file.ends_with(DEV_CONFIG_FILE) {
         true => Config::load_without_environment(&file),
         false => Config::load(&file),
@@ -58,9 +59,10 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
         let response = request.send().await?;
         Ok::<_, reqwest::Error>((response.status(), response.text().await?))
     };
-    let (status, digest) = response.await.map_err(reqwest::Error::without_url).with_context(|| {
-        format!("the reload is not confirmed: no response from a server on {address}")
-    })?;
+    let (status, digest) =
+        response.await.map_err(reqwest::Error::without_url).with_context(|| {
+            format!("the reload is not confirmed: no response from a server on {address}")
+        })?;
     if status != StatusCode::OK || digest != policy.digest() {
         bail!(
             "the server on {address} kept its old policy, because it does not read the files \

@@ -227,7 +227,9 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown => (Exit::Refused, ""),
-ErrorReason::RefusedByPolicy => (Exit::Refused, "nobody can approve it, so do not repeat it or work around it"),
+        ErrorReason::RefusedByPolicy => {
+            (Exit::Refused, "nobody can approve it, so do not repeat it or work around it")
+        }
         ErrorReason::Stopped => (Exit::Refused, "see `approvalctl stops`"),
         ErrorReason::StoppedAfterUse | ErrorReason::RefusedAfterUse => {
             (Exit::Refused, "check whether the operation ran")

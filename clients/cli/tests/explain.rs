@@ -45,9 +45,14 @@ refuse = "orders are kept"
         program.arg("policy").args(line.split(' ')).current_dir(dir.path());
         String::from_utf8(program.output().expect("the program").stdout).expect("text")
     };
-    assert_eq!(policy("explain --policy new.toml DELETE /orders"), "refuse: 403, orders are kept\n");
     assert_eq!(
-        policy(r#"explain --policy new.toml --action refund --workspace w1 --context {"amount":901}"#),
+        policy("explain --policy new.toml DELETE /orders"),
+        "refuse: 403, orders are kept\n"
+    );
+    assert_eq!(
+        policy(
+            r#"explain --policy new.toml --action refund --workspace w1 --context {"amount":901}"#
+        ),
         "refuse: refund in w1, because the policy refuses it: ask finance\n"
     );
     let listed = policy("check new.toml");

@@ -84,6 +84,8 @@ def test_tools(run):
     assert "is pending" in as_list("the approval is pending", "p")[0]
     assert tool("the approval is pending", "p").startswith("Not executed: approval ")
     assert "Check whether the first attempt took effect" in tool("STOPPED_AFTER_USE", "p")
+    assert "Check whether the first attempt took effect" in tool("REFUSED_AFTER_USE", "p")
+    assert "Do not repeat the call" in tool("REFUSED_BY_POLICY", "p")
     assert "payroll" in tool("another user was denied the same", project="p")
     assert "mapping" not in tool("UNIMPLEMENTED", object()) and done == []
     assert tool("an approval is consumed", "p") == "deleted"

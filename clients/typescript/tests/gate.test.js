@@ -83,3 +83,9 @@ test("a model is not told that nothing ran after a stop that followed the use", 
   const held = await new Gate(run.endpoints.server).require(operation({ name: "STOPPED_AFTER_USE" })).catch((held) => held);
   assert.match(messageForModel(held), /Check whether the first attempt took effect/);
 });
+
+test("a model is told not to repeat what the policy refuses", async () => {
+  const message = (name) => new Gate(run.endpoints.server).require(operation({ name })).catch(messageForModel);
+  assert.match(await message("REFUSED_BY_POLICY"), /Do not repeat the call/);
+  assert.match(await message("REFUSED_AFTER_USE"), /Check whether the first attempt took effect/);
+});

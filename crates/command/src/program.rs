@@ -40,7 +40,16 @@ impl Program {
                 ("Get started", &["dev", "init", "completions", "man"]),
                 (
                     "Operate",
-                    &["serve", "reload", "health", "migrate", "backup", "restore", "notify", "force-resume"],
+                    &[
+                        "serve",
+                        "reload",
+                        "health",
+                        "migrate",
+                        "backup",
+                        "restore",
+                        "notify",
+                        "force-resume",
+                    ],
                 ),
                 ("Credentials", &["token", "passkeys", "key"]),
                 ("Audit", &["receipt", "audit", "erase"]),

@@ -173,12 +173,16 @@ async fn start_admin_listener(
     let listener = listener.with_context(|| format!("cannot listen on admin.listen = {listen}"))?;
     tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
     let routes = admin::routes(readiness, || METRICS.page()).merge(reload::route(reloads));
-let serving = admin::serve(listener, routes);
+    let serving = admin::serve(listener, routes);
     Ok(Some(AbortOnDropHandle::new(tokio::spawn(serving))))
 }
 
 /// Checks all parts of the server, and waits for a database that cannot be reached yet.
-async fn prepare(config: &Config, readiness: Readiness, reloads: mpsc::Receiver<ReloadRequest>) -> Result<Server> {
+async fn prepare(
+    config: &Config,
+    readiness: Readiness,
+    reloads: mpsc::Receiver<ReloadRequest>,
+) -> Result<Server> {
     let access = files::access(config, reloads)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {

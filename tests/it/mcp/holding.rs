@@ -301,7 +301,10 @@ reason = "it is a system file"
         (write(2, "passwd"), "it is a system file"),
     ] {
         let response = client.exchange(refused).await;
-        assert!(text(&response).ends_with(&format!("the policy refuses it: {reason}")), "{response}");
+        assert!(
+            text(&response).ends_with(&format!("the policy refuses it: {reason}")),
+            "{response}"
+        );
         assert_eq!(response["result"]["isError"], true);
     }
     assert_eq!(scene.approvals().await, []);

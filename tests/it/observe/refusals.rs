@@ -31,7 +31,8 @@ async fn refusals_are_waived_when_observed_and_give_their_reason_when_enforced()
         let response = check_with(&proxy, line, &[], &[]).await;
         assert_eq!(super::outcome(&response), "refused_by_policy");
         let HttpResponse::DeniedResponse(denied) = response else { panic!("{response:?}") };
-        let message = format!("This request was not forwarded, because the policy refuses it: {reason}");
+        let message =
+            format!("This request was not forwarded, because the policy refuses it: {reason}");
         assert!(denied.body.contains(&message), "{}", denied.body);
         assert_eq!(denied.status.map(|status| status.code), Some(403));
     }

@@ -4,6 +4,7 @@ use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
 use futures_util::future::join_all;
 
 use crate::{
+    cli::Person,
     database::Database,
     harness::{Caller, id, refusal, request},
     server::{ServerBuilder, policy_text, tokens_text},
@@ -36,6 +37,12 @@ async fn new_refusal_overrides_approvals_and_replays() {
     backend.require("w3", "delete_workspace").await;
 
     server.reload(&(policy_text() + REFUSAL), &tokens_text()).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("new.toml");
+    std::fs::write(&file, policy_text() + REFUSAL).expect("written");
+    let compare = ["policy", "compare", file.to_str().expect("UTF-8")];
+    let compared = Person::of("alice", server.address).runs(&compare).await.out;
+    assert_eq!(compared.matches("refused: only sandboxes").count(), 3, "{compared}");
     let events = "SELECT count(*) FROM approval_authority.events";
     let before = database.count(events).await;
     let named = RequireApprovalRequest { approval_id: unused.clone(), ..delete("w2") };
@@ -74,7 +81,8 @@ async fn max_pending_counts_each_listed_action_and_all_unlisted_ones_together() 
             pending.extend(join_all(batch).await.iter().map(|one| one == "OUTCOME_PENDING"));
         }
         for first in [0, 1] {
-            let count = pending[first..].iter().step_by(2).filter(|is_pending| **is_pending).count();
+            let count =
+                pending[first..].iter().step_by(2).filter(|is_pending| **is_pending).count();
             assert_eq!(count, 2, "{pending:?}");
         }
         assert_eq!(outcome(&backend, request(workspace, "d")).await, "TOO_MANY_PENDING");

@@ -180,6 +180,9 @@ impl<'a> Recorded<'a> {
     /// The treatment of the same request under another policy.
     fn under(&self, policy: &Policy) -> String {
         let required = self.operation().and_then(|operation| {
+            if let Some(why) = policy.route_refusal(&operation) {
+                return Ok(Requirement::Refused(why));
+            }
             let reason = Text::parse(self.reason)?;
             policy.gating(&operation, &reason, None).map_err(|error| error.to_string())
         });

@@ -183,7 +183,10 @@ pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
     if let Some(address) = arguments.admin_listen {
         let listener = bind(address).await?;
         tracing::info!("metrics, liveness and readiness on http://{}", listener.local_addr()?);
-        tokio::spawn(admin::serve(listener, admin::routes(readiness.clone(), record::metrics_page)));
+        tokio::spawn(admin::serve(
+            listener,
+            admin::routes(readiness.clone(), record::metrics_page),
+        ));
     }
     // A closed pipe is no reason to stop serving.
     let _ = writeln!(stdout(), "listening on {}", listener.local_addr()?);

@@ -7,9 +7,10 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Rule,
+    Policy, Rule,
     case::context_fields,
     condition::{Condition, ConditionInputs, FieldTypes},
+    routes::{HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment},
 };
 use crate::{approval::Operation, parse::document::FileErrors};
 
@@ -77,6 +78,25 @@ impl Rule {
                 }
             }
         })
+    }
+}
+
+impl Policy {
+    /// The reason of the route or tool that would refuse a recorded operation, if it came through a
+    /// proxy. Only its method and path, or its tool, are matched.
+    pub fn route_refusal(&self, operation: &Operation) -> Option<String> {
+        let context = context_fields(operation);
+        let text = |name: &str| context.get(REQUEST_FIELD)?.get(name)?.as_str();
+        let routes = &self.backends().get(text("backend")).ok()?.routes;
+        if let Some(tool) = text("tool") {
+            return routes.tool_refusal(tool).map(|refuse| refuse.reason.to_string());
+        }
+        let (method, target) = (text("method")?, text("path")?);
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        match routes.gating(&request, &Settings::default()).0 {
+            Treatment::Refused(Refusal::ByPolicy(reason)) => Some(reason),
+            Treatment::Refused(_) | Treatment::Gated(_) | Treatment::Ungated => None,
+        }
     }
 }
 
@@ -155,6 +175,25 @@ reason = "below prod"
         assert_eq!(outcome(&spelled, None), "not in prod");
         let ambiguous = Operation { is_ambiguous: true, ..operation("w1", "refund", 5) };
         assert!(outcome(&ambiguous, None).starts_with("negative (the condition cannot"));
+    }
+
+    #[test]
+    fn recorded_request_is_matched_against_refused_routes_and_tools() {
+        let text = r#"
+routes = [{ request = "DELETE /orders", refuse = "no route" }]
+backends.db.tools = [{ tool = "drop", refuse = "no tool" }]
+"#;
+        let policy = file::parse(text).unwrap();
+        for (request, expected) in [
+            (r#"{"method":"DELETE","path":"/orders"}"#, Some("no route")),
+            (r#"{"method":"DELETE","path":"/users"}"#, None),
+            (r#"{"backend":"db","tool":"drop"}"#, Some("no tool")),
+            (r#"{"tool":"drop"}"#, None),
+        ] {
+            let context = Context::from_canonical(&format!(r#"{{"request":{request}}}"#));
+            let recorded = Operation { context, ..operation("w1", "drop", 0) };
+            assert_eq!(policy.route_refusal(&recorded).as_deref(), expected, "{request}");
+        }
     }
 
     #[test]

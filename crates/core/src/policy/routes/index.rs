@@ -100,7 +100,7 @@ impl Routes {
 
     /// The rule that refuses a tool. A pattern does not open the [other names](tool_names) of a
     /// refused one.
-    pub(super) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
+    pub(in crate::policy) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
         let tool = self.find_tool(name)?;
         if tool.refuse.is_some() || !tool.tool.contains('*') {
             return tool.refuse.as_ref();
