@@ -45,6 +45,10 @@ tool = "*"
 allow = true
 "#;
 
+fn settings() -> Settings {
+    Settings { max_body_bytes: 1_000, ..Settings::default() }
+}
+
 fn tool_call(name: &str) -> String {
     json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": { "name": name } })
         .to_string()
@@ -94,7 +98,7 @@ fn refusing_one_method_everywhere_leaves_the_others_open() {
 fn refused_tool_is_not_opened_by_a_later_pattern() {
     let policy = policy(TOOLS);
     let outcome = |name| {
-        let (line, settings) = (tool_call(name), Settings::default());
+        let (line, settings) = (tool_call(name), settings());
         policy.routes().gating(&HttpRequest::stdio(line.as_bytes()), &settings).0
     };
     for name in ["drop_table", "DROP_TABLE", "drop-table", "db.drop_table", " drop_table"] {
@@ -124,7 +128,7 @@ fn observe_mode_waives_a_refusal_unless_it_is_enforced() {
         for (text, outcome) in [(text, Outcome::WouldRefuse), (&*enforced, Outcome::Refused)] {
             let policy = observed(text);
             let backend = policy.backends().get(Some("git")).unwrap();
-            let decision = backend.decide(&request, &Settings::default());
+            let decision = backend.decide(&request, &settings());
             let group = decision.group;
             assert_eq!(decision.is_waived, outcome == Outcome::WouldRefuse, "{}", request.target);
             assert_eq!(
