@@ -88,11 +88,12 @@ fn warnings(text: &str) -> Vec<FileError> {
 fn example_policies_have_no_warnings() {
     for file in [
         "examples/envoy/policy.toml",
+        "examples/envoy/etcd.toml",
         "examples/backends/policy.toml",
         "deploy/compose/config/policy.toml",
     ] {
         let text = page(file);
-        assert!(policy::file::parse(&text).is_ok(), "{file}");
+        assert!(parse_policy(&text).is_ok(), "{file}");
         assert_eq!(warnings(&text), [], "{file}");
     }
 }

@@ -62,11 +62,11 @@ async fn check_of_headers_creates_and_consumes_nothing_and_applies_no_case() {
         ("/etcdserverpb.Watch/Watch", "", "passes"),
         ("/etcdserverpb.KV/Txn", "", "rejected"),
         (DELETE, "/prod", "needs the body"),
-        (DELETE, "/tmp/a", "needs the body"),
+        (DELETE, "/lock", "needs the body"),
     ] {
         assert_eq!(outcome(check(&scene, path, key, true).await), expected, "{path} {key}");
     }
-    assert_eq!(outcome(check(&scene, DELETE, "/tmp/a", false).await), "passes");
+    assert_eq!(outcome(check(&scene, DELETE, "/lock", false).await), "passes");
     assert!(approvals().await.is_empty());
 
     assert_eq!(outcome(check(&scene, DELETE, "/prod", false).await), "rejected");

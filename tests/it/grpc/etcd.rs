@@ -49,7 +49,7 @@ impl Etcd {
     async fn assert_gated(&self, scene: &Scene, proxy: SocketAddr) {
         let etcdctl = async |line: &str| run(self.command(proxy, line)).await;
         passed(run(self.command(self.address, "put /prod/a 1")).await);
-        for line in ["put /prod/b 2", "put /tmp/a 3"] {
+        for line in ["put /prod/b 2", "put /lock 3"] {
             passed(etcdctl(line).await);
         }
         let mut watch = self.command(proxy, "watch --rev=1 --prefix /prod");
@@ -58,9 +58,9 @@ impl Etcd {
         assert_eq!(events.next_line().await.expect("output").as_deref(), Some("PUT"));
 
         // The case reads the range end, which this call does not send.
-        assert_eq!(passed(etcdctl("del /tmp/a").await).trim(), "1");
-        let (_, page) = scene.held(etcdctl("del --prefix /tmp/").await).await;
-        assert!(shows(&page, "key", "/tmp/") && shows(&page, "range_end", "/tmp0"), "{page}");
+        assert_eq!(passed(etcdctl("del /lock").await).trim(), "1");
+        let (_, page) = scene.held(etcdctl("del --prefix /lock").await).await;
+        assert!(shows(&page, "key", "/lock") && shows(&page, "range_end", "/locl"), "{page}");
 
         let (id, page) = scene.held(etcdctl("del /prod/a").await).await;
         assert!(shows(&page, "key", "/prod/a"), "{page}");

@@ -99,6 +99,20 @@ async fn group_shows_its_first_commands() {
 }
 
 #[tokio::test]
+async fn page_warns_of_grpc_content_that_it_cannot_show() {
+    let site = Site::new().await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    for (unknown, warning) in
+        [("the message", "has no descriptors"), ("field 7 of A", "Part of the gRPC message")]
+    {
+        let context = json!({ "request": { "not_in_descriptors": [unknown] } });
+        let held = site.backend.ask(request_with("w1", "delete_workspace", context)).await;
+        let page = alice.read(&format!("/approvals/{}", id(&held.expect("asked")))).await;
+        check(&page, &[warning], &[]);
+    }
+}
+
+#[tokio::test]
 async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let site = Site::new().await;
     let oldest = site.request("oldest", "delete_workspace").await;

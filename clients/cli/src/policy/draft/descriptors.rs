@@ -22,7 +22,7 @@ pub(super) async fn draft(location: &str, headers: HeaderMap, options: &Options)
         (location.to_owned(), bytes.with_context(|| format!("cannot read {}", Sentence(location)))?)
     };
     let descriptors = Descriptors::parse(&bytes)
-        .map_err(|why| anyhow!("the descriptor set {}", Sentence(&why)))?;
+        .map_err(|why| anyhow!("{} {}", Sentence(&file), Sentence(&why)))?;
     let draft = draft::from_descriptors(&descriptors, &file, options).map_err(Error::msg)?;
     if is_address {
         save(&file, &bytes)?;

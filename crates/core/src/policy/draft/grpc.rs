@@ -1,5 +1,7 @@
 //! Drafts a gRPC backend from its descriptors.
 
+use std::slice;
+
 use super::{
     Draft, Options,
     output::{Writer, quote},
@@ -66,7 +68,10 @@ fn has_lookalike(descriptors: &Descriptors, path: &str) -> bool {
 
 fn sounds_like_read(method: &Method) -> bool {
     let words = words::split(method.name());
-    words::is_query(&words) || words::is_in(READ_METHODS, &words.join("_"))
+    // Later in a name, such a verb is often a noun: `RespondQueryTaskCompleted`.
+    let verb = words.iter().find(|word| *word != "batch");
+    let starts_with_query = verb.is_some_and(|verb| words::is_query(slice::from_ref(verb)));
+    starts_with_query && words::is_query(&words) || words::is_in(READ_METHODS, &words.join("_"))
 }
 
 #[cfg(test)]
@@ -129,7 +134,7 @@ mod tests {
         for method in ["ListOrders", "Watch", "Import"] {
             assert_eq!(outcome(&text, method), "allowed", "{method}");
         }
-        for method in ["Delete", "GetOrDelete"] {
+        for method in ["Delete", "GetOrDelete", "CompleteQuery"] {
             assert!(outcome(&text, method).contains(method), "{method}");
         }
     }

@@ -110,9 +110,10 @@ fn approvers_see_the_decoded_message_without_its_secrets() {
     assert_eq!(found["request"]["body"], r#"{"force":false,"id":"o1","serial":9007199254740993}"#);
     assert_eq!(found["request"].get(UNKNOWN_FIELD), None);
 
-    let secrets = delete(&order("id: 'o1' key: 'hunter2'"));
+    let secrets = delete(&order("id: 'o1' key: 'hunter2' parent { password: 'hunter4' }"));
     assert!(!secrets.context.as_str().contains("hunter"));
-    assert_ne!(secrets.context, delete(&order("id: 'o1' key: 'hunter3'")).context);
+    let other = order("id: 'o1' key: 'hunter3' parent { password: 'hunter4' }");
+    assert_ne!(secrets.context, delete(&other).context);
 }
 
 #[test]
