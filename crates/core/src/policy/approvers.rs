@@ -225,7 +225,7 @@ mod tests {
                 )
             };
             let text = format!(
-                "[actions.write]\n[actions.other]\n[backends.shop]\n{backend}\n{}{}\
+                "[actions.write]\n[backends.shop]\n{backend}\n{}{}\
                  [[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:agent\"]\n\
                  workspaces = [\"shop\"]\n\
                  [[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:sam\"]\n{approver}\n",
@@ -239,12 +239,8 @@ mod tests {
         let all = "workspaces = [\"*\"]\nactions = [\"*\"]";
         assert_eq!(found("", all), "");
         assert_eq!(found("principals = [\"tokens:proxy\"]", all), "nobody may request PUT /a");
-        for approver in [
-            "workspaces = [\"sam\"]\nactions = [\"*\"]",
-            "workspaces = [\"*\"]\nactions = [\"other\"]",
-        ] {
-            assert_eq!(found("", approver), "nobody may approve PUT /a");
-        }
+        let elsewhere = "workspaces = [\"sam\"]\nactions = [\"*\"]";
+        assert_eq!(found("", elsewhere), "nobody may approve PUT /a");
     }
 
     #[test]

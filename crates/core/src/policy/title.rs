@@ -336,7 +336,8 @@ mod tests {
         let render = |path: &str, query: &str| {
             let request = json!({"method": "DELETE", "path": path, "query": query, "body": "x"});
             let context = Context::from_canonical(&json!({"request": request}).to_string());
-            let operation = Operation { context, ..Operation::example() };
+            let workspace_id = WorkspaceId::parse("w1").expect("short");
+            let operation = Operation { workspace_id, context, ..Operation::example() };
             [Detail::All, Detail::QueryNames, Detail::Workspace]
                 .map(|detail| title.render(&operation, None, quoted, detail))
         };
