@@ -400,7 +400,7 @@ async fn secrets_stay_on_the_laptop_and_each_needs_its_own_approval() {
 async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
     let database = Database::new().await;
     let case = "[[actions.run_command.cases]]\nwhen = 'context.command == \"dropdb test\"'\nallow = true\nextra_fields = [\"tool\", \"cwd\"]";
-    let policy = format!("{}\n{}\n{case}", policy_text(), actions());
+    let policy = format!("{}\n{}\n{case}\n", policy_text(), actions());
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
     let gate = async |command: &str| {
