@@ -24,7 +24,7 @@ use tonic_reflection::pb;
 use crate::{
     ext_authz::{AuthorizationService, Proxy, forward_auth},
     inbox,
-    notify::{Endpoint, Notifier},
+    notify::{EndpointGroup, Notifier},
     proto::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         envoy::authorization_server::AuthorizationServer,
@@ -69,7 +69,7 @@ pub struct Server {
     pub proxy: Proxy,
     /// The inbox page. `None` if there is none.
     pub inbox: Option<inbox::Settings>,
-    pub notify: Vec<Endpoint>,
+    pub notify: Vec<EndpointGroup>,
     pub reflection: bool,
     /// Whether the server is ready for callers.
     pub readiness: Readiness,

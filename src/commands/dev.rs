@@ -118,6 +118,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         inbox: arguments.public_url.clone().map(|url| (tunnel_target, url)),
         has_external_database: false,
         has_ntfy: arguments.ntfy.is_some(),
+        has_personal_topics: false,
     };
     let config = write_installation(&dir, &settings, arguments.ntfy.as_deref())?;
 

@@ -40,6 +40,7 @@ mod notify;
 mod open_store;
 mod owner_stops;
 mod passkeys;
+mod person;
 mod reload;
 mod serve;
 mod token;
@@ -105,6 +106,9 @@ Examples:
     /// counts budgets as used up. Existing files are kept.
     #[command(after_help = "Examples:\n  approval-authority restore ~/approvals-backup.tar.gz")]
     Restore(backup::restore::RestoreArgs),
+    /// Add or remove an approver and their agent.
+    #[command(subcommand)]
+    Person(person::PersonCommand),
     /// Invite people, and list or remove their passkeys.
     #[command(subcommand)]
     Passkeys(passkeys::PasskeysCommand),
@@ -251,6 +255,7 @@ pub fn main() -> ExitCode {
         Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
         Command::Backup(arguments) => in_runtime(backup::run(arguments)),
         Command::Restore(arguments) => in_runtime(backup::restore::run(arguments)),
+        Command::Person(command) => in_runtime(person::run(command)),
         Command::Passkeys(command) => in_runtime(passkeys::run(command)),
         Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),
         Command::Health { config, timeout } => in_runtime(health::run(config, timeout)),

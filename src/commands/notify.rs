@@ -9,14 +9,16 @@ use approval_store::{Store, log::Position};
 use crate::{
     commands::open_store::open_store,
     config::{Config, EndpointKind, NotifyConfig},
-    notify::Endpoint,
+    notify::EndpointGroup,
 };
 
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
-    let sent = Endpoint::new(endpoint)?.test().await;
-    sent.map_err(|failure| anyhow!("{name} did not accept the message: {failure}"))?;
+    for one in EndpointGroup::read(endpoint)?.endpoints {
+        let sent = one.test().await;
+        sent.map_err(|failure| anyhow!("{} did not accept the message: {failure}", one.name))?;
+    }
     if endpoint.kind == EndpointKind::Teams {
         // A workflow responds before it posts, and can still fail.
         print_line!(
@@ -37,21 +39,29 @@ pub(super) async fn replay(
     from: Option<i64>,
 ) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    endpoint(&config, name)?;
+    let endpoint = endpoint(&config, name)?;
+    let names = match endpoint.topics_file {
+        Some(_) => EndpointGroup::read(endpoint)?.names(),
+        None => vec![name.to_owned()],
+    };
     let store = open_store(&config)?;
     let cursor = match from {
         Some(revision) => Some(before(&store, namespace, revision).await?),
         None => None,
     };
     // The delivering server loses its lease, and rereads the cursors when it acquires a new one.
-    let lease =
-        store.take_endpoint(name, true).await?.context("cannot acquire the endpoint's lease")?;
-    if let Some(cursor) = cursor
-        && !store.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
-    {
-        bail!("another replay of this endpoint is in progress; nothing was changed");
+    for name in &names {
+        let lease = store
+            .take_endpoint(name, true)
+            .await?
+            .context("cannot acquire the endpoint's lease")?;
+        if let Some(cursor) = cursor
+            && !store.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
+        {
+            bail!("another replay of this endpoint is in progress; nothing was changed");
+        }
+        store.extend_lease(&lease, std::time::Duration::ZERO).await?;
     }
-    store.extend_lease(&lease, std::time::Duration::ZERO).await?;
     match from {
         Some(revision) => print_line!(
             "{name} will receive the events of {namespace}, starting at revision {revision}"

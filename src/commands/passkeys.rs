@@ -220,7 +220,7 @@ async fn describe_effect(
 }
 
 /// Whether a passkey can sign in, or an invitation can be used.
-fn is_usable(record: &PasskeyRecord) -> bool {
+pub(super) fn is_usable(record: &PasskeyRecord) -> bool {
     match record.state {
         PasskeyState::Invited | PasskeyState::Registered => true,
         PasskeyState::Expired | PasskeyState::Removed => false,

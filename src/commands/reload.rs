@@ -19,7 +19,10 @@ use super::{
     health::reachable,
     init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
 };
-use crate::config::{Config, default_data_dir};
+use crate::{
+    config::{Config, default_data_dir},
+    notify::EndpointGroup,
+};
 
 const PATH: &str = "/reload";
 
@@ -34,7 +37,7 @@ pub(super) struct ReloadArgs {
     /// The configuration file [default: approval-authority.toml or dev.toml in this directory, or
     /// else that of `dev`]
     #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
+    pub(super) config: Option<PathBuf>,
 }
 
 pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
@@ -52,6 +55,7 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
         errors.0.push("nothing was reloaded: the server keeps its old policy".to_owned());
         errors
     })?;
+    EndpointGroup::check_topics(&config.notify).context("nothing was reloaded")?;
     let address = reachable(&config, "reload")?;
     let url = Url::parse(&format!("http://{address}{PATH}"))?;
     let request = http_client::new(&url)?.post(url).timeout(TIMEOUT).body(fingerprint);

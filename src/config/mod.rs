@@ -332,6 +332,7 @@ impl Config {
         for NotifyConfig { url_file, keys_file, headers_file, .. } in self.notify.iter().cloned() {
             files.extend([url_file].into_iter().chain(keys_file).chain(headers_file));
         }
+        files.extend(self.notify.iter().filter_map(|endpoint| endpoint.topics_file.clone()));
         files.extend(self.evidence.as_ref().map(|evidence| evidence.key_file.clone()));
         files
     }

@@ -24,6 +24,8 @@ pub struct NotifyConfig {
     pub kind: EndpointKind,
     /// A file with the URL, which is a secret for most receivers.
     pub url_file: PathBuf,
+    /// For ntfy: a file with each person's topic. `url_file` then has the server's URL.
+    pub topics_file: Option<PathBuf>,
     /// For webhooks: a file with the keys that sign each event, one per line.
     pub keys_file: Option<PathBuf>,
     /// For webhooks: a file with HTTP headers to send, one `Name: value` on each line.
@@ -77,6 +79,7 @@ impl NotifyConfig {
         Self {
             url_file,
             headers_file,
+            topics_file: self.topics_file.map(|file| dir.join(file)),
             keys_file: self.keys_file.map(|file| dir.join(file)),
             ..self
         }
@@ -100,6 +103,9 @@ impl NotifyConfig {
                     "lists events of budgets, stops or workspaces, which only webhooks can select",
                 );
             }
+        }
+        if self.topics_file.is_some() && self.kind != EndpointKind::Ntfy {
+            return Err("has topics_file, which is for ntfy");
         }
         if self.allow_plaintext && !is_mail {
             return Err("has allow_plaintext, which is for e-mail");
@@ -173,6 +179,7 @@ mod tests {
             (WEBHOOK.replace("webhook", "slack"), "has keys_file"),
             (MAIL.replace("to = [\"alice@example.com\"]\n", ""), "needs from and to"),
             (format!("{MAIL}headers_file = \"headers\""), "has headers_file"),
+            (format!("{MAIL}topics_file = \"topics\""), "has topics_file"),
             (format!("{MAIL}events = [\"ALLOWED\"]"), "only webhooks can select"),
             (MAIL.replace("email", "ntfy"), "has from or to"),
             (format!("{WEBHOOK}allow_plaintext = true"), "has allow_plaintext"),

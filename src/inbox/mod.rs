@@ -113,6 +113,7 @@ fn router(inbox: Arc<Inbox>) -> Router {
         .route("/history", get(pages::history::page))
         .route("/history.csv", get(pages::export::download))
         .route("/insights", get(pages::insights::page))
+        .route("/passkeys", get(pages::passkeys::list))
         .route("/stop", get(pages::stop::page))
         .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link));
     let others = Router::new()

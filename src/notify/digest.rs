@@ -237,7 +237,10 @@ impl EndpointWorker {
         // An unsent message must have the warning.
         let is_outdated =
             event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
-        if !self.endpoint.subscribes_to(event, logged) && !is_outdated {
+        let recipient = self.endpoint.recipient.as_ref();
+        let is_wanted = self.endpoint.subscribes_to(event, logged)
+            && recipient.is_none_or(|person| person.gets(event, &logged.origin, &policy));
+        if !is_wanted && !is_outdated {
             if was_announced {
                 // If the queue is full, the chat is not notified of this decision.
                 let _ = decided.try_send(Notice::of_decision(event, &policy));

@@ -19,6 +19,7 @@ use super::{
     email::Mailer,
     message::Message,
     ntfy::Topic,
+    recipient::Recipient,
     slack, teams,
     webhook::{Webhook, parse_headers},
 };
@@ -37,6 +38,8 @@ pub struct Endpoint {
     events: Selector<EntryKind>,
     workspaces: Selector<WorkspaceId>,
     pub(super) receiver: Receiver,
+    /// Set for a personal topic.
+    pub(super) recipient: Option<Recipient>,
 }
 
 /// Who receives the messages.
@@ -59,15 +62,25 @@ pub(super) enum Channel {
 
 impl Endpoint {
     /// Reads the files that an endpoint names.
-    pub fn new(config: &NotifyConfig) -> Result<Self> {
+    pub(super) fn new(config: &NotifyConfig) -> Result<Self> {
         let receiver = receiver(config).with_context(|| format!("notify: {}", config.name))?;
-        Ok(Self {
-            name: config.name.clone(),
+        Ok(Self::with_receiver(config, config.name.clone(), receiver, None))
+    }
+
+    pub(super) fn with_receiver(
+        config: &NotifyConfig,
+        name: String,
+        receiver: Receiver,
+        recipient: Option<Recipient>,
+    ) -> Self {
+        Self {
+            name,
             namespaces: config.namespaces.clone(),
             events: config.events.clone(),
             workspaces: config.workspaces.clone(),
             receiver,
-        })
+            recipient,
+        }
     }
 
     /// Whether the endpoint gets an event. An approval is escalated to one workspace, so people are
@@ -185,7 +198,7 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
     receiver.map(Receiver::People).context("url_file")
 }
 
-fn read(file: &Path, key: &str) -> Result<String> {
+pub(super) fn read(file: &Path, key: &str) -> Result<String> {
     std::fs::read_to_string(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
 }
 
@@ -209,6 +222,7 @@ mod tests {
             events: Selector::all(),
             workspaces: Selector::Some(vec![id("team")]),
             receiver: Receiver::Webhook(webhook),
+            recipient: None,
         };
         for (from, to, is_sent) in
             [("other", Some("team"), true), ("team", Some("other"), false), ("team", None, true)]

@@ -8,6 +8,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`endpoint`] | the events that an endpoint subscribes to, and its receiver |
+//! | [`topics`], [`recipient`] | each person's ntfy topic, and who is notified of a request |
 //! | [`worker`] | the lease of an endpoint, attempts and delays |
 //! | [`webhook_worker`] | sends every event to a webhook |
 //! | [`digest`] | batches events into digests for people |
@@ -16,7 +17,7 @@
 //! | [`webhook`], [`slack`], [`teams`], [`ntfy`], [`email`] | the kinds of receivers |
 //! | [`delivery`] | HTTP requests and retry backoff |
 
-use std::sync::Arc;
+use std::{mem, sync::Arc};
 
 use approval_engine::auth::Access;
 use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
@@ -35,48 +36,86 @@ mod escape;
 mod message;
 mod new_passkeys;
 mod ntfy;
+mod recipient;
 mod slack;
 mod teams;
+mod topics;
 mod webhook;
 mod webhook_worker;
 mod worker;
 
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
+pub use topics::EndpointGroup;
 use worker::{EndpointMetrics, EndpointWorker};
 
 /// Delivers to all endpoints.
-pub(crate) struct Notifier(Vec<EndpointWorker>);
+pub(crate) struct Notifier {
+    groups: Vec<EndpointGroup>,
+    store: Store,
+    access: watch::Receiver<Arc<Access>>,
+    public_url: Option<PublicUrl>,
+    has_passkeys: bool,
+    draining: CancellationToken,
+}
 
 impl Notifier {
     /// `access` has the titles of approvals, and `public_url` the page that messages link to.
     pub(crate) fn new(
-        endpoints: Vec<Endpoint>,
+        groups: Vec<EndpointGroup>,
         store: &Store,
         access: &watch::Receiver<Arc<Access>>,
         public_url: Option<&PublicUrl>,
         has_passkeys: bool,
         draining: &CancellationToken,
     ) -> Self {
-        // Endpoints that are far behind must not delay other readers.
-        let store = store.with_own_share();
-        let workers = endpoints.into_iter().map(|endpoint| EndpointWorker {
-            metrics: EndpointMetrics::new(&endpoint.name),
-            outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
-            endpoint,
-            store: store.clone(),
-            changed: store.announcer().changed_logs(),
+        Self {
+            groups,
+            // Endpoints that are far behind must not delay other readers.
+            store: store.with_own_share(),
             access: access.clone(),
             public_url: public_url.cloned(),
             has_passkeys,
             draining: draining.clone(),
-        });
-        Self(workers.collect())
+        }
     }
 
     /// Delivers until the server shuts down. Then it finishes the messages in progress.
-    pub(crate) async fn run(self) {
-        let Self(workers) = self;
-        join_all(workers.iter().map(|one| restart_on_panic("notifying", || one.run()))).await;
+    pub(crate) async fn run(mut self) {
+        let groups = mem::take(&mut self.groups);
+        join_all(groups.into_iter().map(|group| self.run_group(group))).await;
+    }
+
+    /// Replaces the group's workers whenever a reload changes its topics.
+    async fn run_group(&self, mut group: EndpointGroup) {
+        let mut reloads = self.access.clone();
+        loop {
+            let (running, stop) = (group.names(), self.draining.child_token());
+            let endpoints = mem::take(&mut group.endpoints).into_iter();
+            let workers: Vec<_> = endpoints.map(|one| self.worker(one, stop.clone())).collect();
+            let delivering =
+                join_all(workers.iter().map(|one| restart_on_panic("notifying", || one.run())));
+            let changed = async {
+                let next = stop.run_until_cancelled(group.changed(&running, &mut reloads)).await;
+                stop.cancel();
+                next
+            };
+            let (_, Some(next)) = tokio::join!(delivering, changed) else { return };
+            group = next;
+        }
+    }
+
+    fn worker(&self, endpoint: Endpoint, draining: CancellationToken) -> EndpointWorker {
+        EndpointWorker {
+            metrics: EndpointMetrics::new(&endpoint.name),
+            outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
+            endpoint,
+            store: self.store.clone(),
+            changed: self.store.announcer().changed_logs(),
+            access: self.access.clone(),
+            public_url: self.public_url.clone(),
+            has_passkeys: self.has_passkeys,
+            draining,
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, IsTerminal, Write};
 
-use nix::sys::termios::{FlushArg, tcflush};
+use nix::sys::termios::{FlushArg, LocalFlags, SetArg, tcflush, tcgetattr, tcsetattr};
 
 use super::{
     exit::{CommandFailure, Exit},
@@ -25,6 +25,23 @@ pub(super) fn ask(question: &str) -> io::Result<String> {
         writeln!(terminal)?;
     }
     Ok(answer.trim().to_owned())
+}
+
+/// Like [`ask`], but the terminal does not show the answer. Without one, reads a line from stdin.
+pub(super) fn ask_secret(question: &str) -> io::Result<String> {
+    if !io::stdin().is_terminal() {
+        let mut line = String::new();
+        io::stdin().read_line(&mut line)?;
+        return Ok(line.trim().to_owned());
+    }
+    let usual = tcgetattr(io::stdin())?;
+    let mut silent = usual.clone();
+    silent.local_flags.remove(LocalFlags::ECHO);
+    silent.local_flags.insert(LocalFlags::ECHONL);
+    tcsetattr(io::stdin(), SetArg::TCSANOW, &silent)?;
+    let answer = ask(question);
+    tcsetattr(io::stdin(), SetArg::TCSANOW, &usual)?;
+    answer
 }
 
 pub(super) struct Reason(Option<String>);

@@ -67,6 +67,9 @@ struct CommandLine {
 
 #[derive(Subcommand)]
 enum Command {
+    /// Connect this computer's coding agents. Stores their token, installs hooks, and sends a test
+    /// request.
+    Connect(hook::connect::Connect),
     /// Sign in through your browser.
     Login(login::Login),
     /// Delete the stored login.
@@ -136,6 +139,7 @@ pub fn main(typed: &[OsString]) -> ExitCode {
 
 fn run(command: Command) -> ExitCode {
     exit_code(match command {
+        Command::Connect(connect) => connect.run(),
         Command::Login(login) => with_worker(login.run()),
         Command::Logout(_) => login::log_out(),
         Command::Status(status) => with_worker(status.run()),

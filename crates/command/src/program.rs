@@ -51,11 +51,11 @@ impl Program {
                         "force-resume",
                     ],
                 ),
-                ("Credentials", &["token", "passkeys", "key"]),
+                ("Credentials", &["person", "token", "passkeys", "key"]),
                 ("Audit", &["receipt", "audit", "erase"]),
             ],
             Self::Ctl => &[
-                ("Get started", &["login", "logout", "status", "completions", "man"]),
+                ("Get started", &["connect", "login", "logout", "status", "completions", "man"]),
                 (
                     "Decide",
                     &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"],

@@ -9,7 +9,6 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_command::shell;
 use approval_store::{
     StoreConfig,
     postgres::{self, Installation, postgres_search_paths},
@@ -22,16 +21,13 @@ use self::{
     names::{Approver, passkey_url},
     templates::{
         CADDYFILE, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, NTFY_FILE, NewFile,
-        OWNER_URL_FILE, POLICY_FILE, Settings,
+        OWNER_URL_FILE, POLICY_FILE, Settings, TOPICS_FILE,
     },
 };
 use crate::config::PublicUrl;
 
 pub(super) mod names;
 pub(super) mod templates;
-
-/// The directory for an agent's token on a laptop.
-const AGENT_TOKEN_DIR: &str = "~/.config/approvals";
 
 /// Arguments of `init`.
 #[derive(clap::Args)]
@@ -42,8 +38,8 @@ pub(super) struct InitArgs {
     /// A person who can approve; can be repeated.
     #[arg(long = "approver", value_name = "NAME", required = true, value_parser = Approver::parse)]
     approvers: Vec<Approver>,
-    /// Notify phones through a random topic on this ntfy server. That server sees the commands that
-    /// agents want to run.
+    /// Notify phones through this ntfy server, with a random topic for each person. That server
+    /// sees the commands that agents want to run.
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
     /// Use this PostgreSQL database instead of a private one. The login must own the database and
@@ -58,15 +54,17 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     if let Some((_, name)) = seen.find(|(index, name)| approvers[..*index].contains(name)) {
         bail!("--approver {name} is given twice");
     }
-    let topic = ntfy.as_deref().map(names::random_topic).transpose();
-    let topic = topic.map_err(|why| anyhow!("--ntfy {why}"))?;
+    let ntfy = ntfy.as_deref().map(names::ntfy_server).transpose();
+    let ntfy = ntfy.map_err(|why| anyhow!("--ntfy {why}"))?;
+    let topics: Vec<String> = approvers.iter().map(|_| names::random_topic()).collect();
     let (listen, inbox) = (free_address(50051, &url)?, free_address(8080, &url)?);
     let settings = Settings {
         listen,
         admin: free_address(9464, &url)?,
         inbox: Some((inbox, url.clone())),
         has_external_database: database.is_some(),
-        has_ntfy: topic.is_some(),
+        has_ntfy: ntfy.is_some(),
+        has_personal_topics: true,
     };
     let mut files = vec![
         NewFile::new(CONFIG_FILE, &templates::config(&settings)),
@@ -75,7 +73,12 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     ];
     files.extend(templates::tokens(&approvers, &[])?);
     files.extend(templates::keys(host(&url))?);
-    files.extend(topic.iter().map(|topic| NewFile::new(NTFY_FILE, topic.as_str())));
+    if let Some(server) = &ntfy {
+        let entries = approvers.iter().zip(&topics);
+        let entries: Vec<String> = entries.map(|(name, id)| templates::topic(name, id)).collect();
+        files.push(NewFile::new(NTFY_FILE, server.as_str()));
+        files.push(NewFile::new(TOPICS_FILE, &entries.join("\n")));
+    }
     refuse_existing(&files)?;
 
     let dir = std::path::absolute(".")?;
@@ -93,7 +96,7 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     {
         print_line!("\nBefore you continue: {missing}.");
     }
-    print_next_steps(&url, &approvers, topic.as_ref(), &dir);
+    print_next_steps(&url, &approvers, ntfy.as_ref(), &topics);
     Ok(())
 }
 
@@ -158,35 +161,50 @@ fn create_all(files: &[NewFile]) -> Result<()> {
     Ok(File::open(".")?.sync_all()?)
 }
 
-fn print_next_steps(url: &PublicUrl, approvers: &[Approver], topic: Option<&Url>, dir: &Path) {
+fn print_next_steps(
+    url: &PublicUrl,
+    approvers: &[Approver],
+    ntfy: Option<&Url>,
+    topics: &[String],
+) {
     print_line!("\nStart the server and Caddy:\n\n  approval-authority serve &\n  caddy start");
     print_line!("\nInvite each approver to create a passkey:\n");
     for name in approvers {
         print_line!("  approval-authority passkeys invite {name}");
     }
-    if let Some(topic) = topic {
-        // Without the token that the URL may hold.
-        let topic = format!("{}{}", topic.origin().ascii_serialization(), topic.path());
-        print_line!("\nSubscribe to this topic in the ntfy app, and keep it secret:\n\n  {topic}");
+    for (name, topic) in approvers.iter().zip(topics) {
+        let topic = ntfy.map(|server| (server.clone(), topic.clone()));
+        print_setup(url, name, topic.as_slice(), Path::new(&templates::token_file(&name.agent())));
     }
     let user = User::from_uid(geteuid()).ok().flatten();
     let user = user.map_or_else(|| "USER".to_owned(), |user| user.name);
-    let (server, host) = (url.join(""), host(url));
-    for name in approvers {
-        let token = dir.join(templates::token_file(&name.agent()));
-        let source = shell::quote(&format!("{user}@{host}:{}", token.display()));
-        print_line!(
-            "
-Connect the coding agent on {name}'s laptop:
-
-  mkdir -p {AGENT_TOKEN_DIR} && scp {source} {AGENT_TOKEN_DIR}/agent
-  approvalctl hook install claude --server {server} --workspace {name} --user {name} \\
-    --token-file {AGENT_TOKEN_DIR}/agent --skip-agent-prompt"
-        );
-    }
     print_line!(
         "\nAnyone who can read this directory can approve. No agent may run as {user} here, or \
          have an SSH key that logs in as {user}."
+    );
+}
+
+/// Prints what a person needs for their phone and their laptop. `topics` have their ntfy servers.
+pub(super) fn print_setup(
+    url: &PublicUrl,
+    name: &Approver,
+    topics: &[(Url, String)],
+    token: &Path,
+) {
+    for (server, topic) in topics {
+        // Without the token that the URL may hold.
+        let (origin, path) = (server.origin().ascii_serialization(), server.path());
+        print_line!(
+            "\nSubscribe to this topic in the ntfy app on {name}'s phone, and keep it secret:\n\n  \
+             {origin}{}/{topic}",
+            path.trim_end_matches('/')
+        );
+    }
+    print_line!(
+        "\nSend {name} the token in {} privately. This asks for it on {name}'s laptop:\n\n  \
+         approvalctl connect {} --workspace {name} --user {name}",
+        token.display(),
+        url.join("")
     );
 }
 

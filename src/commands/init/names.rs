@@ -41,7 +41,7 @@ impl Approver {
     }
 
     /// The subject of the token for this person's agent.
-    pub(super) fn agent(&self) -> String {
+    pub(in crate::commands) fn agent(&self) -> String {
         format!("{}{AGENT_SUFFIX}", self.0)
     }
 }
@@ -65,17 +65,21 @@ pub(in crate::commands) fn passkey_url(text: &str) -> Result<PublicUrl, String> 
     Ok(url)
 }
 
-/// The URL of a random topic on an ntfy server. The error omits the URL, which can hold a token.
-pub(super) fn random_topic(server: &str) -> Result<Url, &'static str> {
-    let mut url = Url::parse(server).map_err(|_| "must be a URL, such as https://ntfy.sh")?;
+/// Parses the URL of an ntfy server. The error omits the URL, which can hold a token.
+pub(super) fn ntfy_server(server: &str) -> Result<Url, &'static str> {
+    let url = Url::parse(server).map_err(|_| "must be a URL, such as https://ntfy.sh")?;
     if !is_secure_url(&url) {
         return Err("must be an https URL, or an http URL on this machine");
     }
     if url.path() != "/" || url.query().is_some() || url.fragment().is_some() {
-        return Err("must not include a topic, because init chooses a random one");
+        return Err("must not include a topic, because init chooses random ones");
     }
-    url.set_path(&format!("approvals-{}", uuid::Uuid::new_v4().simple()));
     Ok(url)
+}
+
+/// An ntfy topic that nobody can guess.
+pub(in crate::commands) fn random_topic() -> String {
+    format!("approvals-{}", uuid::Uuid::new_v4().simple())
 }
 
 #[cfg(test)]
@@ -112,12 +116,10 @@ mod tests {
     }
 
     #[test]
-    fn topic_is_random_and_keeps_the_token() {
-        let topic = || random_topic("https://:tk_1@ntfy.example.com").expect("a server");
-        assert!(topic().as_str().starts_with("https://:tk_1@ntfy.example.com/approvals-"));
-        assert_ne!(topic(), topic());
+    fn ntfy_server_is_secure_and_has_no_topic() {
+        assert!(ntfy_server("https://:tk_1@ntfy.example.com").is_ok());
         for refused in ["ntfy.sh", "http://ntfy.sh", "https://ntfy.sh/mine"] {
-            assert!(random_topic(refused).is_err(), "{refused}");
+            assert!(ntfy_server(refused).is_err(), "{refused}");
         }
     }
 }

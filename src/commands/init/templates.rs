@@ -14,6 +14,7 @@ pub(in crate::commands) const DEV_CONFIG_FILE: &str = "dev.toml";
 pub(in crate::commands) const POLICY_FILE: &str = "policy.toml";
 pub(in crate::commands) const TOKENS_FILE: &str = "tokens.toml";
 pub(in crate::commands) const NTFY_FILE: &str = "ntfy-url";
+pub(super) const TOPICS_FILE: &str = "ntfy-topics.toml";
 /// The server writes it, beside the key for evidence.
 pub(in crate::commands) const CHECKPOINT_FILE: &str = "evidence.checkpoints";
 pub(in crate::commands) const DATA_DIR: &str = "postgres";
@@ -47,10 +48,13 @@ pub(in crate::commands) struct Settings {
     pub(in crate::commands) inbox: Option<(SocketAddr, PublicUrl)>,
     pub(in crate::commands) has_external_database: bool,
     pub(in crate::commands) has_ntfy: bool,
+    /// Whether each person has an ntfy topic, instead of sharing one.
+    pub(in crate::commands) has_personal_topics: bool,
 }
 
 pub(in crate::commands) fn config(settings: &Settings) -> String {
-    let Settings { listen, admin, inbox, has_external_database, has_ntfy } = settings;
+    let Settings { listen, admin, inbox, has_external_database, has_ntfy, has_personal_topics } =
+        settings;
     let database = if *has_external_database {
         format!("url_file = \"{DATABASE_URL_FILE}\"\nowner_url_file = \"{OWNER_URL_FILE}\"")
     } else {
@@ -101,6 +105,9 @@ login = "passkeys"
         config += &format!(
             "\n[[notify]]\nname = \"phone\"\nkind = \"ntfy\"\nurl_file = \"{NTFY_FILE}\"\n"
         );
+        if *has_personal_topics {
+            config += &format!("topics_file = \"{TOPICS_FILE}\"\n");
+        }
     }
     config
 }
@@ -108,7 +115,7 @@ login = "passkeys"
 pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
     let principals = approvers.iter().map(|name| format!("passkeys:{name}"));
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
-    let mut policy = format!(
+    let policy = format!(
         r#"# What needs an approval, and who can request, approve and view. docs/policy.md explains every key.
 # After a change, run `approval-authority reload`.
 version = 1
@@ -149,10 +156,14 @@ principals = ["tokens:{VIEWER}"]
 workspaces = ["*"]
 "#
     );
-    for name in approvers {
-        let agent = name.agent();
-        policy += &format!(
-            r#"
+    policy + &approvers.iter().map(person).collect::<String>()
+}
+
+/// The entries of the policy for one person and their agent. They start with an empty line.
+pub(in crate::commands) fn person(name: &Approver) -> String {
+    let agent = name.agent();
+    format!(
+        r#"
 [[people]]
 name = "{name}"
 principals = ["passkeys:{name}"]
@@ -164,9 +175,12 @@ role = "requester"
 principals = ["tokens:{agent}"]
 workspaces = ["{name}"]
 "#
-        );
-    }
-    policy
+    )
+}
+
+/// An entry of the topics file.
+pub(in crate::commands) fn topic(name: &Approver, topic: &str) -> String {
+    format!("[[topics]]\nperson = \"{name}\"\ntopic = \"{topic}\"\n")
 }
 
 /// A file for each token, followed by the file with their hashes. `others` are additional subjects,

@@ -39,7 +39,7 @@ use crate::{
         self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
     },
-    notify::Endpoint,
+    notify::EndpointGroup,
     server::Server,
     transport::limits::Limits,
 };
@@ -207,7 +207,7 @@ async fn prepare(
         Some(inbox) => Some(open_inbox(inbox, config).await?),
         None => None,
     };
-    let notify = config.notify.iter().map(Endpoint::new).collect::<Result<_>>()?;
+    let notify = config.notify.iter().map(EndpointGroup::read).collect::<Result<_>>()?;
     Ok(Server {
         store,
         access,

@@ -90,6 +90,7 @@ impl CurrentUser {
             stop,
             stops,
             observed_backends,
+            has_passkeys: self.has_passkey(),
             ..Layout::new(title.into(), current_path, self.name(), &self.namespace)
         }
     }

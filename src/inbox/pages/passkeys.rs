@@ -1,4 +1,5 @@
-//! The forms that need a passkey: registration, sign-in, and the confirmation of a decision.
+//! The list of one's passkeys, and the forms that need a passkey: registration, sign-in, and the
+//! confirmation of a decision.
 //!
 //! Before `passkeys.js` submits such a form to `/PATH`, it posts the same fields to
 //! `/challenge/PATH`, opens the browser's prompt, and adds the answer to the form.
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use approval_api::names::Principal;
 use approval_core::{approval::signature::Signature, evidence::passkey::Statement};
 use approval_engine::auth::{Caller, Identity};
-use approval_store::sessions::LIFETIME;
+use approval_store::{passkeys::PasskeyState, sessions::LIFETIME};
 use askama::Template;
 use axum::{
     extract::{Path, State},
@@ -16,6 +17,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::Timestamp;
+use uuid::Uuid;
 
 use crate::inbox::{
     Inbox,
@@ -27,6 +29,7 @@ use crate::inbox::{
     form::{FormFields, PostedForm},
     view::layout::{Layout, Problem, render},
 };
+use crate::proto::convert;
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
 const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
@@ -37,6 +40,43 @@ struct InvitationPage<'a> {
     layout: Layout,
     id: &'a str,
     name: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "passkeys.html")]
+struct PasskeysPage {
+    layout: Layout,
+    keys: Vec<ListedPasskey>,
+}
+
+struct ListedPasskey {
+    id: Uuid,
+    register_time: prost_types::Timestamp,
+    use_time: prost_types::Timestamp,
+    /// Whether this session signed in with it.
+    is_current: bool,
+}
+
+/// The signed-in person's passkeys. Only the schema's owner can remove one.
+pub(in crate::inbox) async fn list(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+) -> Result<Response, Problem> {
+    enabled(&inbox)?;
+    let records = inbox.sessions.passkeys(Some(&user.caller.principal)).await;
+    let records = records.map_err(database_problem)?;
+    let keys = records.iter().filter_map(|record| {
+        let registered =
+            record.register_time.filter(|_| record.state == PasskeyState::Registered)?;
+        Some(ListedPasskey {
+            id: record.id,
+            register_time: convert::timestamp(registered),
+            use_time: convert::timestamp(record.use_time.unwrap_or(registered)),
+            is_current: user.caller.passkeys.contains(&record.id),
+        })
+    });
+    let page = PasskeysPage { layout: user.layout("Your passkeys", ""), keys: keys.collect() };
+    Ok(render(StatusCode::OK, &page))
 }
 
 /// The page of an invitation's link. It changes nothing, because chat apps fetch links for

@@ -28,6 +28,8 @@ pub(in crate::inbox) struct Layout {
     pub(in crate::inbox) current_path: &'static str,
     /// The page that stops everything. Empty if the person cannot.
     pub(in crate::inbox) stop: String,
+    /// Whether the person signed in with a passkey, and so has a list of them.
+    pub(in crate::inbox) has_passkeys: bool,
     /// What is stopped.
     pub(in crate::inbox) stops: Vec<ActiveStop>,
     /// The backends whose requests pass without an approval.
@@ -91,6 +93,7 @@ impl Layout {
             insights: link("/insights", namespace, &[]),
             current_path,
             stop: String::new(),
+            has_passkeys: false,
             stops: Vec::new(),
             observed_backends: Vec::new(),
             namespace: if is_default { String::new() } else { namespace.to_string() },

@@ -1,9 +1,9 @@
 //! Runs the commands of `docs/small-team.md` with a real Caddy, ntfy and browser.
 //!
 //! The server's name is `localhost`, so Caddy uses its internal CA. Beyond that, only the ports
-//! differ from the guide, and `scp` copies a local file.
+//! differ from the guide, and `connect` gets the token on stdin.
 
-use std::{fs, os::unix::fs::PermissionsExt, path::Path, process::Stdio, time::Duration};
+use std::{fs, path::Path, process::Stdio, time::Duration};
 
 use approval_store::postgres::{Cluster, Keep};
 use serde_json::{Value, json};
@@ -56,9 +56,6 @@ fn programs() -> (TempDir, String) {
     ] {
         std::os::unix::fs::symlink(path, dir.path().join(name)).expect("linked");
     }
-    let scp = dir.path().join("scp");
-    fs::write(&scp, "#!/bin/sh\nexec cp \"${1#*@localhost:}\" \"$2\"\n").expect("written");
-    fs::set_permissions(scp, PermissionsExt::from_mode(0o755)).expect("executable");
     let path = std::env::var("PATH").expect("a PATH");
     let path = format!("{}:{}:{path}", dir.path().display(), installation().bin().display());
     (dir, path)
@@ -99,11 +96,8 @@ async fn approve(phone: &mut Browser) {
     phone.run("await page.getByRole('button', { name: 'Approve once' }).waitFor({ state: 'detached' })").await;
 }
 
-/// Pastes what `init` printed for Alice, and returns a command that calls the hook as Claude Code
-/// does.
-async fn connect_agent(laptop: &mut Shell, home: &Path, printed: &str) -> String {
-    let (_, commands) = printed.split_once("alice's laptop:\n\n").expect("commands for alice");
-    laptop.run(commands.split("\n\n").next().expect("a paragraph")).await;
+/// Returns a command that calls the installed hook as Claude Code does.
+fn installed_hook(home: &Path) -> String {
     let settings = fs::read_to_string(home.join(".claude/settings.json")).expect("installed");
     let settings: Value = serde_json::from_str(&settings).expect("JSON");
     let hook = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().expect("a hook");
@@ -149,13 +143,15 @@ async fn small_team_guide_works() {
     phone.register_passkey(word(&invited, &format!("{url}/invit"))).await;
     let variables = [("PATH", path.as_str()), ("APPROVAL_AUTHORITY_CA", &ca)];
     let mut laptop = Shell::start(laptop_home.path(), &variables);
-    let hook = connect_agent(&mut laptop, laptop_home.path(), &printed).await;
+    let line = blocks("Connect an agent").concat().replace(URL, &url);
+    assert!(printed.contains(&line), "the guide shows what `init` prints: {printed}");
+    let (token, topic) = (dir.join("alice-agent.token"), word(&printed, &ntfy_url));
+    laptop.run(&format!("mkdir .claude; {line} --yes <{} >connected &", token.display())).await;
+    phone.sign_in_with_passkey(&notification_link(topic, "is connected").await).await;
+    approve(&mut phone).await;
+    laptop.run("wait $!; grep 'was approved' connected").await;
+    let hook = installed_hook(laptop_home.path());
 
-    // The guide shows what `init` prints.
-    let shown = blocks("Connect an agent").concat().replace(URL, &url);
-    for line in shown.lines().skip(1) {
-        assert!(printed.contains(line), "{line}\n{printed}");
-    }
     // Every service is behind the one name.
     let services = server.run(&format!("{grpcurl} {host} list")).await;
     let services =
@@ -171,7 +167,7 @@ async fn small_team_guide_works() {
     // The command is held until Alice approves. On a slow machine, the first attempt times out.
     let attempt = format!("{hook} && {COMMAND}");
     laptop.run(&format!("mkdir drafts; {attempt} &")).await;
-    let link = notification_link(word(&printed, &ntfy_url), COMMAND).await;
+    let link = notification_link(topic, COMMAND).await;
     phone.sign_in_with_passkey(&link).await;
     laptop.run("test -d drafts").await;
     approve(&mut phone).await;
@@ -189,6 +185,24 @@ async fn small_team_guide_works() {
     assert_ne!(second, link);
     laptop.run("kill $! || true; wait").await;
     server.run(&blocks("Back it up").concat()).await;
+
+    // Carol approves a request, but leaves before it runs.
+    let [add, remove] = &blocks("Add and remove people")[..] else { panic!("2 blocks") };
+    let added = server.run(add).await;
+    let mut carol =
+        Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await.expect("a browser");
+    carol.add_authenticator().await;
+    carol.register_passkey(word(&added, &format!("{url}/invit"))).await;
+    let third = format!("APPROVAL_AUTHORITY_CA={ca} approvalctl require w1 deploy --server {url}");
+    let third = format!("{third} --token-file backend.token --output json >third || true");
+    server.run(&third).await;
+    let held: Value =
+        serde_json::from_slice(&fs::read(dir.join("third")).expect("written")).expect("JSON");
+    carol.open(held["url"].as_str().expect("a link")).await;
+    approve(&mut carol).await;
+    drop(carol);
+    let removed = server.run(remove).await;
+    assert!(removed.contains("approval revoked"), "{removed}");
 
     let serve = format!("{SERVE}\nserve=$!; {UNTIL_READY}");
     server.run(&format!("kill -KILL $serve; wait $serve || true\n{serve}")).await;

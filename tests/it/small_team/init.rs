@@ -23,6 +23,7 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
         "bob-agent.token",
         "evidence.key",
         "redaction-key",
+        "ntfy-topics.toml",
         "ntfy-url",
         "viewer.token",
     ];

@@ -20,6 +20,7 @@ mod backups;
 mod gate_an_api;
 mod guide;
 mod init;
+mod people;
 mod private_database;
 mod sessions;
 mod shell;

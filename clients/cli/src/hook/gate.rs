@@ -190,7 +190,7 @@ impl GateArgs {
 
 /// Waits until the approval is no longer pending, and consumes nothing. It survives a restart of
 /// the authority. After a permanent error it returns `true`, so that the next call reports it.
-async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
+pub(super) async fn is_decided_by(deadline: Instant, authority: &Authority, id: &str) -> bool {
     let mut changes = Changes::new(authority, deadline);
     while changes.next().await {
         match authority.get(id).await.as_ref().map(Approval::state) {

@@ -18,6 +18,7 @@ use super::{
 
 pub(crate) mod agent;
 mod changes;
+pub(crate) mod connect;
 mod gate;
 mod install;
 mod message;

@@ -66,6 +66,23 @@ impl Policy {
         (principals.filter(would_count).collect(), bindings.flat_map(|one| &one.groups).collect())
     }
 
+    /// The person that a request was made for, if the policy lets them approve it alone. `None`
+    /// also if that depends on their groups, which the policy does not know. Later verdicts do not
+    /// change the answer. `path` is its workspace and the ancestors.
+    pub fn self_approver(&self, approval: &Approval, path: &[WorkspaceId]) -> Option<Actor> {
+        let request = &approval.request;
+        let owner = request.operation.on_behalf_of.as_ref()?;
+        if request.approvals_required != 1 || !request.approvers_from.is_empty() {
+            return None;
+        }
+        let mut undecided = approval.clone();
+        undecided.status.verdicts = Default::default();
+        let (principals, _) = self.remaining_approvers(&undecided, path);
+        let mut actors =
+            principals.into_iter().map(|one| Actor { principal: one.clone(), alias: None });
+        actors.find(|actor| self.people().is_name_of(owner, actor))
+    }
+
     /// The actions that need all of their named approvers, with the number of approvers. Such a
     /// request can never be approved if one of them is the requester. `None` stands for unlisted
     /// actions.
@@ -166,6 +183,26 @@ mod tests {
              [[bindings]]\nrole = \"approver\"\n{approvers}\nworkspaces = [\"*\"]\nactions = [\"*\"]\n"
         );
         file::parse(&text).unwrap()
+    }
+
+    #[test]
+    fn owner_is_a_self_approver_only_if_their_approval_is_enough() {
+        let policy = policy("principals = [\"passkeys:alice\", \"passkeys:bob\"]", "");
+        let path = [WorkspaceId::parse("w1").unwrap()];
+        for (requester, self_approval, quorum, expected) in [
+            ("tokens:backend alice", true, 1, Some("passkeys:alice")),
+            ("tokens:backend alice", false, 1, None),
+            ("tokens:backend alice", true, 2, None),
+            ("tokens:backend carol", true, 1, None),
+            ("tokens:backend", true, 1, None),
+        ] {
+            let approval = request(requester).with_request(|request| {
+                request.self_approval = self_approval;
+                request.approvals_required = quorum;
+            });
+            let found = policy.self_approver(&approval, &path);
+            assert_eq!(found.as_ref().map(|actor| actor.principal.as_str()), expected);
+        }
     }
 
     /// Builds a request from a principal, optionally followed by a space and the person it acts

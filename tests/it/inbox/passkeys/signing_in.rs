@@ -125,6 +125,10 @@ async fn removing_a_passkey_ends_only_its_sessions() {
     lost.see("This passkey was removed").await;
     lost.picture("passkey-removed").await;
 
+    kept.open(&site.url("/passkeys")).await;
+    kept.see("You signed in with this passkey").await;
+    assert_eq!(kept.run("return await page.getByText('Last used').count()").await, json!(1));
+    kept.picture("passkeys").await;
     let cookie = session_cookie(&mut kept).await;
     assert_eq!(site.post("/decide", &cookie, &decision).await.status, StatusCode::SEE_OTHER);
     // The same phone can be invited again.

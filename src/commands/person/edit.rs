@@ -1,0 +1,116 @@
+//! Edits hand-written TOML as text, so that comments and layout stay as they are.
+//!
+//! These functions see only `[[tables]]`. The caller parses the result, and checks that it has the
+//! intended effect.
+
+use std::ops::Range;
+
+use anyhow::{Context, Result, anyhow};
+use toml_edit::{Array, Document, Item, Table, Value};
+
+/// The error omits the offending line, which can hold a secret.
+pub(super) fn parse(text: &str) -> Result<Document<&str>> {
+    Document::parse(text).map_err(|error| anyhow!("invalid TOML: {}", error.message()))
+}
+
+fn tables<'a>(root: &'a Table, key: &str) -> Vec<&'a Table> {
+    let array = root.get(key).and_then(Item::as_array_of_tables);
+    array.map(|array| array.iter().collect()).unwrap_or_default()
+}
+
+pub(super) fn string<'a>(table: &'a Table, key: &str) -> &'a str {
+    table.get(key).and_then(Item::as_str).unwrap_or_default()
+}
+
+pub(super) fn strings<'a>(table: &'a Table, key: &str) -> Vec<&'a str> {
+    values(table, key).into_iter().filter_map(Value::as_str).collect()
+}
+
+fn values<'a>(table: &'a Table, key: &str) -> Vec<&'a Value> {
+    let array = table.get(key).and_then(Item::as_array);
+    array.map(|array| array.iter().collect()).unwrap_or_default()
+}
+
+fn splice(text: &str, range: Range<usize>, new: &str) -> String {
+    [&text[..range.start], new, &text[range.end..]].concat()
+}
+
+/// Adds entries at the end, after an empty line.
+pub(super) fn append(text: &str, entries: &str) -> String {
+    format!("{}\n\n{}\n", text.trim_end(), entries.trim())
+}
+
+/// Removes the matching `[[key]]` tables, each with the comment directly above it.
+pub(super) fn remove_tables(
+    text: &str,
+    key: &str,
+    matches: impl Fn(&Table) -> bool,
+) -> Result<String> {
+    let document = parse(text)?;
+    let mut edited = text.to_owned();
+    for table in tables(&document, key).into_iter().rev().filter(|table| matches(table)) {
+        let header = table.span().context("a table has no position")?;
+        let ends = table.iter().filter_map(|(_, item)| Some(item.span()?.end));
+        let end = ends.max().unwrap_or(header.end);
+        let end = edited[end..].find('\n').map_or(edited.len(), |rest| end + rest + 1);
+        let mut start = line_start(text, header.start);
+        while start > 0 {
+            let previous = line_start(text, start - 1);
+            let line = text[previous..start].trim();
+            if line.is_empty() || line.starts_with('#') {
+                start = previous;
+            }
+            if !line.starts_with('#') {
+                break;
+            }
+        }
+        edited.replace_range(start..end, "");
+    }
+    Ok(edited)
+}
+
+fn line_start(text: &str, position: usize) -> usize {
+    text[..position].rfind('\n').map_or(0, |newline| newline + 1)
+}
+
+/// Removes some strings from the `principals` of every binding.
+pub(super) fn remove_principals(text: &str, principals: &[&str]) -> Result<String> {
+    let document = parse(text)?;
+    let bindings = tables(&document, "bindings");
+    let mut bound = bindings.into_iter().flat_map(|binding| values(binding, "principals"));
+    let found = bound.find(|value| value.as_str().is_some_and(|one| principals.contains(&one)));
+    let Some(Range { mut start, mut end }) = found.and_then(Value::span) else {
+        return Ok(text.to_owned());
+    };
+    if let Some(rest) = text[end..].trim_start().strip_prefix(',') {
+        end = text.len() - rest.trim_start_matches(' ').len();
+    } else if let Some(before) = text[..start].trim_end_matches(' ').strip_suffix(',') {
+        start = before.len();
+    }
+    remove_principals(&splice(text, start..end, ""), principals)
+}
+
+/// Adds a string to the `principals` of the matching binding. `None` unless exactly one matches.
+pub(super) fn add_principal(
+    text: &str,
+    principal: &str,
+    matches: impl Fn(&Table) -> bool,
+) -> Result<Option<String>> {
+    let document = parse(text)?;
+    let mut bindings = tables(&document, "bindings");
+    bindings.retain(|binding| matches(binding));
+    let [binding] = bindings[..] else { return Ok(None) };
+    let last = values(binding, "principals").pop().and_then(Value::span);
+    let new = format!(", {}", Value::from(principal));
+    Ok(last.map(|last| splice(text, last.end..last.end, &new)))
+}
+
+/// Adds a string to the policy's `distrusted`.
+pub(super) fn distrust(text: &str, principal: &str) -> Result<String> {
+    let (document, principal) = (parse(text)?, Value::from(principal));
+    if let Some(list) = document.get("distrusted").and_then(Item::as_array).and_then(Array::span) {
+        return Ok(splice(text, list.start + 1..list.start + 1, &format!("{principal}, ")));
+    }
+    // A top-level key must come before the first table.
+    Ok(format!("distrusted = [{principal}]\n\n{text}"))
+}

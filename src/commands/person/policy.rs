@@ -1,0 +1,178 @@
+//! Adds a person to the text of a policy, or removes one.
+
+use std::io;
+
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use approval_api::names::Principal;
+use approval_core::{
+    approval::people::Person,
+    policy::{Policy, Role, file},
+};
+use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
+
+use super::edit::{self, string, strings};
+use crate::commands::init::{names::Approver, templates};
+
+/// Reads a file that the policy names.
+pub(super) type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
+
+pub(super) fn parse(text: &str, read: ReadFile<'_>) -> Result<Policy> {
+    file::parse_with(text, read).map_err(|errors| {
+        anyhow!(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+    })
+}
+
+/// The principals that `init` and `person add` create: that of the passkeys, and the agent's.
+pub(super) fn standard_principals(name: &Approver) -> Result<[Principal; 2]> {
+    let passkeys = Principal::new(PASSKEYS, &name.to_string()).map_err(anyhow::Error::msg)?;
+    Ok([passkeys, Principal::new(AUTHENTICATOR, &name.agent()).map_err(anyhow::Error::msg)?])
+}
+
+fn bound(policy: &Policy) -> impl Iterator<Item = &Principal> {
+    policy.bindings().iter().flat_map(|binding| &binding.principals)
+}
+
+/// The policy in which the person approves as the other people with passkeys do.
+pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<String> {
+    let (old, principals) = (parse(text, read)?, standard_principals(name)?);
+    let listed = old.people().listed.iter().flat_map(|person| &person.principals);
+    let mut known = bound(&old).chain(listed).chain(&old.people().distrusted);
+    if let Some(principal) = known.find(|principal| principals.contains(principal)) {
+        bail!("it already names {principal}; for another passkey, run `passkeys invite {name}`");
+    }
+    let prefix = format!("{PASSKEYS}:");
+    let text = edit::add_principal(text, principals[0].as_str(), |binding| {
+        string(binding, "role") == Role::Approver.as_str()
+            && strings(binding, "principals").iter().any(|one| one.starts_with(&prefix))
+    })?;
+    let text = text.context(
+        "it must have exactly one [[bindings]] table for approvers with passkeys, or else it is \
+         unclear what the person may approve",
+    )?;
+    let text = edit::append(&text, &templates::person(name));
+    parse(&text, read).context("the result would be invalid")?;
+    Ok(text)
+}
+
+/// The policy without the person, and all principals of the person and their agent.
+pub(super) fn remove(
+    text: &str,
+    name: &Approver,
+    read: ReadFile<'_>,
+) -> Result<(String, Vec<Principal>)> {
+    let (old, mut principals) = (parse(text, read)?, Vec::from(standard_principals(name)?));
+    let name = name.to_string();
+    let (own, others): (Vec<&Person>, Vec<&Person>) =
+        old.people().listed.iter().partition(|person| person.name.as_str() == name);
+    principals.extend(own.iter().flat_map(|person| &person.principals).cloned());
+    for other in &others {
+        if let Some(shared) = other.principals.iter().find(|one| principals.contains(one)) {
+            bail!("it lists {shared} as a principal of {}", other.name.as_str());
+        }
+    }
+    let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
+    let is_unclear =
+        |one: &&Principal| one.subject() == name && !principals.contains(one) && !is_listed(one);
+    if let Some(namesake) = bound(&old).find(is_unclear) {
+        bail!("{namesake} has a role, and may be {name}; list it under its owner in [[people]]");
+    }
+
+    let names: Vec<&str> = principals.iter().map(Principal::as_str).collect();
+    let text = edit::remove_tables(text, "people", |person| string(person, "name") == name)?;
+    let text = edit::remove_tables(&text, "bindings", |binding| {
+        strings(binding, "groups").is_empty()
+            && strings(binding, "principals").iter().all(|one| names.contains(one))
+    })?;
+    let mut text = edit::remove_principals(&text, &names)?;
+    // Removing a passkey voids its approvals. Those of other principals need the policy.
+    for principal in own.iter().flat_map(|person| &person.principals) {
+        if principal.authenticator() != PASSKEYS && !old.people().distrusted.contains(principal) {
+            text = edit::distrust(&text, principal.as_str())?;
+        }
+    }
+
+    let new = parse(&text, read).context("the result would be invalid")?;
+    ensure!(
+        new.people().listed.len() == others.len()
+            && !bound(&new).any(|one| principals.contains(one)),
+        "its people and bindings must be written as [[people]] and [[bindings]] tables"
+    );
+    ensure!(
+        new.bindings().iter().any(|binding| binding.role == Role::Approver),
+        "no approver would be left; add another person first"
+    );
+    Ok((text, principals))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(name: &str) -> Approver {
+        Approver::parse(name).expect("a name")
+    }
+
+    fn team(names: &[&str]) -> String {
+        templates::policy(&names.iter().copied().map(name).collect::<Vec<_>>())
+    }
+
+    fn no_files(_: &str) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::NotFound.into())
+    }
+
+    fn without(text: &str, person: &str) -> Result<String> {
+        remove(text, &name(person), &no_files).map(|(text, _)| text)
+    }
+
+    #[test]
+    fn edited_policy_is_the_one_that_init_writes() {
+        let all = team(&["alice", "bob", "carol"]);
+        assert_eq!(add(&team(&["alice", "bob"]), &name("carol"), &no_files).expect("added"), all);
+        assert_eq!(without(&all, "alice").expect("removed"), team(&["bob", "carol"]));
+        assert_eq!(without(&all, "bob").expect("removed"), team(&["alice", "carol"]));
+        assert_eq!(without(&all, "carol").expect("removed"), team(&["alice", "bob"]));
+    }
+
+    #[test]
+    fn comments_of_other_entries_are_kept() {
+        let list = "[\n  \"passkeys:alice\", # on call\n  \"passkeys:bob\",\n]";
+        let text = team(&["alice", "bob"])
+            .replace("[\"passkeys:alice\", \"passkeys:bob\"]", list)
+            .replace("[[people]]\nname = \"bob\"", "# Contractors\n\n[[people]]\nname = \"bob\"");
+        let text = without(&text, "bob").expect("removed");
+        assert!(text.contains("# on call") && text.contains("# Contractors"), "{text}");
+        assert!(!text.contains("bob"), "{text}");
+    }
+
+    #[test]
+    fn principal_without_a_passkey_is_distrusted() {
+        let listed = "[\"passkeys:bob\", \"corp:b\", \"tokens:b\"]";
+        let text = team(&["alice", "bob"]).replace("[\"passkeys:bob\"]", listed);
+        let policy = parse(&without(&text, "bob").expect("removed"), &no_files).expect("valid");
+        assert_eq!(policy.people().distrusted.len(), 2);
+    }
+
+    #[test]
+    fn unclear_policy_is_refused() {
+        let text = team(&["alice", "bob"]);
+        let with_approver = |principal: &str| {
+            format!(
+                "{text}[[bindings]]\nrole = \"approver\"\nprincipals = [\"{principal}\"]\n\
+                 workspaces = [\"prod\"]\nactions = [\"*\"]\n"
+            )
+        };
+        let inline = "bindings = [{ role = \"approver\", workspaces = [\"*\"], actions = [\"*\"], \
+            principals = [\"passkeys:alice\", \"passkeys:bob\"] }]\n";
+        for (refused, why) in [
+            (add(&text, &name("bob"), &no_files), "already names"),
+            (add(&with_approver("passkeys:bob"), &name("carol"), &no_files), "exactly one"),
+            (add(inline, &name("carol"), &no_files), "exactly one"),
+            (without(inline, "bob"), "must be written as"),
+            (without(&with_approver("corp:bob"), "bob"), "may be bob"),
+            (without(&team(&["bob"]), "bob"), "no approver"),
+        ] {
+            let error = format!("{:#}", refused.expect_err(why));
+            assert!(error.contains(why), "{error}");
+        }
+    }
+}

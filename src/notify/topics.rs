@@ -1,0 +1,103 @@
+//! A `topics_file` gives each person their own ntfy topic.
+//!
+//! Each topic is an endpoint of its own, with its own cursor, retries and interval. So one person's
+//! undecided request never delays another person's notification.
+
+use std::{future::pending, sync::Arc};
+
+use anyhow::{Context, Result};
+use approval_api::{digest::sha256_hex, names::OnBehalfOf};
+use approval_command::files;
+use approval_core::parse::document;
+use approval_engine::auth::Access;
+use serde::Deserialize;
+use tokio::sync::watch;
+
+use super::{
+    delivery::ReceiverUrl,
+    endpoint::{Channel, Endpoint, Receiver, read},
+    ntfy::Topic,
+    recipient::Recipient,
+};
+use crate::config::NotifyConfig;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TopicsFile {
+    #[serde(default)]
+    topics: Vec<TopicEntry>,
+}
+
+/// It has no `Debug`, because whoever knows a topic can read its messages.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct TopicEntry {
+    person: OnBehalfOf,
+    topic: String,
+}
+
+/// The endpoints of one `[[notify]]` table: one for each personal topic, or else a single one.
+#[derive(Debug)]
+pub struct EndpointGroup {
+    config: NotifyConfig,
+    pub endpoints: Vec<Endpoint>,
+}
+
+impl EndpointGroup {
+    /// Reads the files that the table names. The errors contain no URL and no topic.
+    pub fn read(config: &NotifyConfig) -> Result<Self> {
+        let endpoints = match &config.topics_file {
+            None => vec![Endpoint::new(config)?],
+            Some(file) => {
+                let TopicsFile { topics } = files::read(file, document::read::<TopicsFile>)?;
+                personal_endpoints(config, &topics)
+                    .with_context(|| format!("notify: {}", config.name))?
+            }
+        };
+        Ok(Self { config: config.clone(), endpoints })
+    }
+
+    /// Checks the files that a reload reads again.
+    pub fn check_topics(configs: &[NotifyConfig]) -> Result<()> {
+        let mut personal = configs.iter().filter(|config| config.topics_file.is_some());
+        personal.try_for_each(|config| Self::read(config).map(drop))
+    }
+
+    /// The names of the endpoints. A personal one's depends on the person and the topic's URL.
+    pub fn names(&self) -> Vec<String> {
+        self.endpoints.iter().map(|endpoint| endpoint.name.clone()).collect()
+    }
+
+    /// Waits for a reload after which the endpoints have other names than `running`.
+    pub(super) async fn changed(
+        &self,
+        running: &[String],
+        reloads: &mut watch::Receiver<Arc<Access>>,
+    ) -> Self {
+        while self.config.topics_file.is_some() && reloads.changed().await.is_ok() {
+            match Self::read(&self.config) {
+                Ok(new) if new.names() != running => return new,
+                Ok(_) => {}
+                Err(error) => tracing::error!("kept the old topics: {error:#}"),
+            }
+        }
+        pending().await
+    }
+}
+
+fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Vec<Endpoint>> {
+    let server = read(&config.url_file, "url_file")?;
+    let team: Arc<[OnBehalfOf]> = topics.iter().map(|entry| entry.person.clone()).collect();
+    let endpoint = |TopicEntry { person, topic }: &TopicEntry| -> Result<Endpoint> {
+        let url = format!("{}/{topic}", server.trim().trim_end_matches('/'));
+        let address = ReceiverUrl::parse(&url).context("url_file")?;
+        let channel = Topic::new(address).map(Channel::Ntfy).ok().with_context(|| {
+            format!("the topic of {person} must have 1 to 64 letters, digits, '-' and '_'")
+        })?;
+        // With a new topic, a person who returns gets a new cursor instead of all old stops.
+        let name = format!("{}/{person}/{}", config.name, &sha256_hex(&url)[..6]);
+        let recipient = Recipient { person: person.clone(), team: team.clone() };
+        Ok(Endpoint::with_receiver(config, name, Receiver::People(channel), Some(recipient)))
+    };
+    topics.iter().map(endpoint).collect()
+}
