@@ -31,7 +31,7 @@ unlisted_actions = "refuse"
 pending_ttl = "3s"
 approved_ttl = "2s"
 deny_cooldown = "2s"
-max_pending = 5
+max_pending = 3
 [actions.delete_workspace]
 approvals_required = 1
 [actions.org_token_mint]
@@ -65,7 +65,7 @@ pub fn terms() -> Terms {
         pending_ttl: SignedDuration::from_secs(3),
         approved_ttl: SignedDuration::from_secs(2),
         deny_cooldown: SignedDuration::from_secs(2),
-        max_pending: 5,
+        max_pending: 3,
         budget: (3, SignedDuration::from_secs(1)),
         series: vec!["deploy".to_owned()],
     }
