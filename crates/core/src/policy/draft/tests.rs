@@ -339,8 +339,8 @@ fn only_tools_with_the_read_only_hint_are_allowed() {
 #[test]
 fn title_of_a_tool_shows_its_main_string_argument() {
     let cases = [
-        ("execute_sql", ["project", "name", "query"], "Call execute_sql QUERY on shop"),
-        ("drop_branch", ["project", "name", "branch"], "Call drop_branch BRANCH on shop"),
+        ("execute_sql", ["project", "owner", "query"], "Call execute_sql QUERY on shop"),
+        ("drop_branch", ["project", "owner", "branch"], "Call drop_branch BRANCH on shop"),
         ("log_in", ["api_key", "value", "user"], "Call log_in USER on shop"),
     ];
     let tools = cases.map(|(name, required, _)| {

@@ -21,8 +21,8 @@ const INTRODUCTION: &str = "\
 const MAX_TOOLS: usize = 5_000;
 
 /// The arguments that say most about a call, best first.
-const MAIN_ARGUMENTS: [&str; 8] =
-    ["sql", "query", "statement", "command", "cmd", "script", "code", "path"];
+const MAIN_ARGUMENTS: [&str; 9] =
+    ["sql", "query", "statement", "command", "cmd", "script", "code", "path", "name"];
 
 /// Titles reach notifications, so they name no payload. `request` and `workspace` are reserved.
 const UNTITLED_ARGUMENTS: &str = "value content contents body data text request workspace";
