@@ -86,7 +86,7 @@ impl Session<'_> {
         };
         let offered: Vec<&str> = offered.filter(is_route).collect();
         let enforced = read("draft.toml").replace("mode = \"observe\"", "");
-        let reviewed = enforced + &offered.join("\n").replace("[[", "\n[[");
+        let reviewed = enforced + &offered.join("\n").replace("[[", "\n[[") + "\n";
         assert!(reviewed.lines().count() <= 150, "{reviewed}");
         fs::write(home.path().join("gate/policy.toml"), read("base.toml") + &reviewed)
             .expect("written");
