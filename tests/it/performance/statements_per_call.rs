@@ -13,12 +13,13 @@ use crate::{
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
-const BACKGROUND_STATEMENTS: [&str; 15] = [
+const BACKGROUND_STATEMENTS: [&str; 16] = [
     "SET",
     "-- check_server()",
     "-- clock()",
     "-- compatibility()",
     "-- count_logs()",
+    "-- delete_old_request_groups()",
     "-- due()",
     "-- heads()",
     "-- log()",

@@ -54,7 +54,7 @@ fields = { command = "shell" }
 "#;
 
     fn policy(more: &str) -> Policy {
-        file::parse(&format!("{POLICY}{more}")).unwrap_or_else(|errors| panic!("{errors:?}"))
+        file::parse(&format!("{POLICY}{more}\n")).unwrap_or_else(|errors| panic!("{errors:?}"))
     }
 
     fn operation(context: &Value) -> Operation {
@@ -127,7 +127,7 @@ fields = { command = "shell" }
             (POLICY.to_owned() + &refuse("infra-destory"), "no shell rule"),
             (POLICY.replace("shell", "string") + &refuse("infra-destroy"), "of the type"),
         ] {
-            let errors = format!("{:?}", file::parse(&text).expect_err(problem));
+            let errors = format!("{:?}", file::parse(&(text + "\n")).expect_err(problem));
             assert!(errors.contains(problem), "{errors}");
         }
     }
