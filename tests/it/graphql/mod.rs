@@ -95,7 +95,7 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
 
     let volume = |id: &str| json!({ "id": id });
     let (id, title) = client.held(DELETE, volume("vol_1")).await;
-    assert_eq!(title, "Delete the volume vol_1");
+    assert_eq!(title, "Delete the volume vol_1 in cloud");
     let page = alice.runs(&["show", id.as_str()]).await.out;
     assert!(page.contains("volumeDelete(volumeId: $id)"), "{page}");
     client.alice.approve(&id).await;
@@ -122,7 +122,6 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     assert!(title.starts_with("mutation userCreate") && title.contains("sam"), "{title}");
     let page = alice.runs(&["show", id.as_str()]).await.out;
     assert!(page.contains("password") && !page.contains("hunter2"), "{page}");
-    println!("{page}");
 
     for method in ["POST", "GET"] {
         let answer = client.send(method, "{ deletions }", json!({})).await;

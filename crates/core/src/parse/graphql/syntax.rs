@@ -72,14 +72,14 @@ pub(super) enum ValueKind {
 
 /// The definitions of a document, in its order.
 pub(super) fn parse(document: &str) -> Result<Vec<Definition>, String> {
-    tokens::check(document)?;
-    let tree = Parser::new(document).parse();
+    let spaced = tokens::checked(document)?;
+    let tree = Parser::new(&spaced).parse();
     if let Some(error) = tree.errors().next() {
         return Err(tokens::syntax_error(document, error.index()));
     }
     let root = tree.document();
     // Spans are only valid if the tree has every byte.
-    if root.source_string() != document {
+    if spaced.len() != document.len() || root.source_string() != spaced {
         return Err(tokens::syntax_error(document, 0));
     }
     let reader = Reader { document };
@@ -88,7 +88,7 @@ pub(super) fn parse(document: &str) -> Result<Vec<Definition>, String> {
 
 /// The bytes of a node, without the white space and comments around it.
 fn span(node: &SyntaxNode) -> Range<usize> {
-    let ignored = [SyntaxKind::WHITESPACE, SyntaxKind::COMMENT, SyntaxKind::COMMA];
+    let ignored = [SyntaxKind::WHITESPACE, SyntaxKind::COMMENT];
     let tokens = node.descendants_with_tokens().filter_map(|element| element.into_token());
     let ranges = tokens.filter(|token| !ignored.contains(&token.kind()));
     let range = ranges.map(|token| token.text_range()).reduce(|all, next| all.cover(next));

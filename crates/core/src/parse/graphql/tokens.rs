@@ -16,8 +16,9 @@ const MAX_NAME_BYTES: usize = 256;
 /// Some parsers end a comment at these, and so would run what follows them.
 const UNICODE_LINE_BREAKS: [char; 3] = ['\u{85}', '\u{2028}', '\u{2029}'];
 
-/// Takes linear time and constant memory.
-pub(super) fn check(document: &str) -> Result<(), String> {
+/// Returns the document with a space for each comma between tokens. Such commas mean nothing, but
+/// `apollo-parser` 0.8 rejects one after `...` or an alias. Takes linear time.
+pub(super) fn checked(document: &str) -> Result<String, String> {
     let too_large = |limit: String| Err(format!("the document has more than {limit}: split it"));
     if document.len() > MAX_DOCUMENT_BYTES {
         return too_large(format!("{MAX_DOCUMENT_BYTES} bytes"));
@@ -32,9 +33,11 @@ pub(super) fn check(document: &str) -> Result<(), String> {
         ));
     }
     let (mut tokens, mut depth) = (0_usize, 0_usize);
+    let mut spaced = String::with_capacity(document.len());
     for token in Lexer::new(document) {
         let token = token.map_err(|error| syntax_error(document, error.index()))?;
         let (text, start) = (token.data(), token.index());
+        spaced += if token.kind() == TokenKind::Comma { " " } else { text };
         let unclear = |what: &str, remedy: &str| {
             Err(format!(
                 "servers disagree about the {what} at {}: {remedy}",
@@ -67,7 +70,7 @@ pub(super) fn check(document: &str) -> Result<(), String> {
             return too_large(format!("{MAX_DEPTH} levels"));
         }
     }
-    Ok(())
+    Ok(spaced)
 }
 
 /// Whether a string ends at the same place for a parser that lacks block strings' one escape, or

@@ -27,7 +27,7 @@ pub fn for_graphql(path: &str, options: &Options) -> Result<Draft, String> {
          # workspace_id = {}\n\
          # context = {{ volume = \"arguments:/volumeId\" }}\n\
          # [actions.{backend}_volume_delete]\n\
-         # title = \"Delete the volume {{volume}}\"\n\
+         # title = \"Delete the volume {{volume}} in {{workspace}}\"\n\
          # fields = {{ volume = \"string\" }}\n",
         quote(path),
         quote(workspace(options)),
