@@ -27,7 +27,7 @@ fn messages() -> impl Strategy<Value = Vec<u8>> {
     let number = prop_oneof![1..3u64, any::<u64>()];
     let record = prop_oneof![
         8 => select(valid.map(order).to_vec()),
-        1 => (1..26u64, number).prop_map(|(field, value)| varint(field, value)),
+        1 => (1..32u64, number).prop_map(|(field, value)| varint(field, value)),
     ];
     let record = record.prop_recursive(3, 12, 3, |inner| {
         let field = select(vec![11, 12_u64]);
