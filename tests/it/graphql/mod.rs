@@ -119,7 +119,7 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
 
     let create = "mutation { userCreate(name: \"sam\", password: \"hunter2\") }";
     let (id, title) = client.held(create, json!({})).await;
-    assert!(title.starts_with("mutation userCreate") && title.contains("sam"), "{title}");
+    assert_eq!(title, "mutation userCreate(name: sam, password: …) in cloud");
     let page = alice.runs(&["show", id.as_str()]).await.out;
     assert!(page.contains("password") && !page.contains("hunter2"), "{page}");
 

@@ -2,11 +2,12 @@
 
 use approval_api::{
     escape::{exact_line, is_invisible, quoted},
+    json,
     names::Action,
     shell::ShellLine,
 };
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, value::RawValue};
 
 use super::{
     Policy, Rule,
@@ -30,6 +31,9 @@ const MAX_PATH_CHARS: usize = 180;
 
 /// Maximum length of a matched command in a title or a warning. The page shows all of it.
 const MAX_COMMAND_CHARS: usize = 120;
+
+/// How many values of a GraphQL field's arguments `{request}` shows.
+const MAX_ARGUMENTS: usize = 3;
 
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,11 +72,15 @@ impl RequestLine {
     fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
         let Self { method, path, query, field, arguments, .. } = self;
         if let Some((kind, field)) = field.split_once(' ') {
-            let arguments = without_hidden_values(arguments);
-            let arguments = matches!(detail, Detail::All).then_some(arguments.as_str());
-            let parts = [kind, field].into_iter().chain(arguments.filter(|all| !all.is_empty()));
-            let parts = parts.map(|part| abbreviate(part, MAX_VALUE_CHARS, name));
-            return parts.collect::<Vec<_>>().join(" ");
+            let [kind, field] = [kind, field].map(|part| abbreviate(part, MAX_VALUE_CHARS, name));
+            let mut shown = Vec::new();
+            if let (Detail::All, Ok(arguments)) = (detail, json::written(arguments.as_bytes())) {
+                add_arguments("", arguments, name, &mut shown);
+            }
+            return match shown.is_empty() {
+                true => format!("{kind} {field}"),
+                false => format!("{kind} {field}({})", shown.join(", ")),
+            };
         }
         let method = abbreviate(method, MAX_VALUE_CHARS, name);
         let line = format!("{method} {}", abbreviate(path, MAX_PATH_CHARS, name));
@@ -91,6 +99,27 @@ impl RequestLine {
         };
         let query = if query.is_empty() { "…" } else { &query };
         format!("{line}?{}", abbreviate(query, MAX_VALUE_CHARS, name))
+    }
+}
+
+/// Adds the first scalars in GraphQL arguments as `field: value`, and `…` if there are more.
+fn add_arguments(field: &str, value: &RawValue, name: fn(&str) -> String, shown: &mut Vec<String>) {
+    if shown.len() > MAX_ARGUMENTS {
+        return;
+    }
+    if let Some(fields) = json::members(value) {
+        fields.iter().for_each(|(field, value)| add_arguments(field, value, name, shown));
+    } else if let Some(items) = json::items(value) {
+        items.iter().for_each(|item| add_arguments(field, item, name, shown));
+    } else if shown.len() == MAX_ARGUMENTS {
+        shown.push("…".to_owned());
+    } else {
+        let text = json::text(value).unwrap_or_else(|| value.get().to_owned());
+        let text = match without_hidden_values(&text) == text {
+            true => abbreviate(&text, MAX_VALUE_CHARS, name),
+            false => "…".to_owned(),
+        };
+        shown.push(format!("{}: {text}", abbreviate(field, MAX_VALUE_CHARS, name)));
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The caller masks each argument list as JSON. Wherever the result differs, the document's text
 //! is replaced too, so every way to hide or ignore an argument also applies to the document.
-//! Replacements are written as `⟨…⟩`, which is not GraphQL, so no sender can imitate them.
+//! Replacements are written as `<…>`, which is not GraphQL, so no sender can imitate them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -213,7 +213,7 @@ impl<'a> Editor<'a> {
     }
 
     fn replace(&mut self, span: &Range<usize>, text: &str) {
-        self.edits.push((span.clone(), format!("⟨{text}⟩")));
+        self.edits.push((span.clone(), format!("<{text}>")));
     }
 
     /// The document with all edits.

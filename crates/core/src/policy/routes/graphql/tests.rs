@@ -197,7 +197,7 @@ fn approvers_see_the_field_its_arguments_and_the_document() {
     assert_eq!(context["id"], "vol_1");
     assert_eq!(context["request"]["field"], "mutation volumeDelete");
     assert_eq!(context["request"]["arguments"], r#"{"force":true}"#);
-    assert_eq!(document(&gated), text.replace("last: $n", "last: $n⟨3⟩"));
+    assert_eq!(document(&gated), text.replace("last: $n", "last: $n<3>"));
     assert_eq!(gated.reason.as_str(), "cloud: POST /api/graphql: mutation volumeDelete");
 
     let padded = held(&format!("mutation {{ other(id: 7) }} #{}", "a".repeat(250_000)), json!({}));
