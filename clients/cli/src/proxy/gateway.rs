@@ -247,7 +247,7 @@ impl Gateway {
         let outcome = match (head, watcher) {
             (Ok(status), Some(watcher)) if is_graphql => {
                 let answer = self.closing.run_until_cancelled(watcher.graphql_answer()).await;
-                Outcome::Graphql(status, answer.unwrap_or(Answer::Unreadable))
+                Outcome::Graphql(status, answer.unwrap_or(Answer::Incomplete))
             }
             (Ok(status), Some(watcher)) => {
                 let ending = self.closing.run_until_cancelled(watcher.ending()).await;

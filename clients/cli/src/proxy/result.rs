@@ -50,7 +50,9 @@ impl Outcome {
                         (refused, "")
                     }
                     (_, Answer::Errors { .. }) => (OperationResult::Unknown, ", GraphQL errors"),
-                    (_, Answer::Unreadable) => (OperationResult::Unknown, ", no GraphQL result"),
+                    (_, Answer::Incomplete | Answer::Unreadable) => {
+                        (OperationResult::Unknown, ", no GraphQL result")
+                    }
                     (_, Answer::Data) => (OperationResult::Unknown, ""),
                 };
                 (result, format!("HTTP {status}{what}"))
@@ -110,6 +112,7 @@ mod tests {
             (400, r#"{"errors":[{}]}"#, Failed),
             (401, "Unauthorized", Failed),
             (403, r#"{"data":null,"errors":[{}]}"#, Unknown),
+            (403, r#"{"errors":[{}],"data":{"a":"#, Unknown),
             (500, r#"{"data":{"a":true}}"#, Unknown),
         ] {
             let status = StatusCode::from_u16(status).expect("a status");

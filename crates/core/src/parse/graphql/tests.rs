@@ -169,7 +169,7 @@ fn only_known_parameters_are_accepted() {
 
 #[test]
 fn variables_and_their_defaults_are_filled_in() {
-    let document = r#"mutation ($sent: A = 1, $default: [A!] = [B], $null: A = 1, $absent: A) {
+    let document = r#"mutation ($sent: A = 1, $default: [A!] = [B], $null: A, $absent: A) {
         a(sent: $sent, default: $default, null: $null, absent: $absent, list: [$absent, -1.50e3],
           object: { absent: $absent, big: 12345678901234567890123, text: "\u0041\n" },
           block: """
@@ -183,8 +183,19 @@ fn variables_and_their_defaults_are_filled_in() {
         r#""object":{"big":12345678901234567890123,"text":"A\n"},"sent":{"b":true}}"#
     );
     assert_eq!(found.arguments.get(), expected);
-    assert_eq!(found.rest, json!({ "document": document }).to_string());
+    let unused = format!("= ⟨a default that does not apply: {}⟩", sha256_hex("1"));
+    assert_eq!(found.rest, json!({ "document": document.replace("= 1", &unused) }).to_string());
     assert!(found.other_inputs.is_empty());
     let undeclared = read(&json!({ "query": "{ a(b: $b) }", "variables": { "b": 1 } }));
     assert!(view(&undeclared.expect("valid")).is_err_and(|why| why.contains("$b")));
+}
+
+#[test]
+fn null_cannot_replace_a_default() {
+    let with_default = |default: &str| {
+        let document = format!("mutation ($a: A = {default}) {{ drop(id: $a) }}");
+        view(&read(&json!({ "query": document, "variables": { "a": null } })).expect("valid"))
+    };
+    assert!(with_default("7").is_err_and(|why| why.contains("sends null for $a")));
+    assert!(with_default("null").is_ok());
 }

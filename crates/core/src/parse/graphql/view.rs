@@ -45,8 +45,9 @@ pub struct View {
 }
 
 impl Operation {
-    /// `field` is one of [`Self::fields`]. Fails if a variable is not declared, or if the resolved
-    /// values have more than 4 MiB or 32 levels. The error continues a sentence about the operation.
+    /// `field` is one of [`Self::fields`]. Fails if a variable is not declared, if `null` replaces
+    /// its default, or if the resolved values have more than 4 MiB or 32 levels. The error
+    /// continues a sentence about the operation.
     pub fn view(&self, field: &Field, masks: &Masks<'_>) -> Result<View, String> {
         let mut editor = Editor::new(self);
         let (mut arguments, mut other_inputs) = ("{}".to_owned(), Vec::new());
@@ -83,7 +84,7 @@ impl Operation {
         let unused = (!unused.is_empty()).then(|| serde_json::json!(unused));
         let rest: [(&str, Option<serde_json::Value>); 4] = [
             ("client_library", request.client_library.clone().map(Into::into)),
-            ("document", Some(editor.finish().into())),
+            ("document", Some(editor.finish(masks.hash).into())),
             ("operation_name", request.operation_name.clone().map(Into::into)),
             ("unused_variables", unused),
         ];
@@ -128,6 +129,15 @@ impl<'a> Editor<'a> {
                 })?;
                 self.used.insert(name);
                 match (request.variables.get(name), default) {
+                    // Before the specification of June 2018, the default applied in this case.
+                    (Some(sent), Some(default))
+                        if sent == "null" && request.document[default.span.clone()] != *"null" =>
+                    {
+                        return Err(format!(
+                            "sends null for ${name}, which some servers replace with its default: \
+                             remove the default, or the null"
+                        ));
+                    }
                     (Some(sent), _) => sent,
                     // The parser refuses a variable in a default, so this ends.
                     (None, Some(default)) => return self.resolve(default),
@@ -217,12 +227,17 @@ impl<'a> Editor<'a> {
     }
 
     /// The document with all edits.
-    fn finish(mut self) -> String {
+    fn finish(mut self, hash: &dyn Fn(&[u8]) -> String) -> String {
         let Operation { request, definitions, root, .. } = self.operation;
-        // If such a default applies, each use of the variable already shows what may be shown.
         for (name, default) in &definitions[*root].variables {
-            if let Some(default) = default.as_ref().filter(|_| self.masked.contains(&**name)) {
-                self.replace(&default.span, "not shown");
+            let Some(Value { span, .. }) = default else { continue };
+            if request.variables.contains_key(name) || !self.used.contains(name.as_str()) {
+                // No mask has seen it, and an approver could take it for the variable's value.
+                let hash = hash(request.document[span.clone()].as_bytes());
+                self.replace(span, &format!("a default that does not apply: {hash}"));
+            } else if self.masked.contains(name.as_str()) {
+                // Each use of the variable already shows what may be shown.
+                self.replace(span, "not shown");
             }
         }
         self.edits.sort_by_key(|(span, _)| span.start);

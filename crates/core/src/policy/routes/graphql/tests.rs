@@ -219,6 +219,8 @@ fn secret_is_covered_but_shown_nowhere() {
         (r##"mutation { user { set(name: "KEY", apiKey: "#") } }"##, "{}"),
         (r#"mutation ($a: A) { user { set(name: "KEY", apiKey: $a) } }"#, r##"{"a":"#"}"##),
         (r#"mutation { set(name: "KEY") }"#, r##"{"unused":"#"}"##),
+        (r##"mutation ($a: A = { value: "#" }) { set(input: $a) }"##, r#"{"a":{"name":"KEY"}}"#),
+        (r##"mutation ($password: A = "#") { set(name: "KEY") }"##, "{}"),
         (r##"mutation { set(name: "KEY") } fragment F on M { set(input: { value: "#" }) }"##, "{}"),
     ] {
         let [one, other] = ["hunter1", "hunter2"].map(|secret| {
