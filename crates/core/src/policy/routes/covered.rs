@@ -134,7 +134,12 @@ impl Covered<'_> {
 
     /// A form. Fields that are neither hidden nor ignored stay as they were written.
     pub(super) fn form(&self, text: &str) -> Result<String, String> {
+        // curl labels any body as a form. In SQL, all that follows `WHERE password=` would vanish.
+        let is_encoded = !text.trim_end().contains(char::is_whitespace);
         self.fields(text, |pair| match self.secrets.is_in_pair(pair) {
+            true if !is_encoded => Err("has a secret, but may not be a form: write each space as \
+                                        %20, or send its real Content-Type"
+                .to_owned()),
             true => self.hide_pair(pair, "a secret in the form"),
             false => Ok(pair.to_owned()),
         })

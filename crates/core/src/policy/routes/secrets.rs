@@ -47,15 +47,18 @@ pub(super) struct Secrets<'a> {
 
 impl Secrets<'_> {
     fn has_name(&self, name: &str) -> bool {
-        is_secret_name(name) || self.names.iter().any(|listed| letters(listed) == letters(name))
+        let is_listed = |listed: &String| letters(listed) == letters(name);
+        // Some backends truncate a name at U+0000, and would read the value as another field's.
+        !name.contains('\0') && (is_secret_name(name) || self.names.iter().any(is_listed))
     }
 
     /// Whether a field of a form or a query holds a secret. In `user[password][0]`, the last name
-    /// that is not an index counts.
+    /// that is not an index counts. Text with other punctuation is no name, but perhaps code.
     pub(super) fn is_secret_field(&self, name: &str, value: &str) -> bool {
         let is_index = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
         let last = name.rsplit(['[', ']']).find(|part| !is_index(part)).unwrap_or_default();
         self.has_name(last)
+            && name.chars().all(|c| c.is_alphanumeric() || " _-.[]$:".contains(c))
             && !VISIBLE_VALUES.contains(&value)
             && !self.exempt.iter().any(|path| *path == [name])
     }

@@ -122,6 +122,25 @@ fn field_after_a_semicolon_is_never_hidden_with_a_secret() {
 }
 
 #[test]
+fn text_that_is_only_labelled_as_a_form_is_never_hidden() {
+    for sql in ["SELECT 1 WHERE password='a' OR 1", "SELECT 1 /*&password=*/+1"] {
+        let refused = request_under(POLICY, ("POST /data", &[FORM], sql));
+        assert!(matches!(refused, Err(Refusal::Invalid(why)) if why.contains("may not be a form")));
+    }
+    for text in ["SELECT(1)WHERE(password='a')OR(1)", "SELECT 1 WHERE id=1"] {
+        assert_eq!(shown("body", ("POST /data", &[FORM], text)), text);
+    }
+    assert_eq!(shown("body", ("POST /data", &[FORM], "f:password=s\n")), "f:password= ");
+}
+
+#[test]
+fn name_that_a_backend_may_truncate_hides_nothing() {
+    assert!(shown("body", ("POST /data", &[FORM], "role%00password=admin")).contains("admin"));
+    let json = r#"{"role\u0000password":"admin"}"#;
+    assert!(shown("body", ("PUT /data", &[JSON], json)).contains("admin"));
+}
+
+#[test]
 fn secret_part_of_a_multipart_form_is_hidden_if_its_name_is_unambiguous() {
     let form = |parameters: &str| {
         let body = format!(
