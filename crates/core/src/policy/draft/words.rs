@@ -59,9 +59,11 @@ pub(in crate::policy) fn split(name: &str) -> Vec<String> {
     words
 }
 
-/// Whether any of the words is a destructive verb.
+/// Whether any of the words has a destructive verb, also as in `flushall` or `bulkdelete`. It errs
+/// towards yes.
 pub(in crate::policy) fn is_destructive(words: &[String]) -> bool {
-    words.iter().any(|word| is_destructive_verb(word))
+    let mut verbs = DELETING_VERBS.split(' ').chain(OTHER_DESTRUCTIVE_VERBS.split(' '));
+    verbs.any(|verb| words.iter().any(|word| word.starts_with(verb) || word.ends_with(verb)))
 }
 
 /// Whether a name has a verb such as `search`, and no verb that writes, as `delete_by_query` has.

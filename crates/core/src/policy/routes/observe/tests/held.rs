@@ -35,9 +35,13 @@ fn held_requests_are_listed_by_frequency_with_routes_that_allow_them() {
 
 #[test]
 fn no_route_is_offered_that_may_allow_a_dangerous_request() {
-    let policy = policy(&drafted());
+    let json = "[[backends.git.routes]]\nrequest = \"PUT /notes/{id}.json\"\nallow = true\n";
+    let policy = policy(&(drafted() + json));
     for line in [
         "DELETE /cache",
+        "POST /cache/flushall",
+        "POST /users/bulkdelete",
+        "POST /logs/Doc1.json",
         "POST /logs/_delete_by_query",
         "POST /deleteUser/confirm",
         "POST /%64eleteUser/confirm",
