@@ -314,6 +314,7 @@ impl GateTable {
             series_fields: rule.series_key.clone().unwrap_or_default(),
             reason,
             require_reason: rule.require_reason,
+            has_refusals: !rule.refusals.is_empty(),
             ignore,
             redact,
             secret_fields: defaults.secret_fields.to_vec(),

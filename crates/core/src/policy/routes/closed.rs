@@ -57,6 +57,27 @@ impl ParsedRequest<'_> {
         self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
     }
 
+    /// Keeps a held wildcard from taking another spelling of a route whose action has refusals.
+    /// Their conditions would not be evaluated, and somebody would be asked.
+    pub(super) fn check_evades_no_refusal(
+        &self,
+        held: &Route,
+        path: &Path<'_>,
+    ) -> Result<(), Refusal> {
+        let evaded = self.routes.iter().find(|route| {
+            route.gate.as_ref().is_some_and(|gate| gate.has_refusals)
+                && held.request.is_wildcard()
+                && route.request != held.request
+                && closing_gate(&[&route.request], &held.request, path).is_some()
+        });
+        let Some(Route { request, .. }) = evaded.copied() else { return Ok(()) };
+        Err(Refusal::Unlisted(format!(
+            "the policy does not list {} {}: some backends treat it as {request}, which the policy \
+             may refuse",
+            self.request.method, path.written
+        )))
+    }
+
     /// The refusal of a path that matches no route, but is another spelling of a refused one.
     pub(super) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
         let mut refused = self.routes.iter().filter(|route| route.refuse.is_some());

@@ -143,6 +143,8 @@ pub struct GateRule {
     pub reason: Option<Source>,
     /// Whether the action requires one.
     pub require_reason: bool,
+    /// Whether the action has conditions under which it is refused.
+    pub has_refusals: bool,
     /// The values that an approval does not cover.
     pub ignore: Vec<Source>,
     /// The values that an approval covers but that are never shown.
@@ -425,7 +427,9 @@ impl ParsedRequest<'_> {
                 }
             }
             match (route.request.takes_escapes_of(path), &route.gate) {
-                (true, Some(_)) => return Ok(route),
+                (true, Some(_)) => {
+                    return self.check_evades_no_refusal(route, path).map(|()| route);
+                }
                 (true, None) => match closing_gate(&self.gates, &route.request, path) {
                     None => return Ok(route),
                     gate => closed_by = gate,

@@ -280,6 +280,7 @@ impl<'a> Adviser<'a> {
             series_fields: Vec::new(),
             reason: None,
             require_reason: false,
+            has_refusals: false,
             ignore: Vec::new(),
             redact: Vec::new(),
             secret_fields: Vec::new(),

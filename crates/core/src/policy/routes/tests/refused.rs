@@ -86,6 +86,31 @@ fn refused_route_closes_its_spellings_and_other_writes() {
 }
 
 #[test]
+fn held_wildcard_does_not_evade_the_refusal_of_an_action() {
+    let text = r#"
+routes = [
+    { request = "POST /{rest...}", action = "other", workspace_id = "w1" },
+    { request = "PUT /{rest...}", action = "other", workspace_id = "w1" },
+    { request = "POST /shops/{workspace_id}/refund", action = "refund" },
+]
+[actions.other]
+[[actions.refund.refuse]]
+when = "workspace == 'prod'"
+reason = "never"
+"#;
+    let policy = file::parse(text).expect("a policy");
+    for (line, expected) in [
+        ("POST /shops/prod/refund", "refund in prod"),
+        ("POST /shops/prod/refund.json", "403"),
+        ("POST /en/shops/prod/refund", "403"),
+        ("PUT /shops/prod/refund", "403"),
+        ("POST /shops/prod/orders", "other in w1"),
+    ] {
+        assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
+    }
+}
+
+#[test]
 fn refusing_one_method_everywhere_leaves_the_others_open() {
     let held = "action = \"delete_workspace\"\nworkspace_id = \"w1\"";
     let policy = policy(&POLICY.replace(held, "refuse = \"no deletions\""));
