@@ -75,6 +75,8 @@ impl<'a> ShellLine<'a> {
     pub fn pieces(&self) -> Vec<(usize, &'a str, bool)> {
         let Analysis { commands, matches, .. } = &self.analysis;
         let (mut pieces, mut line_start) = (Vec::new(), 0);
+        // One pass, because a line can have thousands of both pieces and matches.
+        let (mut matches, mut matched_until) = (matches.iter().peekable(), 0_usize);
         for (line, number) in self.source.split('\n').zip(1..) {
             let line = line_start..line_start + line.len();
             line_start = line.end + 1;
@@ -84,8 +86,10 @@ impl<'a> ShellLine<'a> {
             for end in on_line.skip(1).map(|one| one.start).chain([line.end]) {
                 let text = self.source.get(start..end).unwrap_or_default();
                 let text = if end == line.end { text } else { text.trim_end_matches(' ') };
-                let is_match = matches.iter().any(|one| overlap(&one.span, &(start..end)));
-                pieces.push((number, text, is_match));
+                while let Some(one) = matches.next_if(|one| one.span.start < end) {
+                    matched_until = matched_until.max(one.span.end);
+                }
+                pieces.push((number, text, start < matched_until));
                 start = end;
             }
         }

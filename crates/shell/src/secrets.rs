@@ -10,8 +10,23 @@ use std::ops::Range;
 use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
 /// Ways to read a variable without spelling `$NAME`.
-const INDIRECT_READS: [&str; 8] =
-    ["${!", "printenv", "declare -n", "local -n", "os.environ", "getenv", "process.env", "ENV["];
+const INDIRECT_READS: &[&str] = &[
+    "${!",
+    "\\$$",
+    "${$",
+    "'$'",
+    "printenv",
+    "declare -n",
+    "local -n",
+    "os.environ",
+    "getenv",
+    "process.env",
+    "ENV[",
+];
+
+/// How the name of a secret ends, in lower case and without `_` and `-`.
+const NAME_ENDINGS: [&str; 6] =
+    ["password", "secret", "token", "apikey", "secretkey", "secretaccesskey"];
 
 /// The secrets that free text shows by their form alone.
 pub(crate) fn plain_secrets(text: &str) -> Vec<Range<usize>> {
@@ -38,7 +53,7 @@ fn named_value(word: &str) -> Option<(&str, Range<usize>)> {
             return None;
         }
         let letters = name.to_ascii_lowercase().replace(['_', '-'], "");
-        if ["password", "secret", "token", "apikey"].iter().any(|end| letters.ends_with(end)) {
+        if NAME_ENDINGS.iter().any(|end| letters.ends_with(end)) {
             return (start < word.len()).then_some((name, start..word.len()));
         }
     }
@@ -123,6 +138,7 @@ impl Secrets {
 
     /// Notes the arguments of a known program that runs no other.
     pub(crate) fn note_settings(&mut self, program: &str, arguments: &[&Word]) {
+        let pushes = program == "git" && arguments.iter().any(|word| word.as_str() == "push");
         let mut previous = "";
         for word in arguments {
             let text = word.as_str();
@@ -132,8 +148,13 @@ impl Secrets {
                 || matches!(previous, "-H" | "--header");
             // What these print may be run later.
             let prints = matches!(program, "echo" | "printf" | "yes" | "sed" | "awk");
-            if program == "alias" || program == "gcloud" && text.starts_with("--secret=") {
-                // A command, or the name of the secret that is being changed.
+            // A label selector, a branch, or the name of the secret that is being changed.
+            let names_target = matches!(previous, "-l" | "--selector")
+                && word.assignment().is_some()
+                || text.starts_with("--selector=")
+                || pushes && word.assignment().is_some() && text.contains(':')
+                || program == "gcloud" && text.starts_with("--secret=");
+            if program == "alias" || names_target {
                 self.keep_visible(word);
             } else if is_setting && !prints && !text.contains(char::is_control) {
                 self.settings.push(word.text.span());
@@ -176,6 +197,9 @@ impl Secrets {
         let is_one_word = text.trim_end_matches('=').chars().all(is_plain)
             && !text.contains("../")
             && value.pieces().len() == 1;
-        is_one_word || is_in(&self.assignments) || variable.is_none() && is_in(&self.settings)
+        let is_data = is_in(&self.assignments) || variable.is_none() && is_in(&self.settings);
+        // No list has every way to read a variable, so a dangerous command is never a secret.
+        let is_dangerous = || crate::analyze(text, None).is_ok_and(|all| !all.matches.is_empty());
+        is_one_word || is_data && !is_dangerous()
     }
 }

@@ -109,6 +109,27 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 }
 
 #[tokio::test]
+async fn message_names_the_dangerous_command_and_what_it_does() {
+    let (database, mut chat) = (Database::new().await, Receiver::new().await);
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let action = "\n[actions.run]\ntitle = '{command}'\nfields = { command = 'shell' }\n";
+    let policy = policy_text() + action;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
+    let server = server.spawn().await;
+    until_followed(&database, "chat").await;
+    let asked = request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb a"}));
+    server.caller("backend").await.ask(asked).await.expect("held");
+    let message = chat.next().await.json().to_string();
+    for expected in [
+        "terraform destroy, and 2 more commands (1 dangerous)",
+        "Destroys infrastructure: terraform destroy",
+        "Drops or empties a database or a table: dropdb a",
+    ] {
+        assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[tokio::test]
 async fn burst_is_one_message_without_decided_requests() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;

@@ -23,6 +23,25 @@ impl Word {
         let equals = self.as_str().find('=')?;
         Some((name, self.text.slice(equals + 1..self.text.len())))
     }
+
+    /// The words that `${NAME:-words}` may become. `:=` and `:+` count too, also without the colon.
+    pub(crate) fn default_words(&self) -> Vec<Self> {
+        let inside = self.as_str().strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        let words = inside.filter(|_| self.text.is_expanded(0)).and_then(|inside| {
+            let rest = inside.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '_');
+            rest.trim_start_matches(':').strip_prefix(['-', '=', '+'])
+        });
+        let Some(words) = words else { return Vec::new() };
+        let (mut found, mut start) = (Vec::new(), self.text.len() - "}".len() - words.len());
+        for word in words.split([' ', '\t', '\n', '"', '\'']) {
+            if !word.is_empty() {
+                let text = self.text.slice(start..start + word.len());
+                found.push(Self { text, substitutions: Vec::new() });
+            }
+            start += word.len() + 1;
+        }
+        found
+    }
 }
 
 pub(crate) fn is_name_byte(byte: u8) -> bool {

@@ -157,6 +157,7 @@ impl Walker<'_> {
             let is_assigned = || expanded_names(text).any(|name| self.variables.contains_key(name));
             rules::is_known(&name)
                 || self.is_written_script(word)
+                || word.default_words().first().is_some_and(|first| rules::is_named(first.as_str()))
                 || wrapper == Wrapper::Local && text.starts_with('$') && is_assigned()
         }
     }

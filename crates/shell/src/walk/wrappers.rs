@@ -52,8 +52,13 @@ impl Walker<'_> {
         }
     }
 
-    /// Follows a program that the line has itself put into a variable or a file.
+    /// Follows a program that the line has itself put into a variable, its default or a file.
     fn run_generated(&mut self, program: &Word, arguments: &[&Word], context: &Context) -> Walked {
+        let default = program.default_words();
+        if !default.is_empty() {
+            let words: Vec<&Word> = default.iter().chain(arguments.iter().copied()).collect();
+            self.run(&words, &context.deeper()?)?;
+        }
         for input in self.expansions(program, 1)?.iter().filter(|input| !input.is_file_name) {
             // A variable that is set from itself leads nowhere.
             if input.text.is_literal() || !input.text.as_str().contains(program.as_str()) {

@@ -39,6 +39,18 @@ fn lines_that_only_resemble_an_exception_are_held() {
 }
 
 #[test]
+fn default_of_a_variable_may_be_the_program() {
+    for line in
+        ["${u:-dropdb x}", "\"${A-dropdb}\" x", "sudo ${A:=dropdb} x", "${A:-${B:-dropdb}} x"]
+    {
+        assert_eq!(matched(line), ["database-drop"], "{line}");
+    }
+    for line in ["echo ${u:-dropdb x}", "${RM:-rm} -rf dist", "${GIT:-git} commit -m 'a; rm b'"] {
+        assert_eq!(matched(line), [""; 0], "{line}");
+    }
+}
+
+#[test]
 fn project_in_the_temporary_directory_is_not_temporary() {
     let is_held = |line| !analyze(line, Some("/tmp/work/shop")).unwrap().matches.is_empty();
     for line in ["rm -rf src", "rm -rf /tmp/work/shop/src", "rm -rf /tmp/work", "rm -rf /tmp/w*"] {
