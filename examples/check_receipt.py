@@ -12,6 +12,7 @@ from base64 import b64decode, b64encode, urlsafe_b64encode
 from datetime import datetime, timezone
 from hashlib import sha256, sha512
 
+ABSENT = {"actor": "(not in this file)"}
 DECISION = "approval-authority-decision/1"
 EM_DASH = "\N{EM DASH}"
 USE_FIELDS = "id workspace_id action budget amount key on_behalf_of reason context request_hash policy_digest".split()
@@ -249,10 +250,14 @@ def check_verdicts(story, namespace, passkeys):
     version, earlier, used, lines = 0, [], set(), []
     for event, private in story:
         lines.append([])
-        for verdict in (verdict for verdict in private.get("verdicts", []) if verdict not in earlier):
-            time = event["event_time"] if event["version"] == version + 1 else verdict["verdict_time"]
+        new = [verdict for verdict in private.get("verdicts", []) if verdict not in earlier]
+        decides = event["type"] in ("REVIEWED", "APPROVED", "DENIED")
+        for verdict in new:
+            is_own = decides and verdict == private["verdicts"][-1]
+            time = event["event_time"] if is_own or event["version"] == version + 1 else verdict["verdict_time"]
             lines[-1].append(check_verdict(verdict, event, time, request, passkeys, used))
-        if "salt" in private:
+        if private is not ABSENT:
+            must(not decides or new and new[-1]["approver"] == private.get("actor"), "a decision lacks its actor's verdict")
             version, earlier = event.get("version"), private.get("verdicts", [])
     return lines
 
@@ -283,13 +288,13 @@ def check(receipt, keys, passkeys):
         must(follows and place[1] == (before[1] if before else 0) + 1, "an event is missing")
         before = place
         heads.add(head)
-        story.append((event, json.loads(private) if private else {"actor": "(not in this file)"}))
+        story.append((event, json.loads(private) if private else ABSENT))
     must(len(heads) == 1, "the events belong to different checkpoints")
     signatures = check_verdicts(story, origin.split("/")[-2], passkeys)
     print(f"verified: these events are in the log {origin}, as signed at revision {size}\n")
     for (event, private), lines in zip(story, signatures):
         when = datetime.fromtimestamp(event["event_time"] // 10**6, timezone.utc)
-        actor = private.pop("actor", "the authority")
+        actor = private.get("actor", "the authority")
         print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {event.get('actor', actor)!a}")
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
         if event["type"] == "CANCELLED":

@@ -1,7 +1,7 @@
 //! Checks an entire log: each event against its leaf in the tree, the tree against its signed
 //! checkpoint, and each approval, stop, denial and budget use against its events.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Principal, Text, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
@@ -364,8 +364,11 @@ impl Audit {
         if let Err(why) = self.tables.finish(SignedDuration::from_micros(MAX_DELAY_MICROS)) {
             self.record_error(AFTER_EVENTS, || why);
         }
+        // One malformed event must not hide which verdicts were forged.
+        let forged = self.verdicts.finish();
         if let Some((_, why)) = self.first_error {
-            return Err(VerifyError::Altered(why));
+            let all: Vec<String> = [why].into_iter().chain(forged).collect();
+            return Err(VerifyError::Altered(all.join("; ")));
         }
         let mut checkpoints: Vec<&Checkpoint> = checkpoints.iter().collect();
         checkpoints.sort_by_key(|checkpoint| checkpoint.size);
@@ -374,8 +377,11 @@ impl Audit {
             self.log.check(checkpoint, proven)?;
             proven = checkpoint.size;
         }
-        self.verdicts.finish()?;
-        Ok(self.counts)
+        if forged.is_empty() {
+            Ok(self.counts)
+        } else {
+            Err(VerifyError::Altered(forged.join("; ")))
+        }
     }
 }
 
@@ -448,8 +454,10 @@ fn difference(
 /// unless retention has deleted it.
 fn has_enough_verdicts(events: &[StoredEvent<'_>], approved: &Private<'_>) -> bool {
     let given = approved.verdicts.iter().filter(|verdict| verdict.decision == Decision::Approve);
+    // A copy of a signed verdict is not a second one.
+    let approvers: BTreeSet<&str> = given.map(|verdict| &*verdict.approver).collect();
     let request = events.first().and_then(|event| event.leaf.request.as_ref());
-    request.is_none_or(|terms| given.count() >= terms.approvals_required as usize)
+    request.is_none_or(|terms| approvers.len() >= terms.approvals_required as usize)
 }
 
 /// Whether an approval's next escalation time is correct: the first step after the last one that

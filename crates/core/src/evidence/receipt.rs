@@ -15,7 +15,7 @@ use super::{
     note::PublicKey,
     passkey::{
         PasskeyList,
-        verdicts::{Subject, Verdicts},
+        verdicts::{Subject, Verdicts, decides},
     },
     replay::Replay,
     tree::leaf_hash,
@@ -161,8 +161,16 @@ fn check_signatures(
     for (leaf, private) in events {
         let mut lines = Vec::new();
         if let Some(private) = private {
+            let mut approver = None;
             for new in verdicts.add(leaf, private) {
                 lines.push(new.proof?.describe(new.verdict));
+                approver = Some(&*new.verdict.approver);
+            }
+            // The text would say "alice approved", and nothing about her signature.
+            if decides(leaf) && (approver.is_none() || approver != private.actor.as_deref()) {
+                return Err(VerifyError::Altered(
+                    "a decision lacks its actor's verdict".to_owned(),
+                ));
             }
         }
         signatures.push(lines);

@@ -14,11 +14,12 @@ use uuid::Uuid;
 
 use super::{
     VerifyError,
-    audit::{Audit, Log},
+    audit::{Audit, Log, StoredEvent},
     checkpoint::{Checkpoint, InclusionProof},
     leaf::Texts,
     note::{PrivateKey, PublicKey},
     origin,
+    passkey::Requirements,
     receipt::Receipt,
     tree::{Frontier, Hash, Tiles, leaf_hash, root_of},
 };
@@ -132,11 +133,11 @@ struct TestLog {
 }
 
 fn log() -> TestLog {
-    log_in_format(1)
+    log_of(events(), 1)
 }
 
-fn log_in_format(format: u32) -> TestLog {
-    let texts = events().into_iter().zip(1..).map(|(event, n)| {
+fn log_of(events: Vec<Event>, format: u32) -> TestLog {
+    let texts = events.into_iter().zip(1..).map(|(event, n)| {
         let texts = Texts::of(&event, Uuid::from_u128(u128::from(n)), &[n; 32]).expect("texts");
         let leaf = texts.leaf.replacen("\"format\":1", &format!("\"format\":{format}"), 1);
         Texts { leaf, ..texts }
@@ -223,7 +224,7 @@ fn vectors() -> Value {
         (
             "leaves of another format",
             2,
-            serde_json::to_value(log_in_format(2).receipt()).expect("JSON"),
+            serde_json::to_value(log_of(events(), 2).receipt()).expect("JSON"),
         ),
     ];
     let cases =
@@ -275,6 +276,73 @@ fn a_receipt_says_that_it_lacks_names() {
     let story = story.expect("verified").to_string();
     assert!(story.contains("someone (the name is not in this file) approved"), "{story}");
     assert!(!story.contains("erased"), "{story}");
+}
+
+#[test]
+fn decision_in_a_receipt_needs_its_actors_verdict() {
+    let (mut without_verdict, mut of_another) = (events(), events());
+    without_verdict[1].approval.status.verdicts.clear();
+    of_another[1].actor = Some(principal("passkeys:bob"));
+    for events in [without_verdict, of_another] {
+        let log = log_of(events, 1);
+        let receipt = log.receipt().text().expect("text");
+        let checked = Receipt::check(&receipt, &[log.key.public().clone()], None);
+        let why = checked.expect_err("altered").to_string();
+        assert!(why.contains("lacks its actor's verdict"), "{why}");
+    }
+}
+
+/// What an audit finds in the events of one approval, which follow one that retention has deleted.
+/// Verdicts need a signature from the 30th second on.
+fn audit_error(events: &[Event]) -> String {
+    let stored = events.iter().zip(2..).map(|(event, revision)| {
+        let texts = Texts::of(event, Uuid::nil(), &[0; 32]).expect("texts");
+        StoredEvent {
+            revision,
+            leaf: serde_json::from_str(&texts.leaf).expect("a leaf"),
+            private: serde_json::from_str(&texts.private.expect("a private part")).expect("JSON"),
+            private_hash: None,
+            leaf_hash: None,
+        }
+    });
+    let mut stored: Vec<StoredEvent<'_>> = stored.collect();
+    let (leaves, roots, newest) = (vec![leaf_hash(b"")], Vec::new(), 1 + events.len() as u64);
+    let log = Log { leaves, roots, floor: 1, newest, oldest_time: None, time: 0 };
+    let requirements = Requirements {
+        confirms: [(None, true)].into(),
+        since: [(None, at(30))].into(),
+        other_logins: Some(Vec::new()),
+        ..Requirements::default()
+    };
+    let mut audit = Audit::new(log.into(), requirements.into());
+    audit.check(events.last().map(|event| &event.approval), &mut stored);
+    audit.end(&[]).expect_err("altered").to_string()
+}
+
+#[test]
+fn audit_counts_a_copied_verdict_once_and_still_names_forged_ones() {
+    let mut events = events();
+    for Event { approval, .. } in &mut events {
+        Arc::make_mut(&mut approval.request).approvals_required = 2;
+        approval.status.verdicts.extend_from_within(..);
+    }
+    let why = audit_error(&events);
+    assert!(why.contains("too few verdicts") && why.contains("lacks the signature"), "{why}");
+}
+
+#[test]
+fn verdict_cannot_be_backdated_by_leaving_out_the_first_events() {
+    let mut events = events().split_off(1);
+    events.iter_mut().for_each(|event| event.approval.status.verdicts[0].time = at(0));
+    let why = audit_error(&events);
+    assert!(why.contains("lacks the signature"), "{why}");
+
+    let mut carrier = Event { kind: EventKind::Escalated, ..events[0].clone() };
+    carrier.approval.status.state = State::Pending;
+    events.iter_mut().for_each(|event| event.approval.status.version += 1);
+    events.insert(0, carrier);
+    let why = audit_error(&events);
+    assert!(why.contains("without a new verdict"), "{why}");
 }
 
 #[test]

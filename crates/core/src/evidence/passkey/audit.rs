@@ -10,7 +10,7 @@ use super::{
     verdicts::{NewVerdict, Proof, Subject, Verdicts},
 };
 use crate::{
-    approval::{Approval, Operation},
+    approval::{Approval, EventKind, Operation},
     evidence::{
         VerifyError,
         counts::Counts,
@@ -96,7 +96,13 @@ impl VerdictAudit {
         let requirements = &*self.requirements;
         let mut verdicts = Verdicts::new(Some(subject), Some(&requirements.passkeys));
         for (revision, leaf, private) in events {
-            for NewVerdict { verdict, time, proof } in verdicts.add(leaf, private) {
+            let new = verdicts.add(leaf, private);
+            // Otherwise all its verdicts could claim to be older than the need for a signature.
+            if leaf.r#type == EventKind::Approved && new.is_empty() {
+                let why = format!("revision {revision} approves {id} without a new verdict");
+                self.forged.push((revision, why));
+            }
+            for NewVerdict { verdict, time, proof } in new {
                 let why = match proof {
                     Err(VerifyError::Altered(why) | VerifyError::CannotVerify(why)) => why,
                     Ok(Proof::Confirmed { .. }) => {
@@ -118,11 +124,8 @@ impl VerdictAudit {
         }
     }
 
-    /// Fails if a verdict was forged, and names the newest ones.
-    pub(in crate::evidence) fn finish(mut self) -> Result<(), VerifyError> {
-        if self.forged.is_empty() {
-            return Ok(());
-        }
+    /// What is wrong with the forged verdicts, newest first. Empty if there are none.
+    pub(in crate::evidence) fn finish(mut self) -> Vec<String> {
         self.forged.sort();
         let older = self.forged.len().saturating_sub(MAX_NAMED_VERDICTS);
         let named = self.forged.into_iter().skip(older).rev();
@@ -130,6 +133,6 @@ impl VerdictAudit {
         if older > 0 {
             named.push(format!("and {older} older verdicts"));
         }
-        Err(VerifyError::Altered(named.join("; ")))
+        named
     }
 }

@@ -88,7 +88,8 @@ impl<'a> Verdicts<'a> {
         let follows = version.checked_add(1) == Some(leaf.version);
         let mut new = Vec::new();
         for verdict in private.verdicts.iter().filter(|&verdict| !earlier.contains(verdict)) {
-            let time = if follows { leaf.event_time } else { verdict.verdict_time };
+            let is_own = decides(leaf) && private.verdicts.last() == Some(verdict);
+            let time = if follows || is_own { leaf.event_time } else { verdict.verdict_time };
             let proof = match verdict.signature.as_deref() {
                 Some(signature) => self.check(leaf, verdict, signature, time),
                 None => Ok(Proof::Unsigned),
@@ -132,6 +133,11 @@ impl<'a> Verdicts<'a> {
             Ok(Proof::Confirmed { passkey, origin, remove_time: known.remove_time })
         }
     }
+}
+
+/// Whether an event is somebody's decision. Its last verdict is then new, and its actor's.
+pub(in crate::evidence) fn decides(leaf: &Leaf<'_>) -> bool {
+    matches!(leaf.r#type, EventKind::Reviewed | EventKind::Approved | EventKind::Denied)
 }
 
 /// The first thing in which a statement differs from what the log says.
