@@ -249,7 +249,8 @@ type ActionPolicy struct {
 	// creation. The parent is notified immediately. Without an ancestor, the same
 	// approvers are notified again.
 	EscalateAfter []*durationpb.Duration `protobuf:"bytes,7,rep,name=escalate_after,json=escalateAfter,proto3" json:"escalate_after,omitempty"`
-	// The maximum number of pending approvals per workspace.
+	// The maximum number of pending approvals per workspace and action. Unlisted
+	// actions count together.
 	MaxPending int32 `protobuf:"varint,8,opt,name=max_pending,json=maxPending,proto3" json:"max_pending,omitempty"`
 	// Fields that a request's context must have. Null and the empty string count
 	// as missing.

@@ -36,7 +36,8 @@ const (
 	ToolCallOutcome_TOOL_CALL_OUTCOME_READY ToolCallOutcome = 3
 	// A person denied it.
 	ToolCallOutcome_TOOL_CALL_OUTCOME_DENIED ToolCallOutcome = 4
-	// It is stopped, unlisted, invalid or over a limit, or its approval is closed.
+	// It is refused by the policy, stopped, unlisted, invalid or over a limit, or
+	// its approval is closed.
 	ToolCallOutcome_TOOL_CALL_OUTCOME_REFUSED ToolCallOutcome = 5
 )
 

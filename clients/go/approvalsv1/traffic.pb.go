@@ -155,7 +155,9 @@ type BackendTraffic struct {
 	// The gated routes that no request matched, and such tools as "tool NAME".
 	UnmatchedRoutes []string `protobuf:"bytes,8,rep,name=unmatched_routes,json=unmatchedRoutes,proto3" json:"unmatched_routes,omitempty"`
 	// All other groups.
-	OtherGroups   []*RequestGroup `protobuf:"bytes,9,rep,name=other_groups,json=otherGroups,proto3" json:"other_groups,omitempty"`
+	OtherGroups []*RequestGroup `protobuf:"bytes,9,rep,name=other_groups,json=otherGroups,proto3" json:"other_groups,omitempty"`
+	// Requests that were held, or would have been, most frequent first.
+	Held          []*RequestGroup `protobuf:"bytes,10,rep,name=held,proto3" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,13 +255,20 @@ func (x *BackendTraffic) GetOtherGroups() []*RequestGroup {
 	return nil
 }
 
+func (x *BackendTraffic) GetHeld() []*RequestGroup {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
 // Requests that are counted together. Their sender chose the method, the target
 // and the names, so escape them.
 type RequestGroup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "allowed", "exempt", "held", "approved", "denied", "refused", "stopped" or
-	// "failed"; in observe mode also "would_hold", "would_use_budget" or
-	// "would_refuse". More may be added.
+	// "allowed", "exempt", "held", "headers_differ", "approved", "denied",
+	// "refused", "stopped" or "failed"; in observe mode also "would_hold",
+	// "would_use_budget" or "would_refuse". More may be added.
 	Outcome string `protobuf:"bytes,1,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	// For a refusal, the rule that refuses, such as "unlisted_route".
 	Rule string `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
@@ -270,7 +279,8 @@ type RequestGroup struct {
 	// Its action; empty unless it is gated.
 	Action string `protobuf:"bytes,5,opt,name=action,proto3" json:"action,omitempty"`
 	// The template of the path, such as "/files/{id}", or the name of the tool.
-	// Only for wildcard writes, and for refusals outside gated routes.
+	// Only for wildcard writes, for refusals outside gated routes, and for
+	// requests that a "/{rest...}" route gated.
 	Target string `protobuf:"bytes,6,opt,name=target,proto3" json:"target,omitempty"`
 	// The requests from first_time to last_time.
 	RequestCount int64 `protobuf:"varint,7,opt,name=request_count,json=requestCount,proto3" json:"request_count,omitempty"`
@@ -278,14 +288,17 @@ type RequestGroup struct {
 	FirstTime *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=first_time,json=firstTime,proto3" json:"first_time,omitempty"`
 	// The last request.
 	LastTime *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
-	// Names of the headers of a recent request; empty for allowed requests.
+	// Names of the headers of a recent request; empty for allowed requests. For
+	// "headers_differ", those in which it differs from an open approval.
 	HeaderNames []string `protobuf:"bytes,10,rep,name=header_names,json=headerNames,proto3" json:"header_names,omitempty"`
 	// The same for its query fields.
 	QueryNames []string `protobuf:"bytes,11,rep,name=query_names,json=queryNames,proto3" json:"query_names,omitempty"`
-	// For a refusal, human-readable advice. The wording can change.
+	// For a refused or held request, human-readable advice. The wording can
+	// change.
 	Advice string `protobuf:"bytes,12,opt,name=advice,proto3" json:"advice,omitempty"`
 	// For a refusal, tables to append to the policy file; empty if none would
-	// help. They are valid if appended in the order of the response.
+	// help. They are valid if appended in the order of the response. For a held
+	// request, the route that would allow it, commented out.
 	SuggestedToml string `protobuf:"bytes,13,opt,name=suggested_toml,json=suggestedToml,proto3" json:"suggested_toml,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -525,7 +538,7 @@ var file_approvals_v1_traffic_proto_rawDesc = string([]byte{
 	0x73, 0x65, 0x12, 0x38, 0x0a, 0x08, 0x62, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x73, 0x18, 0x01,
 	0x20, 0x03, 0x28, 0x0b, 0x32, 0x1c, 0x2e, 0x61, 0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x73,
 	0x2e, 0x76, 0x31, 0x2e, 0x42, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x54, 0x72, 0x61, 0x66, 0x66,
-	0x69, 0x63, 0x52, 0x08, 0x62, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x73, 0x22, 0xac, 0x03, 0x0a,
+	0x69, 0x63, 0x52, 0x08, 0x62, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x73, 0x22, 0xdc, 0x03, 0x0a,
 	0x0e, 0x42, 0x61, 0x63, 0x6b, 0x65, 0x6e, 0x64, 0x54, 0x72, 0x61, 0x66, 0x66, 0x69, 0x63, 0x12,
 	0x12, 0x0a, 0x04, 0x6e, 0x61, 0x6d, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x04, 0x6e,
 	0x61, 0x6d, 0x65, 0x12, 0x1a, 0x0a, 0x08, 0x6f, 0x62, 0x73, 0x65, 0x72, 0x76, 0x65, 0x64, 0x18,
@@ -552,7 +565,10 @@ var file_approvals_v1_traffic_proto_rawDesc = string([]byte{
 	0x6f, 0x74, 0x68, 0x65, 0x72, 0x5f, 0x67, 0x72, 0x6f, 0x75, 0x70, 0x73, 0x18, 0x09, 0x20, 0x03,
 	0x28, 0x0b, 0x32, 0x1a, 0x2e, 0x61, 0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x73, 0x2e, 0x76,
 	0x31, 0x2e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x52, 0x0b,
-	0x6f, 0x74, 0x68, 0x65, 0x72, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73, 0x22, 0xb6, 0x03, 0x0a, 0x0c,
+	0x6f, 0x74, 0x68, 0x65, 0x72, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x73, 0x12, 0x2e, 0x0a, 0x04, 0x68,
+	0x65, 0x6c, 0x64, 0x18, 0x0a, 0x20, 0x03, 0x28, 0x0b, 0x32, 0x1a, 0x2e, 0x61, 0x70, 0x70, 0x72,
+	0x6f, 0x76, 0x61, 0x6c, 0x73, 0x2e, 0x76, 0x31, 0x2e, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74,
+	0x47, 0x72, 0x6f, 0x75, 0x70, 0x52, 0x04, 0x68, 0x65, 0x6c, 0x64, 0x22, 0xb6, 0x03, 0x0a, 0x0c,
 	0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x47, 0x72, 0x6f, 0x75, 0x70, 0x12, 0x18, 0x0a, 0x07,
 	0x6f, 0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28, 0x09, 0x52, 0x07, 0x6f,
 	0x75, 0x74, 0x63, 0x6f, 0x6d, 0x65, 0x12, 0x12, 0x0a, 0x04, 0x72, 0x75, 0x6c, 0x65, 0x18, 0x02,
@@ -626,13 +642,14 @@ var file_approvals_v1_traffic_proto_depIdxs = []int32{
 	4, // 3: approvals.v1.BackendTraffic.actions:type_name -> approvals.v1.ActionTraffic
 	3, // 4: approvals.v1.BackendTraffic.wildcard_writes:type_name -> approvals.v1.RequestGroup
 	3, // 5: approvals.v1.BackendTraffic.other_groups:type_name -> approvals.v1.RequestGroup
-	6, // 6: approvals.v1.RequestGroup.first_time:type_name -> google.protobuf.Timestamp
-	6, // 7: approvals.v1.RequestGroup.last_time:type_name -> google.protobuf.Timestamp
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	3, // 6: approvals.v1.BackendTraffic.held:type_name -> approvals.v1.RequestGroup
+	6, // 7: approvals.v1.RequestGroup.first_time:type_name -> google.protobuf.Timestamp
+	6, // 8: approvals.v1.RequestGroup.last_time:type_name -> google.protobuf.Timestamp
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_approvals_v1_traffic_proto_init() }

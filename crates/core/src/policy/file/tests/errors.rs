@@ -437,5 +437,5 @@ fn former_keys_are_unknown() {
             assert_error(&format!("{table}\n{key} = 1\n"), line, &format!("unknown field `{key}`"));
         }
     }
-    assert_error("[actions.a]\nfields = { b = \"text\" }\n", 2, "`number`, `string`, `boolean`");
+    assert_error("[actions.a]\nfields = { b = \"text\" }\n", 2, "`number`, `string`, `shell`");
 }
