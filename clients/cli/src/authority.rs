@@ -9,7 +9,7 @@ use std::{
 
 use approval_api::escape::Visible;
 use approval_client::{
-    Builder, Gate, Token, is_loopback,
+    Gate, Token, is_loopback,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
         GetPolicyResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
@@ -90,11 +90,6 @@ pub struct Authority {
 }
 
 impl ConnectionArgs {
-    /// Prepares the connection, with the usual deadline.
-    pub async fn open(self) -> Result<Authority, CommandFailure> {
-        self.open_with(|gate| gate.deadline(CALL_TIMEOUT)).await
-    }
-
     /// Like [`open`](Self::open), but never with a person's login, which may be an approver's.
     pub async fn open_for_agent(self) -> Result<Authority, CommandFailure> {
         if self.token_file.is_none() && self.cert.is_none() && environment::token().is_none() {
@@ -138,13 +133,10 @@ impl ConnectionArgs {
     }
 
     /// Prepares the connection. Nothing is sent yet.
-    pub(super) async fn open_with(
-        self,
-        settings: impl FnOnce(Builder) -> Builder,
-    ) -> Result<Authority, CommandFailure> {
+    pub async fn open(self) -> Result<Authority, CommandFailure> {
         let usage = |why: String| CommandFailure::new(Exit::Usage, why);
         let server = url(&self.server);
-        let mut gate = settings(Gate::builder(&server));
+        let mut gate = Gate::builder(&server).deadline(CALL_TIMEOUT);
         if self.allow_plaintext {
             gate = gate.allow_plaintext();
         }

@@ -4,23 +4,27 @@ use std::{fs, time::Duration};
 
 use approval_api::{escape::Visible, json};
 use approval_client::{
-    Operation, User,
+    Error, Gate, Operation, User, ValidOperation,
     answer::{self, Answer},
-    proto::{Approval, RequireApprovalResponse},
+    proto::{Approval, Outcome, RequireApprovalResponse},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 use serde_json::{Value, error::Category};
+use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    authority::{CALL_TIMEOUT, CommonArgs},
+    authority::CommonArgs,
     exit::{CommandFailure, Exit},
     output::{
         describe::{after, operation},
-        times,
+        print_stderr, times,
     },
 };
+
+/// A server that is shutting down answers at once, so calls need a minimum interval.
+const MIN_CALL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -34,7 +38,7 @@ executed. Never use a key that an agent chose, such as the id of a tool call: by
 the agent could run the operation again on one approval.
 
 Examples:
-  approvalctl require w1 delete_workspace --reason \"unused\" --wait 30s
+  approvalctl require w1 delete_workspace --reason \"unused\" --wait 30m
   approvalctl require w1 secret_write --context '{\"name\":\"db\"}' \\
     --on-behalf-of sam
   approvalctl require -- \"$WORKSPACE\" delete_workspace && ./delete \"$WORKSPACE\"")]
@@ -52,8 +56,8 @@ pub struct Require {
     /// The person or agent that you are acting for. They cannot approve.
     #[arg(long, value_name = "NAME")]
     on_behalf_of: Option<String>,
-    /// How long to wait for a decision, such as 30s; at most 60s.
-    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_minute, default_value = "0s", hide_default_value = true)]
+    /// How long to wait for a decision, such as 30m; at most 24h.
+    #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "0s", hide_default_value = true)]
     wait: Duration,
     /// The idempotency key, to retry a call whose response was lost [default: a new key]
     #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
@@ -73,11 +77,8 @@ fn context(text: &str) -> Result<Value, String> {
 
 impl Require {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let wait = self.wait;
-        let settings =
-            |gate: approval_client::Builder| gate.deadline(wait + CALL_TIMEOUT).wait(wait);
         let CommonArgs { output, connection } = self.common;
-        let authority = connection.open_with(settings).await?;
+        let authority = connection.open().await?;
         let user = self.on_behalf_of.map_or_else(User::nobody, User::named);
         let mut operation = Operation::new(self.workspace, self.action, user).reason(self.reason);
         if let Some(context) = self.context {
@@ -86,21 +87,21 @@ impl Require {
         if !authority.namespace.is_empty() {
             operation = operation.namespace(authority.namespace);
         }
-        let validated = operation.validate()?;
+        let mut validated = operation.validate()?;
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");
-        let response =
-            authority.gate.require_with_key(&validated, &key).await.map_err(|error| {
-                let failure = CommandFailure::from(error).at(&authority.server);
-                match failure.exit {
-                    // An earlier call with this key may have been permitted. Only the same key can
-                    // find out.
-                    Exit::TryAgain => failure.with_advice(&repeat),
-                    _ => failure,
-                }
-            })?;
+        let response = require(&authority.gate, &mut validated, &key, self.wait).await;
+        let response = response.map_err(|error| {
+            let failure = CommandFailure::from(error).at(&authority.server);
+            match failure.exit {
+                // An earlier call with this key may have been permitted. Only the same key can
+                // find out.
+                Exit::TryAgain => failure.with_advice(&repeat),
+                _ => failure,
+            }
+        })?;
         let replayed = response.replayed && is_another_run;
         let (exit, text) = describe_outcome(
             answer::validate(&validated, response.clone())?,
@@ -113,6 +114,47 @@ impl Require {
         })?;
         exit.map_or(Ok(()), |exit| Err(CommandFailure::already_reported(exit)))
     }
+}
+
+/// Requests permission, and waits up to `wait` for a decision, over as many calls as that takes.
+///
+/// Only the first call can create a request. Otherwise one that was withdrawn, or that another job
+/// used, would return to the approvers. All calls share the key, so a lost permission is replayed.
+async fn require(
+    gate: &Gate,
+    operation: &mut ValidOperation,
+    key: &str,
+    wait: Duration,
+) -> Result<RequireApprovalResponse, Error> {
+    let end = Instant::now() + wait;
+    let first = gate.require_with_key(operation, key).await?;
+    let approval = match answer::validate(operation, first.clone())? {
+        Answer::Pending(approval) if !wait.is_zero() => approval,
+        _ => return Ok(first),
+    };
+    let link = after(": ", &Visible(&first.url).to_string());
+    print_stderr(&format!("waiting: {}{link}", pending(&approval, &first.obstacle)));
+    loop {
+        let started = Instant::now();
+        let left = end.saturating_duration_since(started);
+        let response = gate.require_approval_with_key(operation, &approval.id, key, left).await;
+        let is_undecided = match &response {
+            Ok(response) => response.outcome() == Outcome::Pending,
+            Err(error) => matches!(error, Error::Unavailable(_)),
+        };
+        if !is_undecided || Instant::now() >= end {
+            return response;
+        }
+        sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
+    }
+}
+
+fn pending(approval: &Approval, obstacle: &str) -> String {
+    let then = match obstacle {
+        "" => "approvers have been asked".to_owned(),
+        obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
+    };
+    format!("{}; {then}", operation(approval))
 }
 
 /// Explains the outcome. An operation that may be executed has no failure.
@@ -129,12 +171,8 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
             (None, format!("{}; execute it now, once\n", allowed(&approval)))
         }
         Answer::Pending(approval) => {
-            let then = match obstacle {
-                "" => "approvers have been asked".to_owned(),
-                obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
-            };
             let denial = after(".", &approval_api::display::previous_denial(&approval));
-            (Some(Exit::Held), format!("held: {}; {then}{denial}\n", operation(&approval)))
+            (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, obstacle)))
         }
         Answer::Denied(denied) => {
             let what = operation(&denied.approval);

@@ -264,6 +264,29 @@ impl Gate {
         self.require_with_key_unless(operation, idempotency_key, || false).await
     }
 
+    /// Like [`Gate::require_with_key`] after a pending response. It binds `operation` to
+    /// `approval_id`, consumes only that approval, and never creates a new request.
+    ///
+    /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
+    pub async fn require_approval_with_key(
+        &self,
+        operation: &mut ValidOperation,
+        approval_id: &str,
+        idempotency_key: &str,
+        wait: Duration,
+    ) -> Result<RequireApprovalResponse, Error> {
+        approval_id.clone_into(&mut operation.message.approval_id);
+        let message = |wait: Duration| RequireApprovalRequest {
+            idempotency_key: idempotency_key.to_owned(),
+            wait: wait.try_into().ok(),
+            ..operation.message.clone()
+        };
+        let send = |channel, request| async move {
+            ApprovalServiceClient::<Channel>::new(channel).require_approval(request).await
+        };
+        self.call_service(wait, message, send).await
+    }
+
     async fn require_with_key_unless(
         &self,
         operation: &ValidOperation,

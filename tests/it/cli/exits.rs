@@ -45,7 +45,7 @@ async fn each_outcome_has_its_exit_code() {
             "duplicate field",
         ),
         (2, "backend", &["require", "w1", "a", "--idempotency-key", ""], "--idempotency-key"),
-        (2, "backend", &["require", "w1", "a", "--wait", "2m"], "60s"),
+        (2, "backend", &["require", "w1", "a", "--wait", "25h"], "24h"),
         (2, "backend", &["require", "-h/../prod", "list_secrets"], "write -- before"),
         (2, "backend", &["require", "--help", "list_secrets"], "write -- before"),
         (2, "backend", &["require", "w1", "list_secrets", "--help"], "write -- before"),
@@ -105,14 +105,31 @@ async fn a_script_continues_only_with_an_approval() {
         assert!(through.out.contains(words), "{through:?}");
     }
     assert_eq!(backend.runs(&ask).await.code, Some(3), "once");
+}
 
-    // It waits for the decision.
-    let listed = alice.list(Default::default()).await.expect("a list");
-    let waiting = [&ask[..], &["--wait", "30s"]].concat();
-    let waiting = backend.runs(&waiting);
-    let decided = async { alice.approve(&listed.approvals[0].id).await };
-    let (through, _) = tokio::join!(waiting, decided);
-    assert_eq!(through.code, Some(0), "{through:?}");
+#[tokio::test]
+async fn a_long_wait_ends_with_its_own_request() {
+    let (_database, server) = TestServer::new().await;
+    let (backend, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+    let ask = ["require", "w1", "delete_workspace", "--wait", "30m"];
+    let newest = async || alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+
+    let mut job = backend.types(&ask);
+    job.shows("waiting: ").await;
+    alice.approve(&newest().await.id).await;
+    let (code, screen) = job.ends().await;
+    assert_eq!(code, Some(0), "{screen}");
+
+    let mut job = backend.types(&ask);
+    job.shows("waiting: ").await;
+    let id = newest().await.id;
+    let withdrawn = backend.runs(&["approval", "withdraw", &id, "--reason", "cancelled"]).await;
+    assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
+    let (code, screen) = job.ends().await;
+    assert_eq!(code, Some(6), "it must not ask again: {screen}");
+
+    let timed_out = backend.runs(&["require", "w1", "delete_workspace", "--wait", "1s"]).await;
+    assert_eq!(timed_out.code, Some(3), "{timed_out:?}");
 }
 
 #[tokio::test]
