@@ -76,6 +76,13 @@ impl ReceiverUrl {
             .header(header::CONTENT_TYPE, "application/json")
             .body(json)
     }
+
+    /// Builds a request without a body. `suffix` is appended to the URL's path.
+    pub(super) fn put(&self, suffix: &str) -> RequestBuilder {
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}{suffix}", self.url.path()));
+        self.client.put(url).timeout(SEND_TIMEOUT)
+    }
 }
 
 impl fmt::Debug for ReceiverUrl {

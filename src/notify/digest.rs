@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
-    mem,
     time::Duration,
 };
 
@@ -21,6 +20,7 @@ use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use super::{
+    announced::Announced,
     delivery::{Backoff, SendError},
     endpoint::Channel,
     message::{Message, Notice},
@@ -37,6 +37,14 @@ const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 
+/// Corrects an earlier message.
+enum FollowUp {
+    /// Tells a chat what became of a request.
+    Decision(Box<Notice>),
+    /// Clears the ntfy notification with this sequence id.
+    Clear(Uuid),
+}
+
 /// The events since the last message.
 #[derive(Default)]
 struct Digest {
@@ -48,8 +56,7 @@ struct Digest {
     urgent: VecDeque<(Timestamp, Message)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
-    /// Pending requests that this server has announced in a chat.
-    announced: HashSet<Uuid>,
+    announced: Announced,
     /// The requests of the previous message that are neither approved nor denied. A withdrawn
     /// request stays, or a requester could make the phone ring every few seconds.
     undecided: HashSet<Uuid>,
@@ -75,16 +82,33 @@ impl EndpointWorker {
         // Run concurrently, so that no request waits for the message about a decision.
         tokio::select! {
             done = self.run_digest_loop(lease, channel, &decided) => done,
-            () = self.send_decisions(channel, decisions) => Ok(()),
+            () = self.send_follow_ups(channel, decisions) => Ok(()),
         }
     }
 
-    /// Posts to a chat which of its requests were decided. Each message gets one attempt.
-    async fn send_decisions(&self, chat: &Channel, mut decisions: mpsc::Receiver<Notice>) {
-        let mut notices = Vec::new();
-        while decisions.recv_many(&mut notices, MAX_NOTICES_PER_MESSAGE).await > 0 {
-            let message = Message::about(mem::take(&mut notices), None);
-            let _ = self.send_message(&mut Backoff::default(), chat, &message).await;
+    /// Each follow-up gets one attempt.
+    async fn send_follow_ups(&self, channel: &Channel, mut queue: mpsc::Receiver<FollowUp>) {
+        let mut follow_ups = Vec::new();
+        while queue.recv_many(&mut follow_ups, MAX_NOTICES_PER_MESSAGE).await > 0 {
+            let mut notices = Vec::new();
+            for follow_up in std::mem::take(&mut follow_ups) {
+                match follow_up {
+                    FollowUp::Decision(notice) => notices.push(*notice),
+                    FollowUp::Clear(sequence_id) => {
+                        // An older server cannot clear, which is not an outage.
+                        if let Channel::Ntfy(topic) = channel
+                            && let Err(error) = topic.clear(sequence_id).await
+                        {
+                            tracing::debug!(%error, "cannot clear a notification");
+                        }
+                    }
+                }
+            }
+            if notices.is_empty() {
+                continue;
+            }
+            let message = Message::about(notices, None);
+            let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
             // More messages would use up the chat's rate limit, and requests need it.
             self.sleep_unless_draining(MIN_MESSAGE_INTERVAL).await;
         }
@@ -94,7 +118,7 @@ impl EndpointWorker {
         &self,
         lease: &EndpointLease,
         channel: &Channel,
-        decided: &mpsc::Sender<Notice>,
+        decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
         let (mut digest, mut backoff) = (Digest::default(), Backoff::default());
         let mut last_message: Option<Instant> = None;
@@ -130,7 +154,9 @@ impl EndpointWorker {
                     let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
                     digest.undecided = waiting.map(|(id, _)| *id).collect();
                     if channel.is_chat() {
-                        digest.announced.extend(&digest.undecided);
+                        digest.announced.add_to_chat(&digest.undecided);
+                    } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
+                        digest.announced.add_notification(id, &digest.undecided);
                     }
                 }
                 None => {}
@@ -178,7 +204,7 @@ impl EndpointWorker {
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
-        decided: &mpsc::Sender<Notice>,
+        decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
         for (namespace, cursor) in self.undelivered_logs(lease).await? {
             let mut after = digest.positions.get(&namespace).copied().unwrap_or(cursor);
@@ -207,7 +233,7 @@ impl EndpointWorker {
         digest: &mut Digest,
         namespace: &Namespace,
         logged: &LoggedEvent,
-        decided: &mpsc::Sender<Notice>,
+        decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
         let event = match &logged.entry {
             Entry::Approval(event) => event,
@@ -231,8 +257,10 @@ impl EndpointWorker {
         if matches!(event.kind, EventKind::Approved | EventKind::Denied) {
             digest.undecided.remove(&approval.id());
         }
-        let was_announced =
-            approval.state() != State::Pending && digest.announced.remove(&approval.id());
+        let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
+        for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
+            let _ = decided.try_send(FollowUp::Clear(sequence_id));
+        }
         let policy = self.access.borrow().policy.clone();
         // An unsent message must have the warning.
         let is_outdated =
@@ -241,9 +269,9 @@ impl EndpointWorker {
         let is_wanted = self.endpoint.subscribes_to(event, logged)
             && recipient.is_none_or(|person| person.gets(event, &logged.origin, &policy));
         if !is_wanted && !is_outdated {
-            if was_announced {
+            if needs_follow_up {
                 // If the queue is full, the chat is not notified of this decision.
-                let _ = decided.try_send(Notice::of_decision(event, &policy));
+                let _ = decided.try_send(FollowUp::Decision(Box::new(Notice::of_decision(event, &policy))));
             }
             return Ok(());
         }

@@ -14,6 +14,7 @@ use approval_core::{
 };
 use approval_store::passkeys::PasskeyRecord;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use uuid::Uuid;
 
 use super::escape::{escape, escape_lines};
 use crate::{
@@ -47,6 +48,8 @@ pub struct Message {
     pub(super) link: Option<String>,
     /// Whether it is about a request of high severity, and should ring loudest.
     pub(super) is_severe: bool,
+    /// Identifies it, so that it can be cleared later. Set if it only asks for decisions.
+    pub(super) sequence_id: Option<Uuid>,
 }
 
 /// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
@@ -169,7 +172,7 @@ impl Notice {
         let by = event.actor.as_ref().map_or("", Principal::as_str);
         Self {
             heading: format!("{}: {}", heading(event), escape(&approval.title)),
-            details: vec![("By", escape(by))],
+            details: vec![("By", escape(by)), ("Request", display::short_id(&approval.id).into())],
             is_severe: false,
             approval,
             context: event.approval.request.operation.context.clone(),
@@ -294,9 +297,10 @@ impl Message {
             2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
             _ => subject,
         };
+        let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
         let groups = groups::group(notices, |notice| &notice.approval).into_iter();
         let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
-        Self { subject, fixed_subject, details: Vec::new(), notices, link, is_severe: severe > 0 }
+        Self { subject, fixed_subject, details: Vec::new(), notices, link, is_severe: severe > 0, sequence_id }
     }
 
     /// The same message without requester input, for a receiver that rejects it.
@@ -320,6 +324,7 @@ impl Message {
             notices: Vec::new(),
             link: None,
             is_severe: false,
+            sequence_id: None,
         }
     }
 
@@ -337,6 +342,7 @@ impl Message {
             notices: Vec::new(),
             link: None,
             is_severe: false,
+            sequence_id: None,
         }
     }
 
@@ -364,7 +370,7 @@ impl Message {
         let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
         let subject = format!("{word}: {}", escape(&what));
         let fixed_subject = fixed_subject.to_owned();
-        Self { subject, fixed_subject, details, notices: Vec::new(), link, is_severe: false }
+        Self { subject, fixed_subject, details, notices: Vec::new(), link, is_severe: false, sequence_id: None }
     }
 
     /// The text below the subject. It has as many approvals as fit, then the number of the others

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::PublicUrl;
 
+mod announced;
 mod delivery;
 mod digest;
 mod email;

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use serde_json::json;
+use uuid::Uuid;
 
 use super::{
     delivery::{self, ReceiverUrl, SendError},
@@ -49,6 +50,11 @@ impl Topic {
         delivery::send(self.server.post(body.to_string().into())).await
     }
 
+    /// Dismisses a notification on all phones. Servers before 2.16 respond with 404.
+    pub(super) async fn clear(&self, sequence_id: Uuid) -> Result<(), SendError> {
+        delivery::send(self.server.put(&format!("{}/{sequence_id}/clear", self.name))).await
+    }
+
     fn body(&self, message: &Message, now: Timestamp) -> serde_json::Value {
         let (subject, text) = (STYLE.line(&message.subject), message.text(now, &STYLE));
         let mut body = match text.trim_end() {
@@ -58,6 +64,9 @@ impl Topic {
         };
         if message.is_severe {
             body["priority"] = json!(MAX_PRIORITY);
+        }
+        if let Some(sequence_id) = message.sequence_id {
+            body["sequence_id"] = json!(sequence_id.to_string());
         }
         if let Some(link) = &message.link {
             body["click"] = json!(link);

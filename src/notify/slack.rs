@@ -21,13 +21,14 @@ const STYLE: Style = Style {
     is_within_limit: |text| text.len() <= MAX_SECTION_CHARS - 500,
 };
 
-/// Escapes the three characters that Slack reserves, and the one that ends a code span.
+/// Escapes the three characters that Slack reserves, and the one that ends a code span. A
+/// backtick becomes a fullwidth one, because an apostrophe would change a command's meaning.
 fn escape(c: char) -> Option<&'static str> {
     match c {
         '&' => Some("&amp;"),
         '<' => Some("&lt;"),
         '>' => Some("&gt;"),
-        '`' => Some("'"),
+        '`' => Some("\u{ff40}"),
         _ => None,
     }
 }

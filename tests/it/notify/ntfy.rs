@@ -14,7 +14,7 @@ use crate::{
     tool::{listening, optional_tool},
 };
 
-/// The message about a request of high severity, whose reason has 4 KB.
+/// The message about a request of high severity, whose reason has 4 KB. A denial clears it.
 async fn message(options: &[&str]) -> Option<Value> {
     let (mut ntfy, address) = (Command::new(optional_tool("ntfy")?), address());
     ntfy.args(["serve", "--listen-http", &address.to_string()]).args(options);
@@ -32,6 +32,7 @@ async fn message(options: &[&str]) -> Option<Value> {
     let phone = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30)).build();
     let stream = phone.expect("a client").get(format!("{topic}/json?since=all")).send().await;
     let (mut stream, mut read) = (stream.expect("subscribed"), Vec::new());
+    let mut is_denied = false;
     loop {
         read.extend(stream.chunk().await.expect("a message in time").expect("no end"));
         let mut events = serde_json::Deserializer::from_slice(&read).into_iter::<Value>().flatten();
@@ -39,7 +40,13 @@ async fn message(options: &[&str]) -> Option<Value> {
             let link = format!("https://approvals.example.com/approvals/{id}");
             assert_eq!(message["click"], link);
             assert_eq!(message["priority"], 5);
-            return Some(message);
+            if !std::mem::replace(&mut is_denied, true) {
+                server.caller("alice").await.deny(&id).await;
+            }
+            if let Some(clear) = events.find(|event| event["event"] == "message_clear") {
+                assert_eq!(clear["sequence_id"], message["sequence_id"]);
+                return Some(message);
+            }
         }
     }
 }

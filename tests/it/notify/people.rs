@@ -83,6 +83,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
         let message = chat.next().await.json();
         let text = message["text"].as_str().expect("a text");
         assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `tokens:alice`"), "{text}");
+        assert!(text.contains(&format!("Request: `{}`", &id[id.len() - 8..])), "{text}");
     }
 }
 

@@ -169,6 +169,10 @@ async fn take(
     headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, HeaderMap) {
+    // Like an older ntfy. The tests with a real one cover clearing.
+    if uri.path().ends_with("/clear") {
+        return (StatusCode::NOT_FOUND, HeaderMap::new());
+    }
     let first = desk.first.lock().expect("unharmed").pop_front();
     let (mut status, header) = first.unwrap_or(desk.answer.lock().expect("unharmed").clone());
     let most = desk.message_size.load(Ordering::Acquire);
