@@ -305,10 +305,12 @@ fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
     let text = format!(
         "export PATH={}:$PATH\nexport APPROVAL_AUTHORITY_SERVER={address}\n\
          export APPROVAL_AUTHORITY_TOKEN_FILE={}\nexport BACKEND_TOKEN_FILE={}\n\
+         export APPROVAL_AUTHORITY_DEV_CONFIG={}\n\
          export BACKEND={backend}\nexport PERSON={person}",
         quoted(bin_dir),
         quoted(&secret_file(dir, FIRST_APPROVER)),
         quoted(&secret_file(dir, BACKEND)),
+        quoted(&dir.join(DEV_CONFIG_FILE)),
     );
     let file = dir.join("env");
     write_private(&file, &text)?;

@@ -45,7 +45,7 @@ pub(super) struct ReceiptArgs {
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
+    #[arg(long, env = "APPROVAL_AUTHORITY_DEV_CONFIG", default_value = "approval-authority.toml")]
     config: PathBuf,
 }
 
@@ -69,7 +69,7 @@ pub(super) struct AuditArgs {
     #[arg(long, value_name = "[ACTION=]DATE", value_parser = parse_since)]
     signed_since: Vec<(Option<Action>, Timestamp)>,
     /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
+    #[arg(long, env = "APPROVAL_AUTHORITY_DEV_CONFIG", default_value = "approval-authority.toml")]
     config: PathBuf,
 }
 

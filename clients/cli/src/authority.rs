@@ -7,12 +7,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::escape::Visible;
+use approval_api::escape::{Visible, quoted};
 use approval_client::{
-    Gate, Token, is_loopback,
+    Error, Gate, Token, is_loopback,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
-        GetPolicyResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
+        GetPolicyResponse, GetStatusRequest, GetStatusResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
         approval_service_client::ApprovalServiceClient,
     },
 };
@@ -221,6 +221,32 @@ impl Authority {
     {
         let response = self.gate.call(request, call).await;
         response.map_err(|error| CommandFailure::from(error).at(&self.server))
+    }
+
+    pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
+        let request = GetStatusRequest { namespace: self.namespace.clone() };
+        self.call(request, async |mut api, it| api.get_status(it).await).await
+    }
+
+    /// The failure of a request for approval. If a role is missing, it names the workspaces in
+    /// which the credential may ask.
+    pub(super) async fn request_failure(&self, error: Error) -> CommandFailure {
+        if error.reason() == "ROLE_MISSING"
+            && let Ok(status) = self.status().await
+        {
+            let roles = status.roles.iter().filter(|binding| binding.role == "requester");
+            let workspaces: Vec<String> =
+                roles.flat_map(|binding| &binding.workspace_ids).map(|id| quoted(id)).collect();
+            if !workspaces.is_empty() && workspaces.iter().all(|id| *id != quoted("*")) {
+                let why = format!(
+                    "none of your roles allows this request; check the workspace: this \
+                     credential can request in {}",
+                    workspaces.join(", ")
+                );
+                return CommandFailure::new(Exit::Refused, why);
+            }
+        }
+        CommandFailure::from(error).at(&self.server)
     }
 
     /// Returns the policy's settings for an action. Empty if the policy does not list it.

@@ -49,7 +49,11 @@ pub struct CommandFailure {
 #[derive(Clone, Copy, Debug)]
 enum ConnectionProblem {
     Refused,
-    /// The server's certificate is untrusted, expired or for another name.
+    /// A reverse proxy responded in its place.
+    NotRunning,
+    /// The server's certificate is from a CA that is not trusted.
+    UnknownIssuer,
+    /// The server's certificate is expired or for another name.
     Certificate,
     /// rustls has no variant for the problem. Usually the certificate is a CA's.
     UnusableCertificate,
@@ -61,6 +65,7 @@ impl ConnectionProblem {
     fn of(error: &(dyn std::error::Error + 'static)) -> Self {
         if let Some(rustls::Error::InvalidCertificate(problem)) = error.downcast_ref() {
             return match problem {
+                rustls::CertificateError::UnknownIssuer => Self::UnknownIssuer,
                 rustls::CertificateError::Other(_) => Self::UnusableCertificate,
                 _ => Self::Certificate,
             };
@@ -76,6 +81,8 @@ impl ConnectionProblem {
     fn advice(self, server: &str) -> &'static str {
         match self {
             Self::Refused => "check --server",
+            Self::NotRunning => "the service is not running behind the proxy",
+            Self::UnknownIssuer => "if the certificate is private, pass its CA with --ca",
             Self::Certificate => "check --server and --ca",
             Self::UnusableCertificate => {
                 "if the server uses a CA certificate, create one with basicConstraints=CA:FALSE"
@@ -179,6 +186,11 @@ impl From<Status> for CommandFailure {
             Some((exit, advice)) => Self::new(exit, format!("{message}; {advice}")),
             // The error is not from the authority, or from a newer version.
             None if approval_client::is_temporary(&status) => {
+                if let Some(code) = gateway_error(&status) {
+                    let why = format!("the authority cannot be reached: its proxy returned {code}");
+                    let unreachable = Some(ConnectionProblem::NotRunning);
+                    return Self { unreachable, ..Self::new(Exit::TryAgain, why) };
+                }
                 let why = root_cause(&status).unwrap_or_else(|| message.to_string());
                 let why = format!("the authority cannot be reached: {}", Sentence(&why));
                 let unreachable = Some(ConnectionProblem::of(&status));
@@ -187,6 +199,12 @@ impl From<Status> for CommandFailure {
             None => Self::new(Exit::Failure, message),
         }
     }
+}
+
+/// The HTTP status of a proxy that has no upstream. tonic reports it only in its message.
+fn gateway_error(status: &Status) -> Option<&'static str> {
+    let (_, code) = status.message().split_once("mapped from HTTP status code ")?;
+    ["502", "503", "504"].into_iter().find(|known| code.starts_with(*known))
 }
 
 /// The root cause of a failed connection.

@@ -18,7 +18,7 @@ use super::{
     authority::CommonArgs,
     exit::{CommandFailure, Exit},
     output::{
-        describe::{after, operation},
+        describe::{after, operation, progress},
         print_stderr, times,
     },
 };
@@ -85,23 +85,25 @@ impl Require {
             operation = operation.context(context);
         }
         if !authority.namespace.is_empty() {
-            operation = operation.namespace(authority.namespace);
+            operation = operation.namespace(authority.namespace.clone());
         }
         let mut validated = operation.validate()?;
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");
-        let response = require(&authority.gate, &mut validated, &key, self.wait).await;
-        let response = response.map_err(|error| {
-            let failure = CommandFailure::from(error).at(&authority.server);
-            match failure.exit {
-                // An earlier call with this key may have been permitted. Only the same key can
-                // find out.
-                Exit::TryAgain => failure.with_advice(&repeat),
-                _ => failure,
+        let response = match require(&authority.gate, &mut validated, &key, self.wait).await {
+            Ok(response) => response,
+            Err(error) => {
+                let failure = authority.request_failure(error).await;
+                return Err(match failure.exit {
+                    // An earlier call with this key may have been permitted. Only the same key can
+                    // find out.
+                    Exit::TryAgain => failure.with_advice(&repeat),
+                    _ => failure,
+                });
             }
-        })?;
+        };
         let replayed = response.replayed && is_another_run;
         let (exit, text) = describe_outcome(
             answer::validate(&validated, response.clone())?,
@@ -151,7 +153,7 @@ async fn require(
 
 fn pending(approval: &Approval, obstacle: &str) -> String {
     let then = match obstacle {
-        "" => "approvers have been asked".to_owned(),
+        "" => format!("approvers have been asked{}", after("; ", &progress(approval))),
         obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
     };
     format!("{}; {then}", operation(approval))

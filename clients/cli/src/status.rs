@@ -5,7 +5,7 @@ use approval_api::{
     display,
     escape::{Sentence, Visible, quoted},
 };
-use approval_client::proto::{GetStatusRequest, GetStatusResponse, RoleBinding, Stop};
+use approval_client::proto::{GetStatusResponse, RoleBinding, Stop};
 use clap::Args;
 
 use super::{
@@ -36,8 +36,7 @@ impl Status {
         let CommonArgs { output, connection } = self.common;
         let credential = Sentence(&connection.credential_source()).to_string();
         let authority = connection.open().await?;
-        let request = GetStatusRequest { namespace: authority.namespace.clone() };
-        let status = authority.call(request, async |mut api, it| api.get_status(it).await).await;
+        let status = authority.status().await;
         let status = status.map_err(|failure| explain(failure, &authority.server, &credential))?;
         output.print(&status, || describe(&status, &authority, &credential))?;
         if status.roles.is_empty() {

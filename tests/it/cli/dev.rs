@@ -272,3 +272,21 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
     assert_eq!((ran.code, ran.err.lines().count()), (Some(1), 1), "{ran:?}");
     assert!(ran.err.contains("pass --listen"), "{ran:?}");
 }
+
+#[tokio::test]
+async fn receipt_works_with_the_environment_of_dev() {
+    let dev = Dev::start_fresh().await;
+    let approval = id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
+    loop {
+        let mut shell = tokio::process::Command::new("bash");
+        let ran = shell.args(["-c", &script]).current_dir(elsewhere.path()).output().await;
+        let ran = ran.expect("a shell");
+        if ran.status.success() {
+            break;
+        }
+        assert!(String::from_utf8_lossy(&ran.stderr).contains("no signed events"), "{ran:?}");
+        crate::poll::pause().await;
+    }
+}

@@ -39,7 +39,7 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     assert_eq!(half.code, Some(2), "{half:?}");
     let unknown = pending(&["--token-file", &token]).await;
     assert_eq!(unknown.code, Some(7), "{unknown:?}");
-    assert!(unknown.err.contains("check --server and --ca"), "{unknown:?}");
+    assert!(unknown.err.contains("pass its CA with --ca"), "{unknown:?}");
 }
 
 /// `openssl req -x509` makes such a certificate, unless it is told not to.

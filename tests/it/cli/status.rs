@@ -91,3 +91,27 @@ async fn status_says_what_to_do_about_a_problem() {
     assert_eq!(status["warnings"], json!([warning]));
     assert!(status["pendingCount"].is_null() && status["stops"].is_null(), "{status}");
 }
+
+#[tokio::test]
+async fn advice_names_the_workspaces_the_token_file_and_the_stopped_service() {
+    let database = Database::new().await;
+    let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let stranger = Person::of("stranger", server.address);
+    let ran = stranger.runs(&["require", "taem", "delete_workspace"]).await;
+    assert!(ran.code == Some(5) && ran.err.contains("can request in team"), "{ran:?}");
+
+    let installation = tempfile::tempdir().expect("a directory");
+    std::fs::write(installation.path().join("viewer.token"), "").expect("written");
+    let mut command = bare(&["status"]);
+    command.current_dir(installation.path());
+    let ran = run(command).await;
+    assert!(ran.err.contains("--token-file viewer.token"), "{ran:?}");
+
+    let proxy = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = proxy.local_addr().expect("an address");
+    let no_upstream = axum::Router::new().fallback(async || axum::http::StatusCode::BAD_GATEWAY);
+    tokio::spawn(async move { axum::serve(proxy, no_upstream).await });
+    let ran = Person::of("alice", address).runs(&["status"]).await;
+    assert!(ran.code == Some(7) && ran.err.contains("the service is not running"), "{ran:?}");
+}

@@ -102,8 +102,10 @@ impl GateArgs {
         // Never use the tool call's id as the key. The model chooses it, and a repeated key would
         // replay the approval and run the command again.
         let response = authority.gate.require_with_key(&request, &Uuid::new_v4().to_string()).await;
-        let response =
-            response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
+        let response = match response {
+            Ok(response) => response,
+            Err(error) => return Err(authority.request_failure(error).await),
+        };
         let (url, obstacle) = (response.url.clone(), response.obstacle.clone());
         let answer = match answer::validate(&request, response)? {
             Answer::Pending(approval) if !obstacle.is_empty() => {

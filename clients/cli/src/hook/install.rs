@@ -147,7 +147,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             && error.reason() != "APPROVAL_NOT_FOUND"
         {
             let what = format!("cannot request {action} in {}", gate.workspace);
-            return Err(CommandFailure::from(error).at(&authority.server).about(&what));
+            return Err(authority.request_failure(error).await.about(&what));
         }
         if !rule.is_some_and(|rule| rule.title.contains(placeholder)) {
             warn(&format!(

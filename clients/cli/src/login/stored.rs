@@ -5,7 +5,7 @@ use std::{
     fs::{self, DirBuilder},
     io,
     os::unix::fs::DirBuilderExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
 };
 
 use approval_command::files::write_private;
@@ -56,7 +56,11 @@ pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
         Some((file, token))
     });
     let Some((file, token)) = stored else {
-        let why = "you are not logged in: run `approvalctl login URL`, or set --token-file";
+        // An installation from `init` has passkeys, which cannot sign in a terminal.
+        let why = match Path::new("viewer.token").is_file() {
+            true => "you have given no credential: in this directory, add --token-file viewer.token",
+            false => "you are not logged in: run `approvalctl login URL`, or set --token-file",
+        };
         return Err(CommandFailure::new(Exit::Credential, why));
     };
     if expire_time(&token).is_some_and(|time| time.seconds <= Timestamp::now().as_second()) {

@@ -67,6 +67,7 @@ pub(crate) fn full(
         lines.add("reason", &prose(reason));
     }
     lines.add("warning", &display::denials(approval));
+    lines.add("note", display::previous_denial(approval).trim_start());
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {
@@ -102,6 +103,21 @@ pub(crate) fn statement(line: &Line, time: &str, reason: &str) -> String {
     let Line { by, note, .. } = line;
     let by = if by.is_empty() { String::new() } else { format!("by {by}, ") };
     format!("{by}{time}{}{}", after("; ", note), after(": ", reason))
+}
+
+/// `1 of 2 approvals`, for a pending request. Empty until somebody has approved it.
+pub(crate) fn progress(approval: &Approval) -> String {
+    match (approval.verdicts.len(), approval.approvals_required) {
+        (given @ 1.., needed @ 2..) => format!("{given} of {needed} approvals"),
+        _ => String::new(),
+    }
+}
+
+/// A note if the reader has approved a request that is still pending, or empty.
+pub(crate) fn own_approval(approval: &Approval, reader: &str) -> String {
+    let is_own = approval.verdicts.iter().any(|verdict| verdict.approver == reader);
+    let is_pending = approval.state() == ApprovalState::Pending;
+    if is_own && is_pending { "you approved this".to_owned() } else { String::new() }
 }
 
 /// Prefixes a string with a separator, unless it is empty.

@@ -10,7 +10,7 @@ use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, notices, operation},
+    describe::{abbreviate, after, notices, operation, own_approval},
     wrap::INDENT,
 };
 
@@ -33,7 +33,7 @@ pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static 
 
 /// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither
 /// a mark nor a warning.
-pub(crate) fn text(group: &[&Approval], is_abridged: bool) -> String {
+pub(crate) fn text(group: &[&Approval], is_abridged: bool, reader: &str) -> String {
     let Some(first) = group.first() else { return String::new() };
     let heading = groups::heading(first, group.len(), quoted);
     let left = display::state(first, Timestamp::now()).note;
@@ -54,7 +54,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool) -> String {
         }
         let mark =
             if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
-        text += &format!("{}{mark}\n", operation(approval));
+        let own = after("; ", &own_approval(approval, reader));
+        text += &format!("{}{mark}{own}\n", operation(approval));
         for notice in notices(approval).into_iter().filter(|_| has_warning) {
             text += &format!("{INDENT}{notice}\n");
         }
