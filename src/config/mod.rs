@@ -40,7 +40,8 @@ const ENV_PREFIX: &str = "APPROVAL_AUTHORITY_";
 const MIN_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 
 /// Variables with the same prefix that are not configuration keys. The client commands read them.
-const CLIENT_ENV_VARS: [&str; 6] = ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA", "DEV_CONFIG"];
+const CLIENT_ENV_VARS: [&str; 6] =
+    ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA", "DEV_CONFIG"];
 
 /// The configuration of a server. It needs a database and an authenticator; other keys have
 /// defaults.

@@ -18,6 +18,7 @@ use super::{
     view::{
         buttons::Buttons,
         card::{Card, OperationDetails, summary},
+        difference::distinguish,
         queue::{self, Queue},
         quorum, text,
     },
@@ -99,7 +100,9 @@ impl Inbox {
             let buttons = Buttons::of(&user.caller, approval, path, user.now);
             Card::new(approval, buttons, policy, user.now)
         };
-        Ok(pending.iter().map(card).collect())
+        let mut cards: Vec<Card> = pending.iter().map(card).collect();
+        distinguish(&mut cards, policy);
+        Ok(cards)
     }
 
     /// The requests that the person can approve. Empty if they cannot be listed, because the page
@@ -181,7 +184,12 @@ impl Inbox {
         Ok(approval.filter(is_for_them).map(|approval| {
             let summary = summary(&approval, &caller.policy, now);
             let title = caller.policy.title_alone(&approval.request.operation);
-            (title, display::state_alone(&summary, now))
+            let mut state = display::state_alone(&summary, now);
+            let (given, needed) = (summary.verdicts.len(), summary.approvals_required);
+            if approval.state() == State::Pending && !approval.has_expired(now) && given > 0 {
+                state += &format!(", {given} of {needed} approvals");
+            }
+            (title, state)
         }))
     }
 

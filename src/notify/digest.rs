@@ -271,7 +271,8 @@ impl EndpointWorker {
         if !is_wanted && !is_outdated {
             if needs_follow_up {
                 // If the queue is full, the chat is not notified of this decision.
-                let _ = decided.try_send(FollowUp::Decision(Box::new(Notice::of_decision(event, &policy))));
+                let _ = decided
+                    .try_send(FollowUp::Decision(Box::new(Notice::of_decision(event, &policy))));
             }
             return Ok(());
         }

@@ -300,7 +300,15 @@ impl Message {
         let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
         let groups = groups::group(notices, |notice| &notice.approval).into_iter();
         let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
-        Self { subject, fixed_subject, details: Vec::new(), notices, link, is_severe: severe > 0, sequence_id }
+        Self {
+            subject,
+            fixed_subject,
+            details: Vec::new(),
+            notices,
+            link,
+            is_severe: severe > 0,
+            sequence_id,
+        }
     }
 
     /// The same message without requester input, for a receiver that rejects it.
@@ -370,7 +378,15 @@ impl Message {
         let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
         let subject = format!("{word}: {}", escape(&what));
         let fixed_subject = fixed_subject.to_owned();
-        Self { subject, fixed_subject, details, notices: Vec::new(), link, is_severe: false, sequence_id: None }
+        Self {
+            subject,
+            fixed_subject,
+            details,
+            notices: Vec::new(),
+            link,
+            is_severe: false,
+            sequence_id: None,
+        }
     }
 
     /// The text below the subject. It has as many approvals as fit, then the number of the others

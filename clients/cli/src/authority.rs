@@ -12,7 +12,8 @@ use approval_client::{
     Error, Gate, Token, is_loopback,
     proto::{
         ActionPolicy, Approval, ApprovalState, GetApprovalRequest, GetPolicyRequest,
-        GetPolicyResponse, GetStatusRequest, GetStatusResponse, ListApprovalsRequest, ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
+        GetPolicyResponse, GetStatusRequest, GetStatusResponse, ListApprovalsRequest,
+        ListApprovalsResponse, NAMESPACE_KEY, Namespaced,
         approval_service_client::ApprovalServiceClient,
     },
 };

@@ -28,6 +28,7 @@ use crate::{
             budget_use::BudgetUseRow,
             buttons::Buttons,
             card::Card,
+            difference::distinguish,
             layout::{Layout, Problem, render},
         },
     },
@@ -60,6 +61,29 @@ enum HistoryRow {
     BudgetUse(Box<BudgetUseRow>),
 }
 
+/// The rows of one UTC day, each with the time of its request.
+struct Day {
+    heading: String,
+    rows: Vec<(Timestamp, HistoryRow)>,
+}
+
+fn by_day(rows: Vec<(Uuid, HistoryRow)>) -> Vec<Day> {
+    let mut days: Vec<Day> = Vec::new();
+    for (_, row) in rows {
+        let time = match &row {
+            HistoryRow::Approval(card) => card.request_time,
+            HistoryRow::BudgetUse(used) => used.line.time.unwrap_or_default(),
+        };
+        let time = Timestamp::from_second(time.seconds).unwrap_or_default();
+        let heading = time.strftime("%-d %b %Y, UTC").to_string();
+        match days.last_mut() {
+            Some(day) if day.heading == heading => day.rows.push((time, row)),
+            _ => days.push(Day { heading, rows: vec![(time, row)] }),
+        }
+    }
+    days
+}
+
 #[derive(Template)]
 #[template(path = "history.html")]
 struct HistoryPage {
@@ -70,7 +94,7 @@ struct HistoryPage {
     words: String,
     /// Whether a filter other than the words is set.
     has_filters: bool,
-    rows: Vec<HistoryRow>,
+    days: Vec<Day>,
     export_link: String,
     retention_warning: Option<String>,
     states: Vec<Choice>,
@@ -133,8 +157,10 @@ pub(in crate::inbox) async fn page(
     found.approvals.retain(|approval| matches(approval, policy, words));
     found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
-    for approval in &found.approvals {
-        let card = Card::new(approval, Buttons::Nothing(""), policy, now);
+    let cards = found.approvals.iter().map(|one| Card::new(one, Buttons::Nothing(""), policy, now));
+    let mut cards: Vec<Card> = cards.collect();
+    distinguish(&mut cards, policy);
+    for (approval, card) in found.approvals.iter().zip(cards) {
         rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
     }
     for event in &found.uses {
@@ -165,7 +191,7 @@ pub(in crate::inbox) async fn page(
         states: choices(&query, "state", states),
         filters: Filters::new(&query, policy),
         searched: found.rest.filter(|_| rows.len() < PAGE_SIZE).and_then(time_of),
-        rows: rows.into_iter().map(|(_, row)| row).collect(),
+        days: by_day(rows),
         older,
     };
     Ok(render(StatusCode::OK, &page))

@@ -136,7 +136,8 @@ pub(in crate::inbox) async fn page(
         warnings: stats::warnings(&stats),
         totals: [
             ("Requests", total.requests.to_string()),
-            ("Approved", share(total.approved, total.requests)),
+            // Like the hints, it leaves out pending and cancelled requests.
+            ("Approved", share(total.approved, total.approved + total.denied + total.expired)),
             ("Median decision time", duration(total.decision_median)),
             ("Allowed by budgets", total.budget_uses.to_string()),
         ],

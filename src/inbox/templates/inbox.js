@@ -9,8 +9,25 @@ function localise(page) {
   for (const time of page.querySelectorAll("time")) {
     const then = new Date(time.dateTime);
     const isToday = day.format(then) === day.format(new Date());
-    time.textContent = isToday ? `${hour.format(then)} today` : `${day.format(then)}, ${hour.format(then)}`;
+    if (time.closest(".history")) time.textContent = hour.format(then);
+    else time.textContent = isToday ? `${hour.format(then)} today` : `${day.format(then)}, ${hour.format(then)}`;
   }
+}
+
+// Groups the history by the reader's days. The server has grouped it by UTC days.
+function regroup(table) {
+  const days = [...table.tBodies];
+  let body;
+  for (const row of table.querySelectorAll("tr:has(time)")) {
+    const name = day.format(new Date(row.querySelector("time").dateTime));
+    if (body?.rows[0].textContent !== name) {
+      body = table.createTBody();
+      body.append(days[0].rows[0].cloneNode(true));
+      body.querySelector("th").textContent = name;
+    }
+    body.append(row);
+  }
+  for (const old of days) old.remove();
 }
 
 // Saves what the user has selected and typed, so that it survives a refresh.
@@ -117,8 +134,14 @@ let last = -Infinity;
 addEventListener("click", (event) => {
   const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
   if (isHasty && event.target.closest(".buttons")) event.preventDefault();
-  last = event.timeStamp;
+  // Choosing a reason loads no other page.
+  if (!event.target.closest(".common-reasons")) last = event.timeStamp;
 }, true);
+
+// Fills in a common reason without focusing the field, which would open a phone's keyboard.
+addEventListener("click", ({ target }) => {
+  if (target.matches(".common-reasons button")) target.form.elements.reason.value = target.textContent;
+});
 
 // "Select all" is a link, so that it works without this script. It skips the flagged requests.
 const routine = () => [...document.querySelectorAll(".compact > li:not(.is-flagged) input[type=checkbox]")];
@@ -149,8 +172,8 @@ function move(step) {
     const current = beside.findIndex((link) => link.pathname === location.pathname);
     return beside[current < 0 ? 0 : current + step]?.click();
   }
-  const links = [...document.querySelectorAll("main .requests :is(.line, .members) a")];
-  const focused = links.indexOf(document.activeElement.closest("li")?.querySelector("a"));
+  const links = [...document.querySelectorAll("main :is(.requests, .history) :is(.line, .members) a")];
+  const focused = links.indexOf(document.activeElement.closest("li, tr")?.querySelector("a"));
   links[focused < 0 ? 0 : focused + step]?.focus();
 }
 
@@ -175,6 +198,7 @@ if (currentRow) queue.scrollTop = currentRow.getBoundingClientRect().bottom - qu
 
 enhance();
 localise(document);
+document.querySelectorAll(".history").forEach(regroup);
 // A page that shows the response to a form cannot be fetched again.
 if (changes && !document.querySelector("[role=alert]")) {
   listen();

@@ -11,6 +11,8 @@ use jiff::Timestamp;
 
 use super::change::ApprovalChange;
 
+const YOU_APPROVED: &str = "You approved this request";
+
 /// What a person can do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::inbox) enum Buttons {
@@ -91,7 +93,7 @@ impl Buttons {
             Ok(_) if effect.events.is_empty() => {
                 let mut approvers = approval.status.verdicts.iter().map(|one| &one.approver);
                 deny(if approvers.any(|approver| *approver == caller.principal) {
-                    "You approved this request"
+                    YOU_APPROVED
                 } else {
                     "Someone with your name already approved this request"
                 })
@@ -132,6 +134,11 @@ impl Buttons {
             | Self::LoginToChange(_)
             | Self::Nothing(_) => false,
         }
+    }
+
+    /// Whether the person has approved the request, which still needs others.
+    pub(in crate::inbox) fn has_approved(self) -> bool {
+        self.obstacle() == YOU_APPROVED
     }
 
     /// Why the person cannot approve. Empty if they can.

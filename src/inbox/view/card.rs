@@ -46,6 +46,8 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) title_has_values: bool,
     pub(in crate::inbox) title_has_workspace: bool,
     pub(in crate::inbox) heading: Html,
+    /// The first parameter that differs among the requests of a list with this title, or empty.
+    pub(in crate::inbox) difference: Html,
     /// What the action does, from the policy.
     pub(in crate::inbox) effect: String,
     pub(in crate::inbox) requester: Html,
@@ -117,6 +119,7 @@ impl Card {
                 .and_then(|rule| rule.title.as_ref())
                 .is_none_or(|title| title.as_str().contains("{workspace}")),
             heading: sentence(&policy.title_with(&request.operation, text::name)),
+            difference: sentence(""),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),
             request_time: summary.create_time.unwrap_or_default(),
@@ -173,6 +176,11 @@ impl Card {
     /// The letter in the requester's avatar.
     pub(in crate::inbox) fn initial(&self) -> String {
         text::initial(display::subject(&self.summary.requested_by))
+    }
+
+    /// Whether the operation ran and was reported as failed.
+    pub(in crate::inbox) fn has_failed(&self) -> bool {
+        self.summary.result() == proto::OperationResult::Failed
     }
 
     /// Whether "Select all" skips it.

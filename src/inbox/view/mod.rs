@@ -5,6 +5,7 @@ pub(super) mod buttons;
 pub(super) mod card;
 pub(super) mod change;
 pub(super) mod chart;
+pub(super) mod difference;
 pub(super) mod layout;
 pub(super) mod parameters;
 pub(super) mod queue;

@@ -59,6 +59,11 @@ impl Group {
         self.cards.iter().filter(is_shown).take(MAX_PREVIEWS).collect()
     }
 
+    /// How many of its requests the person has approved.
+    pub(in crate::inbox) fn approved(&self) -> usize {
+        self.cards.iter().filter(|card| card.buttons.has_approved()).count()
+    }
+
     /// How many flagged requests [`Self::lines`] leaves out.
     pub(in crate::inbox) fn unlisted_flagged(&self, current: &str) -> usize {
         let flagged = self.cards.iter().filter(|card| card.is_flagged()).count();

@@ -276,7 +276,8 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
 #[tokio::test]
 async fn receipt_works_with_the_environment_of_dev() {
     let dev = Dev::start_fresh().await;
-    let approval = id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
+    let approval =
+        id(&dev.caller("workspace-server").await.require("w1", "delete_workspace").await);
     let elsewhere = tempfile::tempdir().expect("a directory");
     let script = format!("{}\napproval-authority receipt {approval}", dev.environment());
     loop {

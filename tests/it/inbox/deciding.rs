@@ -8,7 +8,10 @@ use super::{
     browser::{Browser, PHONE},
     reading::{Reader, check},
 };
-use crate::harness::{id, request, request_with};
+use crate::{
+    cli::Person,
+    harness::{id, request, request_with},
+};
 
 fn for_sam(workspace: &str) -> RequireApprovalRequest {
     RequireApprovalRequest {
@@ -85,11 +88,39 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     let asked = RequireApprovalRequest { on_behalf_of: "alice".to_owned(), ..request("w1", "run") };
     let first = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
-    phone.run("await page.getByLabel('Reason').fill('use --dry-run first')").await;
+    phone.press("button", "Too risky").await;
+    phone.picture("denial").await;
     phone.press("button", "Deny, and allow asking again").await;
     phone.see("it can be requested again").await;
     phone.see("Back to inbox").await;
     let again = site.ask(asked).await;
     assert_eq!(again.outcome(), Outcome::Pending);
-    assert_eq!(again.approval.expect("held").previous_denial_reason, "use --dry-run first");
+    phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
+    phone.see("An approver denied the previous request").await;
+    assert_eq!(again.approval.expect("held").previous_denial_reason, "Too risky");
+}
+
+#[tokio::test]
+async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
+    let site = Site::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let bob = site.process.caller("bob").await;
+    let mut ids = Vec::new();
+    for role in ["reader", "<admin>"] {
+        let context = json!({ "account": "same", "role": role });
+        ids.push(id(&site.ask(request_with("w1", "grant", context)).await));
+    }
+    bob.approve(&ids[0]).await;
+    let terminal = Person::of("bob", site.process.address).runs(&["pending"]).await;
+    assert_eq!(terminal.out.matches("you approved this").count(), 1, "{terminal:?}");
+    let context = r#"{"account":"same","role":"reader"}"#;
+    let backend = Person::of("backend", site.process.address);
+    let held = backend.runs(&["require", "w1", "grant", "--context", context]).await;
+    assert!(held.out.contains("1 of 2 approvals"), "{held:?}");
+
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    check(&alice.read("/").await, &["<bdi>role", "reader", "&lt;admin"], &["<bdi>account"]);
+    for approval in &ids {
+        site.process.caller("alice").await.deny(approval).await;
+    }
+    check(&alice.read("/history").await, &["rowgroup", "&lt;admin", "reader"], &["<bdi>account"]);
 }

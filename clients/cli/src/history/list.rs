@@ -251,7 +251,8 @@ impl List {
 
 /// The caller's principal, if they may have approved one of the pending requests. Otherwise empty.
 async fn reader(authority: &Authority, approvals: &[Approval]) -> String {
-    if approvals.iter().all(|one| one.state() != ApprovalState::Pending || one.verdicts.is_empty()) {
+    if approvals.iter().all(|one| one.state() != ApprovalState::Pending || one.verdicts.is_empty())
+    {
         return String::new();
     }
     authority.status().await.map(|status| status.principal).unwrap_or_default()
@@ -265,7 +266,10 @@ fn grouped(approvals: &[Approval], is_abridged: bool, reader: &str) -> String {
             return groups::text(&group, is_abridged, reader);
         }
         let line = |(approval, mark): (&Approval, &str)| {
-            entry(&approval.id, [pending(approval), vec![mark.to_owned(), own_approval(approval, reader)]].concat())
+            entry(
+                &approval.id,
+                [pending(approval), vec![mark.to_owned(), own_approval(approval, reader)]].concat(),
+            )
         };
         groups::marked(&group).into_iter().map(line).collect()
     };

@@ -30,7 +30,9 @@ const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 
 /// Claude Code shows its user only the first line of a refusal, so that line has the link.
 pub(super) fn held(approval: &Approval, url: &str) -> String {
-    let request = operation(approval) + &after("; ", &progress(approval)) + &display::previous_denial(approval);
+    let request = operation(approval)
+        + &after("; ", &progress(approval))
+        + &display::previous_denial(approval);
     match url {
         "" => format!("{WAITING}: {request}\n{HELD}"),
         url => format!("{WAITING}: {}\n{request}\n{HELD}", Sentence(url)),
