@@ -151,7 +151,8 @@ Examples:
         after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Erase {
-        /// The full id of the approval or budget use, as in `approvalctl history list --output csv`.
+        /// The full id of the approval or budget use, as in `approvalctl history list --output
+        /// csv`.
         id: Uuid,
         /// The namespace of the approval.
         #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]

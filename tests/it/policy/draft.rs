@@ -49,8 +49,8 @@ fn title_of(policy: &Policy, method: &str, target: &str) -> Option<String> {
     title(policy, &HttpRequest { method, target, ..Default::default() })
 }
 
-/// Each write is held with its target in the title, and no request is refused. Returns the number of
-/// operations, and the paths of the reads that are held.
+/// Each write is held with its target in the title, and no request is refused. Returns the number
+/// of operations, and the paths of the reads that are held.
 fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
     let base = description["basePath"].as_str().unwrap_or_default();
     let (mut count, mut held_reads) = (0, Vec::new());

@@ -69,8 +69,8 @@ pub fn tokens_text() -> String {
 }
 
 /// Configures a server. [`Self::start`] runs it in this process, which is faster, and
-/// [`Self::spawn`] runs `serve`, which can be signalled and has a log. Each panics on an option that
-/// only the other supports.
+/// [`Self::spawn`] runs `serve`, which can be signalled and has a log. Each panics on an option
+/// that only the other supports.
 #[must_use]
 #[derive(Default)]
 pub struct ServerBuilder {

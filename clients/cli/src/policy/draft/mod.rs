@@ -1,4 +1,5 @@
-//! `policy draft`: prints a backend for the policy, for an HTTP, gRPC or GraphQL API or an MCP server.
+//! `policy draft`: prints a backend for the policy, for an HTTP, gRPC or GraphQL API or an MCP
+//! server.
 
 use std::{
     ffi::OsString,

@@ -103,8 +103,9 @@ pub struct RequireInputs {
     pub stops: Vec<Stop>,
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
-    /// The number of unexpired pending approvals that [share the limit](Require::shares_limit_with).
-    /// Well below the limit, the count also includes approved ones.
+    /// The number of unexpired pending approvals that [share the
+    /// limit](Require::shares_limit_with). Well below the limit, the count also includes approved
+    /// ones.
     pub pending: u32,
     /// Denials of the same workspace and action in the last 24 hours.
     pub recent_denials: u32,
