@@ -113,7 +113,8 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 async fn message_names_the_dangerous_command_and_what_it_does() {
     let (database, mut chat) = (Database::new().await, Receiver::new().await);
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
-    let action = "\n[actions.run]\ntitle = '{command}'\nfields = { command = 'shell' }\n";
+    let action =
+        "\n[actions.run]\ntitle = '{command}, for {workspace}'\nfields = { command = 'shell' }\n";
     let policy = policy_text() + action;
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
     let server = server.spawn().await;
@@ -122,7 +123,7 @@ async fn message_names_the_dangerous_command_and_what_it_does() {
     server.caller("backend").await.ask(asked).await.expect("held");
     let message = chat.next().await.json().to_string();
     for expected in [
-        "terraform destroy, and 2 more commands (1 dangerous)",
+        "terraform destroy, and 2 more commands (1 dangerous), for w1",
         "Destroys infrastructure: terraform destroy",
         "Drops or empties a database or a table: dropdb a",
     ] {
