@@ -101,3 +101,85 @@ fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Ve
     };
     topics.iter().map(endpoint).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use approval_api::names::{Text, WorkspaceId};
+    use approval_core::{
+        approval::{Approval, Entry, Event, EventKind, stop::StopEvent},
+        policy::file,
+        test_util::example_principal,
+    };
+    use approval_store::log::events::LoggedEvent;
+    use jiff::Timestamp;
+    use uuid::Uuid;
+
+    use super::*;
+
+    const POLICY: &str = "[[bindings]]\nrole = \"approver\"\nworkspaces = [\"*\"]\n\
+        actions = [\"*\"]\nprincipals = [\"passkeys:alice\", \"passkeys:bob\"]\n";
+
+    fn person(name: &str) -> OnBehalfOf {
+        OnBehalfOf::parse(name).expect("a name")
+    }
+
+    /// The endpoints of Alice and Bob.
+    fn endpoints() -> Vec<Endpoint> {
+        let dir = tempfile::tempdir().expect("a directory");
+        let text = "name = \"phone\"\nkind = \"ntfy\"\nurl_file = \"url\"";
+        let mut config: NotifyConfig = toml::from_str(text).expect("well-formed");
+        config.url_file = dir.path().join("url");
+        fs::write(&config.url_file, "http://127.0.0.1:1").expect("written");
+        let entry = |name: &str| TopicEntry { person: person(name), topic: name.to_owned() };
+        personal_endpoints(&config, &[entry("alice"), entry("bob")]).expect("valid")
+    }
+
+    #[test]
+    fn stop_of_one_person_reaches_every_topic() {
+        let workspace = WorkspaceId::parse("alice").expect("a workspace");
+        let path: Arc<[WorkspaceId]> = vec![workspace.clone()].into();
+        let entry = Entry::Stop(StopEvent {
+            stop_id: Uuid::nil(),
+            workspace_id: workspace,
+            requester: Some(person("alice")),
+            aliases: Vec::new(),
+            reason: Text::empty(),
+            resumes: false,
+            actor: example_principal("alice"),
+            passkeys: Vec::new(),
+            time: Timestamp::UNIX_EPOCH,
+        });
+        let origin = path.clone();
+        let logged = LoggedEvent { revision: 1, tag: 0, follows: 0, entry, path, origin };
+        let endpoints = endpoints();
+        assert_eq!(endpoints.iter().filter(|one| one.subscribes_to_stop(&logged)).count(), 2);
+    }
+
+    #[test]
+    fn request_reaches_every_topic_unless_its_owner_has_one() {
+        let (policy, endpoints) = (file::parse(POLICY).expect("valid"), endpoints());
+        for (owner, expected) in
+            [(None, [true, true]), (Some("carol"), [true, true]), (Some("alice"), [true, false])]
+        {
+            let approval = Approval::example().with_request(|request| {
+                request.operation.on_behalf_of = owner.map(person);
+                request.self_approval = true;
+            });
+            let path = [approval.request.operation.workspace_id.clone()];
+            let event = Event {
+                kind: EventKind::Requested,
+                workspace_id: path[0].clone(),
+                time: approval.request.create_time,
+                approval,
+                actor: None,
+                note: None,
+                passkeys: Vec::new(),
+            };
+            let recipients = endpoints.iter().filter_map(|one| one.recipient.as_ref());
+            let gets: Vec<bool> = recipients.map(|one| one.gets(&event, &path, &policy)).collect();
+            assert_eq!(gets, expected, "{owner:?}");
+        }
+    }
+}
