@@ -32,7 +32,7 @@ use tokio::{
 
 use crate::config::{Config, JwksSource, JwtConfig, ProxyConfig};
 
-/// The delay after a request with a wrong fingerprint. Anybody who reaches the admin listener can
+/// The delay after a request with a wrong fingerprint. Any program on this machine can
 /// send one, and each makes the server read its files.
 const WRONG_FINGERPRINT_DELAY: Duration = Duration::from_secs(1);
 
@@ -75,10 +75,10 @@ pub(super) fn check(config: &Config) -> Result<(Arc<Policy>, String), FileErrors
     Ok((access.policy, fingerprint))
 }
 
-/// SHA-256 (hex) of the policy's digest and the text of the tokens file. Viewers know the digest,
-/// but not the tokens' hashes.
-pub(super) fn fingerprint(policy: &Policy, tokens: &str) -> String {
-    sha256_hex(format!("{}\0{tokens}", policy.digest()))
+/// SHA-256 (hex) of the policy's digest, the digests of the issuers' key files and the text of the
+/// tokens file. Viewers know the policy's digest, but not the tokens' hashes.
+pub(super) fn fingerprint(policy: &Policy, key_digests: &str, tokens: &str) -> String {
+    sha256_hex(format!("{}\0{key_digests}\0{tokens}", policy.digest()))
 }
 
 async fn reload_on_signal(files: &AccessFiles, active: &watch::Sender<Arc<Access>>) {
@@ -147,9 +147,10 @@ enum KeySource {
 }
 
 impl ConfiguredIssuer {
-    fn read(&self) -> Result<Issuer, FileErrors> {
+    /// Appends the digest of its key file to `key_digests`, if it has one.
+    fn read(&self, key_digests: &mut String) -> Result<Issuer, FileErrors> {
         let keys = match &self.keys {
-            KeySource::File(file) => Keys::Static(Arc::new(key_set(file)?)),
+            KeySource::File(file) => Keys::Static(Arc::new(key_set(file, key_digests)?)),
             KeySource::Url(fetched) => Keys::Remote(fetched.clone()),
         };
         let JwtConfig { issuer, audience, audience_claim, subject_claim, .. } = self.config.clone();
@@ -169,10 +170,11 @@ impl ConfiguredIssuer {
     }
 }
 
-fn key_set(file: &Path) -> Result<KeySet, FileErrors> {
+fn key_set(file: &Path, key_digests: &mut String) -> Result<KeySet, FileErrors> {
     let file_error = |why: String| FileErrors(vec![format!("{}: {why}", file.display())]);
     let json =
         std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
+    key_digests.push_str(&sha256_hex(&json));
     let keys = KeySet::parse(&json).map_err(file_error)?;
     if keys.is_empty() {
         return Err(file_error("contains no usable key".to_owned()));
@@ -247,11 +249,12 @@ impl AccessFiles {
             || Some((Tokens::default(), String::new())),
             |file| collect_errors(read(file, with_text), &mut errors),
         );
-        let issuers =
-            self.issuers.iter().filter_map(|one| collect_errors(one.read(), &mut errors)).collect();
+        let mut key_digests = String::new();
+        let issuers = self.issuers.iter().map(|one| one.read(&mut key_digests));
+        let issuers = issuers.filter_map(|one| collect_errors(one, &mut errors)).collect();
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
-                let fingerprint = fingerprint(&policy, &tokens_text);
+                let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
                 let policy = Arc::new(policy);
                 let commits = Commits::default();
                 Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
@@ -286,5 +289,23 @@ fn collect_errors<T>(read: Result<T, FileErrors>, errors: &mut Vec<String>) -> O
             errors.extend(found);
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fingerprint_changes_with_a_key_file() {
+        let (policy, dir) = (file::parse(BUILT_IN), tempfile::tempdir().expect("a directory"));
+        let (policy, path) = (policy.expect("valid"), dir.path().join("keys.json"));
+        let fingerprint_with = |keys: &str| {
+            std::fs::write(&path, keys).expect("written");
+            let mut key_digests = String::new();
+            drop(key_set(&path, &mut key_digests));
+            fingerprint(&policy, &key_digests, "")
+        };
+        assert_ne!(fingerprint_with(r#"{"keys":[]}"#), fingerprint_with(r#"{"keys":[{}]}"#));
     }
 }

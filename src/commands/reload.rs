@@ -3,14 +3,21 @@
 //! Unlike SIGHUP, `POST /reload` on the admin listener has a response. That listener has no
 //! credentials, so the request carries a [fingerprint](files::fingerprint) of the files, and the
 //! server activates only files that have it. That takes read access to them, and also detects a
-//! server that reads other files.
+//! server that reads other files. Other machines and browsers are refused before that, because
+//! their requests would delay the reload that removes a stolen credential.
 
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_core::policy::{Policy, backend::Mode};
 use approval_engine::auth::http_client;
-use axum::{Router, extract::DefaultBodyLimit, routing::post};
+use approval_runtime::http_server::LocalClient;
+use axum::{
+    Router,
+    extract::DefaultBodyLimit,
+    http::{Extensions, HeaderMap, header::ORIGIN},
+    routing::post,
+};
 use reqwest::{StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
 
@@ -95,11 +102,36 @@ fn modes(policy: &Policy) -> String {
 
 /// The server's side. It responds with the digest of the policy that has taken effect.
 pub(super) fn route(requests: mpsc::Sender<ReloadRequest>) -> Router {
-    let reload = move |fingerprint: String| async move {
+    let reload = move |extensions: Extensions, headers: HeaderMap, fingerprint: String| async move {
+        if !is_from_a_local_program(&extensions, &headers) {
+            return Err(StatusCode::FORBIDDEN);
+        }
         let (reply, digest) = oneshot::channel();
         // If this fails, the reply is dropped, too.
         let _ = requests.send(ReloadRequest { fingerprint, reply }).await;
         digest.await.map_err(|_| StatusCode::CONFLICT)
     };
     Router::new().route(PATH, post(reload)).layer(DefaultBodyLimit::max(MAX_BODY_BYTES))
+}
+
+/// Browsers send `Origin` with every POST, also to a name that was rebound to this machine.
+fn is_from_a_local_program(extensions: &Extensions, headers: &HeaderMap) -> bool {
+    extensions.get::<LocalClient>().is_some() && !headers.contains_key(ORIGIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    #[test]
+    fn other_machines_and_browsers_cannot_reload() {
+        let (mut extensions, mut headers) = (Extensions::new(), HeaderMap::new());
+        assert!(!is_from_a_local_program(&extensions, &headers));
+        extensions.insert(LocalClient);
+        assert!(is_from_a_local_program(&extensions, &headers));
+        headers.insert(ORIGIN, HeaderValue::from_static("null"));
+        assert!(!is_from_a_local_program(&extensions, &headers));
+    }
 }

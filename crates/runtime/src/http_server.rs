@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::Router;
-use hyper::{server::conn::http1, service::service_fn};
+use hyper::{Request, body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::{net::TcpListener, task::JoinSet, time::timeout};
 use tower::ServiceExt;
@@ -24,6 +24,10 @@ pub struct HttpLimits {
     pub keep_alive: bool,
 }
 
+/// In the extensions of a request whose connection comes from this machine.
+#[derive(Clone, Copy, Debug)]
+pub struct LocalClient;
+
 /// Serves requests until it is dropped.
 pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
     let mut listener = Listener::new(socket, None, limits.connections, limits.max_connection_age);
@@ -38,7 +42,11 @@ pub async fn serve(socket: TcpListener, app: Router, limits: HttpLimits) {
 async fn serve_connection(client: ClientConnection, app: Router, limits: HttpLimits) {
     let handle = client.peer().connection.clone();
     let closing = handle.closing().clone();
-    let service = service_fn(move |request| {
+    let is_local = client.is_local;
+    let service = service_fn(move |mut request: Request<Incoming>| {
+        if is_local {
+            request.extensions_mut().insert(LocalClient);
+        }
         // This only marks the connection as used. Anyone can send a request, so one in progress
         // must not protect its connection from eviction.
         drop(handle.busy());

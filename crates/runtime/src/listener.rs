@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    net::IpAddr,
     pin::Pin,
     sync::{
         Arc,
@@ -126,6 +127,7 @@ async fn handshake(
 ) -> io::Result<ClientConnection> {
     // The transport sets this only on sockets that it accepts itself.
     socket.set_nodelay(true)?;
+    let is_local = is_same_machine(socket.peer_addr()?.ip(), socket.local_addr()?.ip());
     let (mut stream, certificate) = match tls {
         None => (Either::Left(socket), None),
         Some(config) => {
@@ -151,6 +153,7 @@ async fn handshake(
     let connection = slot.connection().clone();
     Ok(ClientConnection {
         stream,
+        is_local,
         is_http2: first_bytes == PREFACE,
         first_bytes: first_bytes.into(),
         closing: Box::pin(connection.closing().clone().cancelled_owned()),
@@ -163,6 +166,11 @@ async fn handshake(
     })
 }
 
+/// A client that connects to an address of its own machine has that address, or a loopback address.
+fn is_same_machine(client: IpAddr, server: IpAddr) -> bool {
+    client == server || client.to_canonical().is_loopback()
+}
+
 /// The client of a connection. The transport adds it to the extensions of each request.
 #[derive(Clone, Debug)]
 pub struct Peer {
@@ -173,6 +181,8 @@ pub struct Peer {
 
 pub struct ClientConnection {
     stream: Either<TcpStream, Box<TlsStream<TcpStream>>>,
+    /// Whether the client is on this machine.
+    pub(crate) is_local: bool,
     /// Whether it speaks HTTP/2, or else HTTP/1.1.
     is_http2: bool,
     /// Bytes that were read in the handshake and not processed yet.
@@ -290,5 +300,24 @@ impl AsyncWrite for ClientConnection {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.send(cx, |stream, cx| stream.poll_shutdown(cx))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn client_with_another_address_is_not_local() {
+        let ip = |text: &str| text.parse::<IpAddr>().expect("an address");
+        for (client, server, is_local) in [
+            ("127.0.0.1", "127.0.0.2", true),
+            ("::ffff:127.0.0.1", "::ffff:127.0.0.2", true),
+            ("10.1.2.3", "10.1.2.3", true),
+            ("10.1.2.4", "10.1.2.3", false),
+            ("::ffff:10.1.2.4", "::ffff:10.1.2.3", false),
+        ] {
+            assert_eq!(is_same_machine(ip(client), ip(server)), is_local, "{client}");
+        }
     }
 }
