@@ -29,6 +29,9 @@ use crate::{proto::links::link, rpc::read::ApprovalQuery};
 /// all of them.
 pub(super) const MAX_PENDING: usize = 1_000;
 
+/// How many earlier requests are searched for the requester's previous one.
+const MAX_EARLIER_REQUESTS: usize = 20;
+
 /// The maximum number of other namespaces that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
 
@@ -147,6 +150,9 @@ impl Inbox {
         let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
         let buttons = if needs_passkey { buttons.after_login() } else { buttons };
         let mut card = Card::new(&approval, buttons, &caller.policy, now);
+        if card.is_pending && card.summary.recent_denials > 0 {
+            card.summary.previous_denial_reason = self.previous_denial(user, &approval).await?;
+        }
         let (shown, policy) = (approval.clone(), caller.policy.clone());
         // A requester can make each diff run until its timeout, and the gate shares these threads.
         let details = tokio::task::spawn_blocking(move || {
@@ -191,6 +197,34 @@ impl Inbox {
             }
             (title, state)
         }))
+    }
+
+    /// The approver's reason, if the requester's previous request for this workspace and action was
+    /// denied without a cooldown. Its parameters may differ, if the approver asked for a change.
+    async fn previous_denial(
+        &self,
+        user: &CurrentUser,
+        approval: &Approval,
+    ) -> Result<String, Error> {
+        let operation = &approval.request.operation;
+        let search = ApprovalQuery {
+            workspaces: vec![operation.workspace_id.clone()],
+            actions: vec![operation.action.clone()],
+            ..ApprovalQuery::default()
+        };
+        let earlier = match self.find(user, search, Some(approval.id()), MAX_EARLIER_REQUESTS).await
+        {
+            Ok(page) => page.approvals,
+            Err(Error::RoleMissing) => Vec::new(),
+            Err(error) => return Err(error),
+        };
+        let previous = earlier.iter().find(|one| {
+            let other = &one.request.operation;
+            other.requested_by == operation.requested_by
+                && other.on_behalf_of == operation.on_behalf_of
+        });
+        let previous = previous.map(|one| summary(one, &user.caller.policy, user.now));
+        Ok(previous.filter(display::allows_retry).map(|one| one.close_reason).unwrap_or_default())
     }
 
     /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request

@@ -97,6 +97,8 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     assert_eq!(again.outcome(), Outcome::Pending);
     phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
     phone.see("An approver denied the previous request").await;
+    let shown = Person::of("bob", site.process.address).runs(&["show", &id(&again)]).await;
+    assert!(shown.out.contains("Too risky"), "{shown:?}");
     assert_eq!(again.approval.expect("held").previous_denial_reason, "Too risky");
 }
 

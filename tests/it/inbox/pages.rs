@@ -160,7 +160,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
 
 #[tokio::test]
 async fn the_history_says_who_decided_what_when_and_why() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let bob = site.process.caller("bob").await;
     let denied = site.request("w1", "delete_workspace").await;
@@ -171,6 +171,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
     for shown in ["Delete workspace w1", "Denied by bob", "as discussed", "Write a secret in w2"] {
         assert!(text.contains(shown), "{shown}: {text}");
     }
+    browser.check().await;
     browser.run("await page.getByText('Filter').click()").await;
     browser.run("await page.getByLabel('Result').selectOption('DENIED')").await;
     browser.picture("history").await;
