@@ -228,7 +228,7 @@ impl AuthorizationService {
             (None, None) => return Err(Error::invalid("attributes.request.http", "is missing")),
         };
         let has_key = request.header(IDEMPOTENCY_KEY_HEADER).is_some();
-        let backend = match named_backend(&extensions, caller, &self.proxy.on_behalf_of) {
+        let backend = match named_backend(extensions, caller, &self.proxy.on_behalf_of) {
             Ok(backend) => backend,
             Err(refusal) => {
                 let reply = Reply { format: self.format(&request), removed, has_key };

@@ -367,7 +367,7 @@ fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<C
         if let (Err(_), Some(text)) = (&context, request.get(name).and_then(Value::as_str)) {
             short.to_mut().insert(format!("{name}_sha256"), sha256_hex(text).into());
             short.to_mut().remove(name);
-            context = with(&*short);
+            context = with(&short);
         }
     }
     context

@@ -145,7 +145,8 @@ fn rule_is_selected_by_the_type_and_the_top_level_field() {
 fn no_route_spelling_or_transport_gets_around_the_rules() {
     let body = r#"{"query":"mutation { other }"}"#;
     let socket = [("upgrade", "websocket")];
-    let cases: &[(&str, &[(&str, &str)], &str, &str)] = &[
+    type Headers<'a> = &'a [(&'a str, &'a str)];
+    let cases: &[(&str, Headers<'_>, &str, &str)] = &[
         ("POST /API/GraphQL/", &[JSON], body, "held"),
         ("POST /api/%67raphql", &[JSON], body, "held"),
         ("POST /api/%2567raphql", &[JSON], body, "send operations to /api/graphql"),
