@@ -15,6 +15,9 @@ pub const DIRECTORY_FIELD: &str = "cwd";
 pub const TOOL_FIELD: &str = "tool";
 const INPUT_FIELD: &str = "input";
 
+/// The arguments in which agents let the model choose the directory of a shell command.
+pub const DIRECTORY_ARGUMENTS: [&str; 4] = ["cwd", "dir_path", "directory", "workdir"];
+
 /// The tool whose commands are not bash.
 pub const POWERSHELL_TOOL: &str = "PowerShell";
 
@@ -39,7 +42,11 @@ impl<'a> ShellLine<'a> {
     pub fn parse(context: &'a Map<String, Value>, field: &str) -> Option<Self> {
         let text = |name: &str| context.get(name).and_then(Value::as_str);
         let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
-        let analysis = approval_shell::analyze(source, None).ok()?;
+        let chosen = DIRECTORY_ARGUMENTS
+            .into_iter()
+            .filter_map(|name| context.get(INPUT_FIELD)?.get(name)?.as_str())
+            .filter(|path| !path.is_empty() && Some(*path) != text(DIRECTORY_FIELD));
+        let analysis = analyze_in(chosen, source)?;
         // Another argument of the tool, such as `workdir`, can replace the directory.
         let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
         Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
@@ -97,6 +104,20 @@ impl<'a> ShellLine<'a> {
     }
 }
 
+/// Analyzes `source` as if a `cd` to each directory came first. The spans are those of `source`.
+fn analyze_in<'a>(directories: impl Iterator<Item = &'a str>, source: &str) -> Option<Analysis> {
+    let moves: Vec<String> =
+        directories.map(|path| format!("cd '{}'\n", path.replace('\'', r"'\''"))).collect();
+    let moves = moves.concat();
+    let mut analysis = approval_shell::analyze(&format!("{moves}{source}"), None).ok()?;
+    analysis.commands.retain(|span| span.start >= moves.len());
+    let matches = analysis.matches.iter_mut().map(|found| &mut found.span);
+    for span in analysis.commands.iter_mut().chain(matches) {
+        *span = span.start.saturating_sub(moves.len())..span.end.saturating_sub(moves.len());
+    }
+    Some(analysis)
+}
+
 fn overlap(one: &Range<usize>, other: &Range<usize>) -> bool {
     one.start < other.end && other.start < one.end
 }
@@ -123,6 +144,21 @@ mod tests {
             (2, "dropdb x; fi", true),
         ];
         assert_eq!(ShellLine::parse(&context, "command").expect("bash").pieces(), expected);
+    }
+
+    #[test]
+    fn directory_in_the_input_counts_as_cd() {
+        for name in DIRECTORY_ARGUMENTS {
+            for (path, is_match) in
+                [("web", false), ("/srv", false), ("/var/www", true), ("/var/it's", true)]
+            {
+                let mut context = context("ls; rm -rf dist");
+                context.insert("cwd".to_owned(), json!("/srv"));
+                context.insert("input".to_owned(), json!({ name: path }));
+                let pieces = ShellLine::parse(&context, "command").expect("bash").pieces();
+                assert_eq!(pieces, [(1, "ls;", false), (1, "rm -rf dist", is_match)], "{path}");
+            }
+        }
     }
 
     proptest! {

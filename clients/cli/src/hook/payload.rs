@@ -2,7 +2,11 @@
 
 use std::{io, sync::mpsc, thread};
 
-use approval_api::{escape::is_blank, json, shell::POWERSHELL_TOOL};
+use approval_api::{
+    escape::is_blank,
+    json,
+    shell::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL},
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 
@@ -25,9 +29,6 @@ const SHELL_TOOLS: [&str; 6] =
 /// The tools of Claude Code and Qwen Code that run a shell command in the background and stream its
 /// output. Without a `command`, they watch something else.
 const MONITOR_TOOLS: [&str; 2] = ["Monitor", "monitor"];
-
-/// The fields in which agents let the model choose the directory of a shell command.
-const DIRECTORY_FIELDS: [&str; 4] = ["cwd", "dir_path", "directory", "workdir"];
 
 /// Reads stdin with a timeout. An agent that left it open would run the call after its own timeout.
 pub(super) fn read<T: DeserializeOwned>() -> Result<T, CommandFailure> {
@@ -128,7 +129,7 @@ impl ToolCall {
     /// Where a shell command starts instead of `cwd`. A path can be relative to it.
     pub(super) fn chosen_directories(&self) -> impl Iterator<Item = &str> {
         let paths =
-            DIRECTORY_FIELDS.into_iter().filter_map(|field| self.input.get(field)?.as_str());
+            DIRECTORY_ARGUMENTS.into_iter().filter_map(|field| self.input.get(field)?.as_str());
         paths.filter(|path| self.command.is_some() && !path.is_empty())
     }
 
