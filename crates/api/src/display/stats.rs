@@ -58,15 +58,17 @@ pub fn hints(stats: &Stats) -> Vec<String> {
     hints.into_iter().flatten().collect()
 }
 
-/// A row of the table of actions. The name is not escaped.
+/// A row of the table of actions. The name is not escaped. As in the hints, the shares leave out
+/// pending and cancelled requests.
 pub fn action_cells(action: &ActionStats) -> [String; 9] {
     let stats = action.stats.unwrap_or_default();
+    let settled = stats.approved + stats.denied + stats.expired;
     [
         action_name(action).to_owned(),
         stats.requests.to_string(),
-        share(stats.approved, stats.requests),
-        share(stats.denied, stats.requests),
-        share(stats.expired, stats.requests),
+        share(stats.approved, settled),
+        share(stats.denied, settled),
+        share(stats.expired, settled),
         stats.unused.to_string(),
         stats.failed.to_string(),
         duration(stats.decision_median),
@@ -167,6 +169,13 @@ mod tests {
             assert_eq!(hints.len(), usize::from(!expected.is_empty()), "{stats:?}: {hints:?}");
             assert!(hints.concat().starts_with(expected), "{hints:?}");
         }
+    }
+
+    #[test]
+    fn shares_leave_out_pending_requests() {
+        let stats = Stats { requests: 9, approved: 3, denied: 1, pending: 5, ..Stats::default() };
+        let cells = action_cells(&ActionStats { stats: Some(stats), ..ActionStats::default() });
+        assert_eq!(cells[1..5], ["9", "75 %", "25 %", "0 %"]);
     }
 
     #[test]
