@@ -23,6 +23,9 @@ const OTHER_WRITE_VERBS: &str = "create add update modify set edit write send en
 /// `filename`.
 const OUTPUT_WORDS: &str = "filename output save destination";
 
+/// These turn a verb into a noun or an adjective, as in `transfers` and `deleted`.
+const ENDINGS: &str = "s es d ed led ped red ing lation lations";
+
 /// `list` has words that are separated by spaces.
 pub(in crate::policy) fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
@@ -64,6 +67,12 @@ pub(in crate::policy) fn split(name: &str) -> Vec<String> {
 pub(in crate::policy) fn is_destructive(words: &[String]) -> bool {
     let mut verbs = DELETING_VERBS.split(' ').chain(OTHER_DESTRUCTIVE_VERBS.split(' '));
     verbs.any(|verb| words.iter().any(|word| word.starts_with(verb) || word.ends_with(verb)))
+}
+
+/// Whether a word has a destructive verb, as `deleteuser` has, and is not just a form of it.
+fn is_destructive_compound(word: &str) -> bool {
+    let mut stems = ENDINGS.split(' ').filter_map(|ending| word.strip_suffix(ending));
+    is_destructive(&[word.to_owned()]) && !stems.any(is_destructive_verb)
 }
 
 /// Whether a name has a verb such as `search`, and no verb that writes, as `delete_by_query` has.
@@ -124,6 +133,7 @@ impl Wording {
         let mut others = self.path.first().map(String::as_str).into_iter().chain(self.id_verb());
         deletes
             || self.path.last().is_some_and(|word| is_write_verb(word))
+            || self.path.last().is_some_and(|word| is_destructive_compound(word) && !says_read)
             || self.verb.as_deref().is_some_and(is_write_verb)
             || others.any(|word| is_in(DELETING_VERBS, word) || is_write_verb(word) && !says_read)
     }
