@@ -82,14 +82,18 @@ impl Rule {
 }
 
 impl Policy {
-    /// The reason of the route or tool that would refuse a recorded operation, if it came through a
-    /// proxy. Only its method and path, or its tool, are matched.
+    /// The reason of the route, tool or GraphQL rule that would refuse a recorded operation, if it
+    /// came through a proxy. Only its method, path, tool and top-level field are matched.
     pub fn route_refusal(&self, operation: &Operation) -> Option<String> {
         let context = context_fields(operation);
         let text = |name: &str| context.get(REQUEST_FIELD)?.get(name)?.as_str();
         let routes = &self.backends().get(text("backend")).ok()?.routes;
         if let Some(tool) = text("tool") {
             return routes.tool_refusal(tool).map(|refuse| refuse.reason.to_string());
+        }
+        let rule = text("field").and_then(|field| routes.graphql.as_ref()?.rule(field));
+        if let Some(refuse) = rule.and_then(|rule| rule.refuse.as_ref()) {
+            return Some(refuse.reason.to_string());
         }
         let (method, target) = (text("method")?, text("path")?);
         let request = HttpRequest { method, target, ..HttpRequest::default() };
@@ -178,10 +182,12 @@ reason = "below prod"
     }
 
     #[test]
-    fn recorded_request_is_matched_against_refused_routes_and_tools() {
+    fn recorded_request_is_matched_against_refused_routes_tools_and_fields() {
         let text = r#"
 routes = [{ request = "DELETE /orders", refuse = "no route" }]
 backends.db.tools = [{ tool = "drop", refuse = "no tool" }]
+backends.api.graphql.path = "/graphql"
+backends.api.graphql.rules = [{ field = "mutation drop*", refuse = "no field" }]
 "#;
         let policy = file::parse(text).unwrap();
         for (request, expected) in [
@@ -189,6 +195,8 @@ backends.db.tools = [{ tool = "drop", refuse = "no tool" }]
             (r#"{"method":"DELETE","path":"/users"}"#, None),
             (r#"{"backend":"db","tool":"drop"}"#, Some("no tool")),
             (r#"{"tool":"drop"}"#, None),
+            (r#"{"backend":"api","field":"mutation dropAll"}"#, Some("no field")),
+            (r#"{"backend":"api","field":"query dropAll"}"#, None),
         ] {
             let context = Context::from_canonical(&format!(r#"{{"request":{request}}}"#));
             let recorded = Operation { context, ..operation("w1", "drop", 0) };
