@@ -14,7 +14,7 @@ use approval_api::{
 };
 use approval_core::{
     approval::Approval,
-    policy::{Policy, severity::Severity},
+    policy::{Policy, severity::Severity, unshown::Unshown},
 };
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
@@ -23,7 +23,6 @@ use super::{
     buttons::Buttons,
     parameters, quorum,
     text::{self, Html, sentence},
-    unshown::Unshown,
 };
 use crate::proto::{
     convert,

@@ -11,4 +11,3 @@ pub(super) mod parameters;
 pub(super) mod queue;
 pub(super) mod quorum;
 pub(super) mod text;
-pub(super) mod unshown;

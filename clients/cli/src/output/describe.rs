@@ -10,6 +10,7 @@ use approval_api::{
     names::{Action, WorkspaceId},
 };
 use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState};
+use approval_core::policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
@@ -72,6 +73,9 @@ pub(crate) fn full(
         lines.add("context", display::ERASED);
     } else {
         lines.add("context", &context::full(&context, rule, unchanged));
+    }
+    if let Some(unshown) = Unshown::of(&context) {
+        lines.add("warning", unshown.warning());
     }
     if let Some(Comparison { heading, time, summary, changes, .. }) = comparison {
         let time = time.map(|time| times::moment(Some(time))).unwrap_or_default();
@@ -244,6 +248,16 @@ mod tests {
                 .expect("readable");
             assert_eq!(shown.contains("allows self-approval"), self_approval);
         }
+    }
+
+    #[test]
+    fn an_approver_is_told_what_cannot_be_shown() {
+        let context = Context::from_canonical(r#"{"request":{"graphql":"{}"}}"#);
+        let context = Some(proto::context::object(&context).expect("an object"));
+        let approval = Approval { context, ..Default::default() };
+        let shown =
+            full(&approval, &ActionPolicy::default(), None, Unchanged::Folded).expect("readable");
+        assert!(shown.contains("defaults are not shown"), "{shown}");
     }
 
     #[test]

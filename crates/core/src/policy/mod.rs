@@ -31,6 +31,7 @@ mod series;
 pub mod severity;
 pub mod shell;
 pub mod title;
+pub mod unshown;
 
 use self::{
     backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,

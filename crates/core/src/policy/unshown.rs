@@ -1,11 +1,12 @@
 //! The parts of a proxied request that an approval covers, but that approvers cannot read.
 
 use approval_api::digest::Context;
-use approval_core::policy::routes::{GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE};
 use serde_json::Value;
 
+use super::routes::{GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::inbox) enum Unshown {
+pub enum Unshown {
     /// The body is too large, or not text.
     Body,
     GrpcMessage,
@@ -16,7 +17,7 @@ pub(in crate::inbox) enum Unshown {
 }
 
 impl Unshown {
-    pub(in crate::inbox) fn of(context: &Context) -> Option<Self> {
+    pub fn of(context: &Context) -> Option<Self> {
         // A list has up to 1,000 contexts, and most need not be parsed.
         let text = context.as_str();
         if !["_sha256", UNKNOWN_FIELD, GRAPHQL_FIELD].iter().any(|name| text.contains(name)) {
@@ -35,7 +36,7 @@ impl Unshown {
     }
 
     /// The badge in lists.
-    pub(in crate::inbox) fn flag(&self) -> Option<&'static str> {
+    pub fn flag(&self) -> Option<&'static str> {
         match self {
             Self::Body | Self::GrpcMessage | Self::GraphqlDocument => Some("Body not shown"),
             Self::GrpcFields => Some("Unknown fields"),
@@ -43,7 +44,7 @@ impl Unshown {
         }
     }
 
-    pub(in crate::inbox) fn warning(&self) -> &'static str {
+    pub fn warning(&self) -> &'static str {
         match self {
             Self::Body => "The request has a body. Only its hash is shown.",
             Self::GrpcMessage => {
