@@ -57,7 +57,7 @@ pub(super) enum PasskeysCommand {
     #[command(after_help = "\
 Examples:
   approval-authority passkeys list
-  approval-authority passkeys list --export >passkeys.json")]
+  approval-authority passkeys list --export > passkeys.json")]
     List {
         /// Print all public keys as JSON, including removed ones, for `approvalctl verify
         /// --passkeys`.

@@ -183,7 +183,7 @@ fn variables_and_their_defaults_are_filled_in() {
         r#""object":{"big":12345678901234567890123,"text":"A\n"},"sent":{"b":true}}"#
     );
     assert_eq!(found.arguments.get(), expected);
-    let unused = format!("= ⟨a default that does not apply: {}⟩", sha256_hex("1"));
+    let unused = format!("= <a default that does not apply: {}>", sha256_hex("1"));
     assert_eq!(found.rest, json!({ "document": document.replace("= 1", &unused) }).to_string());
     assert!(found.other_inputs.is_empty());
     let undeclared = read(&json!({ "query": "{ a(b: $b) }", "variables": { "b": 1 } }));
