@@ -271,5 +271,5 @@ async fn money_has_the_declared_scale_everywhere() {
     let mut explain = bare(&["policy", "explain", "--action", "refund", "--workspace", "shop"]);
     explain.args(["--context", r#"{"amount": 1499, "currency": "EUR"}"#]);
     explain.arg("--config").arg(site.process.file("approval-authority.toml"));
-    check(&run(explain).await.out, &["allows 50.00 EUR", "amount is shown as 14.99 EUR"], &[]);
+    check(&run(explain).await.out, &["a total of 50.00 EUR", "amount is shown as 14.99 EUR"], &[]);
 }

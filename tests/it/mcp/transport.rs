@@ -69,8 +69,10 @@ async fn wrapper_never_uses_the_login_of_a_person() {
 async fn calls_beyond_the_backlog_are_refused_until_others_end() {
     let scene = Scene::new().await;
     let mut client = scene.around_cat(&["--wait", "1h"]);
-    let content = "x".repeat(490 * 1024);
-    let large = |id, tool| call(id, tool, json!({ "path": format!("{id}.txt"), "a": content }));
+    // Large arguments would keep an unoptimised server busy for longer than the call's timeout.
+    let padding = " ".repeat(490 * 1024);
+    let small = |id, tool| call(id, tool, json!({ "path": format!("{id}.txt") }));
+    let large = |id, tool| format!("{}{padding}", small(id, tool));
     for id in 1..=4 {
         client.send(large(id, "write_file")).await;
     }
@@ -80,7 +82,7 @@ async fn calls_beyond_the_backlog_are_refused_until_others_end() {
     scene.alice.deny(&scene.pending("1.txt").await.id).await;
     assert_eq!(client.receive().await["id"], 1);
     for id in 7..=8 {
-        client.passes(&large(id, "read_file")).await;
+        assert_eq!(client.exchange(large(id, "read_file")).await, small(id, "read_file"));
     }
 }
 
