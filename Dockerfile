@@ -10,14 +10,14 @@ WORKDIR /source
 COPY . .
 # One package at a time, so that approvalctl gets none of the server's features.
 RUN cargo build --release --locked --package approval-authority \
- && cargo build --release --locked --package approval-cli
+ && cargo build --profile ctl --locked --package approval-cli
 
 FROM gcr.io/distroless/cc-debian12:nonroot
 LABEL org.opencontainers.image.title="approval-authority" \
       org.opencontainers.image.description="Asks a person before a destructive operation, and permits it once" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY LICENSE /usr/share/doc/approval-authority/
-COPY --from=build /source/target/release/approval-authority /source/target/release/approvalctl /usr/local/bin/
+COPY --from=build /source/target/release/approval-authority /source/target/ctl/approvalctl /usr/local/bin/
 WORKDIR /etc/approval-authority
 USER 65532:65532
 EXPOSE 50051

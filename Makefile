@@ -44,7 +44,8 @@ agent-test: linker ## run the tests that need large downloads: CrewAI, smolagent
 	TEST_TIMEOUT=3600 scripts/test all --ignored large_agents
 
 bench: linker ## run the benchmarks; compare figures only within one run
-	cargo build --release --locked --package approval-cli
+	cargo build --profile ctl --locked --package approval-cli
+	install -D $(debug)/../ctl/approvalctl $(debug)/../release/approvalctl
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --bench '*' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
