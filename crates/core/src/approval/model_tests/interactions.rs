@@ -257,8 +257,11 @@ impl System {
     /// Whether calls would fail, and change nothing, if a reload made the policy refuse them. So
     /// a refusal leads to no new state, and needs no step of its own.
     fn obeys_refusals(&self) -> bool {
-        // A stop cancels the approvals of others on the way.
-        let is_stop = |event: &Event| event.approval.state() == State::Cancelled;
+        // A stop closes the open approval on the way: as expired, if its time is up.
+        let is_stop = |event: &Event| {
+            self.world.stop.is_some()
+                && matches!(event.approval.state(), State::Cancelled | State::Expired)
+        };
         [Backend, WithKey].into_iter().all(|caller| {
             let mut call = self.deployment(0, caller);
             call.terms.refusal = Some("never".to_owned());
