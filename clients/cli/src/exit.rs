@@ -51,7 +51,7 @@ enum ConnectionProblem {
     Refused,
     /// A reverse proxy responded in its place.
     NotRunning,
-    /// The server's certificate is from a CA that is not trusted.
+    /// The server's certificate is from an untrusted CA.
     UnknownIssuer,
     /// The server's certificate is expired or for another name.
     Certificate,

@@ -20,7 +20,7 @@ const KEY_BYTES: usize = 32;
 /// The call as approvers see it. Only a shell tool's command and description change.
 ///
 /// The key in `state_dir` is read, or created, only if there is a secret. If that fails, so does
-/// the call: with a key that is not stored, a repeated call would never find its approval.
+/// the call: without a stored key, a repeated call would never find its approval.
 pub(super) fn mask(call: &ToolCall, state_dir: Option<&Path>) -> Result<ToolCall, CommandFailure> {
     let Some(command) = &call.command else { return Ok(call.clone()) };
     let mut key = None;

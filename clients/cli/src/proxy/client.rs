@@ -1,8 +1,8 @@
 //! A client's connection, shared by hyper and the requests in progress.
 //!
-//! With HTTP/1.1, hyper stops reading as soon as it has one byte of a further request, so it misses
-//! a disconnect that follows a stray line break or a pipelined request. The request has to look for
-//! itself. With HTTP/2, hyper always reads, and drops a request whose stream is reset.
+//! With HTTP/1.1, hyper stops reading after the first byte of another request. So it misses a
+//! disconnect after a stray line break or a pipelined request, and the handler must check for one.
+//! With HTTP/2, hyper always reads, and drops a request whose stream is reset.
 
 use std::{
     future::poll_fn,

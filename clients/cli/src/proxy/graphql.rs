@@ -1,4 +1,4 @@
-//! What a GraphQL response says about its operation. The HTTP status is 200 even if it has failed.
+//! Reads an operation's result from a GraphQL response. The HTTP status is 200 even for a failure.
 
 use approval_api::json;
 

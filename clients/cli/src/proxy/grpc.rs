@@ -1,5 +1,5 @@
-//! What the proxy reads of gRPC: content types, deadlines and statuses ("PROTOCOL-HTTP2" of the
-//! gRPC specification). It never decodes a message.
+//! Reads gRPC content types, deadlines and statuses ("PROTOCOL-HTTP2" of the gRPC specification).
+//! The proxy never decodes a message.
 
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ fn parse_timeout(text: &str) -> Option<Duration> {
     unit.checked_mul(amount)
 }
 
-/// Rounds down, in the smallest unit that fits.
+/// Rounds down, in the smallest unit that needs at most eight digits.
 fn format_timeout(timeout: Duration) -> Option<HeaderValue> {
     let mut amounts =
         UNITS.iter().map(|&(letter, unit)| (timeout.as_nanos() / unit.as_nanos(), letter));
@@ -96,7 +96,7 @@ mod tests {
             ("99999999H", "99999999H"),
         ] {
             let timeout = parse_timeout(read).expect("valid");
-            assert_eq!(format_timeout(timeout).expect("it fits"), written);
+            assert_eq!(format_timeout(timeout).expect("a valid timeout"), written);
         }
         for invalid in ["", "S", "5", "5s", "-5S", "1.5S", "100000000S"] {
             assert_eq!(parse_timeout(invalid), None, "{invalid}");

@@ -109,8 +109,8 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
     remove_where(headers, |name| HOP_BY_HOP.contains(&name));
 }
 
-/// Gives the headers of an HTTP/2 request the form that they have in HTTP/1.1, so that they mean
-/// the same to the authority and to any backend (RFC 9113, sections 8.2.1 and 8.2.3).
+/// Converts HTTP/2 request headers to their HTTP/1.1 form (RFC 9113, sections 8.2.1 and 8.2.3).
+/// The authority and the backend then read them in the same way.
 pub(super) fn normalise_http2(headers: &mut HeaderMap) -> Result<(), &'static str> {
     let invalid = "a header is not valid in HTTP/1.1";
     for (name, value) in headers.iter_mut() {

@@ -125,7 +125,7 @@ impl Pool {
         ensure!(!is_tls || stream.connected().is_negotiated_h2(), "it does not offer h2 in ALPN");
         let mut builder = Builder::new(TokioExecutor::new());
         builder
-            // No request is sent before the backend's SETTINGS. One that speaks only HTTP/1.1 could
+            // No request is sent before the backend's SETTINGS. An HTTP/1.1 backend could
             // otherwise skip the frames' headers, and read a body as a request.
             .initial_max_send_streams(0_usize)
             .initial_stream_window_size(STREAM_WINDOW_BYTES)

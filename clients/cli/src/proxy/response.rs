@@ -24,7 +24,7 @@ use super::{
 /// never end by itself.
 const ABANDONED_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a gRPC response says about its call.
+/// The state of a gRPC call, according to its response.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Ending {
     /// `None`: the response has ended without a `grpc-status`.

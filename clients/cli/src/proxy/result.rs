@@ -6,7 +6,7 @@ use tonic::Code;
 
 use super::{graphql::Answer, response::Ending, upstream::Failure};
 
-/// What became of an approved request.
+/// The outcome of an approved request.
 #[derive(Clone, Copy)]
 pub(super) enum Outcome {
     Http(StatusCode),

@@ -46,7 +46,7 @@ pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// An HTTP/2 stream may be silent for hours, so only a ping finds a client that has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Accepts connections until it is dropped. Those that it has accepted stay open.
+/// Accepts connections until it is dropped. Accepted connections stay open.
 pub(super) async fn accept(
     socket: TcpListener,
     tls: Option<Tls>,

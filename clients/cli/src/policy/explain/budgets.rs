@@ -1,4 +1,4 @@
-//! What an operation's budgets allow. Only the server knows their usage, so they count as unused.
+//! Explains an operation's budgets. Only the server knows their usage, so they count as unused.
 
 use approval_api::{display::notices::balance, escape::Sentence, money::Unit};
 use approval_core::{
