@@ -190,12 +190,11 @@ impl Inbox {
         Ok(approval.filter(is_for_them).map(|approval| {
             let summary = summary(&approval, &caller.policy, now);
             let title = caller.policy.title_alone(&approval.request.operation);
-            let mut state = display::state_alone(&summary, now);
-            let (given, needed) = (summary.verdicts.len(), summary.approvals_required);
-            if approval.state() == State::Pending && !approval.has_expired(now) && given > 0 {
-                state += &format!(", {given} of {needed} approvals");
+            let state = display::state_alone(&summary, now);
+            match display::progress(&summary).as_str() {
+                "" => (title, state),
+                progress => (title, format!("{state}, {progress}")),
             }
-            (title, state)
         }))
     }
 

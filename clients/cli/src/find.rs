@@ -13,7 +13,11 @@ use uuid::Uuid;
 use super::{
     authority::Authority,
     exit::{CommandFailure, Exit},
-    output::describe::{after, title},
+    output::{
+        describe::{after, title},
+        listing::Listing,
+        wrap::INDENT,
+    },
 };
 
 /// Minimum number of id digits, so that a typo rarely matches another approval.
@@ -127,14 +131,17 @@ impl Authority {
             match target.candidates(&listed, states).as_slice() {
                 [] => {}
                 [one] => return Ok((*one).clone()),
-                several => return Err(ambiguous(target, several)),
+                several => {
+                    let several: Vec<Approval> = several.iter().copied().cloned().collect();
+                    return Err(ambiguous(target, &several, &Listing::new(self, &several).await));
+                }
             }
         }
         Err(unknown(target, states))
     }
 }
 
-fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
+fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) -> CommandFailure {
     let lines = approvals.iter().map(|approval| {
         // If the user typed a short id, showing short ids would not disambiguate.
         let id = if target.digits.len() < SHORT_ID_DIGITS {
@@ -144,7 +151,9 @@ fn ambiguous(target: &ApprovalRef, approvals: &[&Approval]) -> CommandFailure {
         };
         let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
         let (word, by) = (state.word, requester(approval));
-        format!("\n{id}  {word}  {title}{}, requested by {by}", after(", ", &state.note))
+        let (note, own) = (after(", ", &state.note), after("; ", &listing.own_approval(approval)));
+        let difference = after(&format!("\n{INDENT}"), &listing.difference(approval));
+        format!("\n{id}  {word}  {title}{note}, requested by {by}{own}{difference}")
     });
     let lines: String = lines.collect();
     let message = format!("{} is ambiguous; use one of these ids:{lines}", quoted(&target.text));

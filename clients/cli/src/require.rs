@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use approval_api::{escape::Visible, json};
+use approval_api::{display, escape::Visible, json};
 use approval_client::{
     Error, Gate, Operation, User, ValidOperation,
     answer::{self, Answer},
@@ -18,7 +18,7 @@ use super::{
     authority::CommonArgs,
     exit::{CommandFailure, Exit},
     output::{
-        describe::{after, operation, progress},
+        describe::{after, operation},
         print_stderr, times,
     },
 };
@@ -153,7 +153,7 @@ async fn require(
 
 fn pending(approval: &Approval, obstacle: &str) -> String {
     let then = match obstacle {
-        "" => format!("approvers have been asked{}", after("; ", &progress(approval))),
+        "" => format!("approvers have been asked{}", after("; ", &display::progress(approval))),
         obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
     };
     format!("{}; {then}", operation(approval))
@@ -173,7 +173,7 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
             (None, format!("{}; execute it now, once\n", allowed(&approval)))
         }
         Answer::Pending(approval) => {
-            let denial = after(".", &approval_api::display::previous_denial(&approval));
+            let denial = after(".", &display::previous_denial(&approval));
             (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, obstacle)))
         }
         Answer::Denied(denied) => {

@@ -21,6 +21,16 @@ impl Hints {
     }
 }
 
+impl ApprovalSummary {
+    /// What approvers have said so far. Each sentence begins with a space.
+    fn sentences(&self) -> String {
+        match self.progress.as_str() {
+            "" => self.previous_denial.clone(),
+            progress => format!(" It has {progress}.{}", self.previous_denial),
+        }
+    }
+}
+
 impl Rejection {
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
@@ -28,15 +38,16 @@ impl Rejection {
         let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
             return self.message();
         };
-        let ApprovalSummary { id, namespace, url, previous_denial, .. } = approval;
+        let ApprovalSummary { id, namespace, url, .. } = approval;
         let place = match namespace.as_str() {
             _ if !url.is_empty() => format!("at {url}"),
             "default" => format!("with `approvalctl approve {id}`"),
             _ => format!("with `approvalctl approve {id} --namespace {namespace}`"),
         };
         format!(
-            "Nothing was executed, because this request needs an approval.{previous_denial}{} Repeat the same \
+            "Nothing was executed, because this request needs an approval.{}{} Repeat the same \
              request once a person has approved it {place}",
+            approval.sentences(),
             self.hints.sentences()
         )
     }
@@ -49,8 +60,8 @@ impl Rejection {
             Some(0) | None => String::new(),
             Some(seconds) => format!(" Do not call again within {seconds} seconds."),
         };
-        let denial = self.approval.as_ref().map_or("", |about| &about.previous_denial);
-        let others = denial.to_owned() + &self.hints.sentences();
+        let verdicts = self.approval.as_deref().map(ApprovalSummary::sentences).unwrap_or_default();
+        let others = verdicts + &self.hints.sentences();
         match self.kind {
             RejectionKind::Pending if !self.obstacle.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",

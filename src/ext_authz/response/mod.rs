@@ -96,6 +96,8 @@ pub(super) struct ApprovalSummary {
     url: String,
     /// See [`approval_api::display::previous_denial`].
     previous_denial: String,
+    /// See [`approval_api::display::progress`].
+    progress: String,
 }
 
 impl ApprovalSummary {
@@ -108,6 +110,7 @@ impl ApprovalSummary {
             title: approval.title.clone(),
             url: answer.url.clone(),
             previous_denial: approval_api::display::previous_denial(approval),
+            progress: approval_api::display::progress(approval),
         }))
     }
 }

@@ -136,8 +136,7 @@ pub(in crate::inbox) async fn page(
         warnings: stats::warnings(&stats),
         totals: [
             ("Requests", total.requests.to_string()),
-            // Like the hints, it leaves out pending and cancelled requests.
-            ("Approved", share(total.approved, total.approved + total.denied + total.expired)),
+            ("Approved", share(total.approved, stats::settled(&total))),
             ("Median decision time", duration(total.decision_median)),
             ("Allowed by budgets", total.budget_uses.to_string()),
         ],

@@ -3,6 +3,7 @@
 use std::{
     fs::File,
     io::{Seek, Write},
+    time::Instant,
 };
 
 use approval_client::proto::{Decision, context::context};
@@ -13,7 +14,7 @@ use super::{CommandOutput, Person, bare, dev::Dev, run, run_with, short};
 use crate::{
     database::Database,
     documents::read,
-    harness::Caller,
+    harness::{Caller, binding},
     server::{ServerBuilder, TestServer, policy_text},
     snapshot::assert_snapshot,
 };
@@ -378,4 +379,38 @@ async fn model_reads_the_reason_of_a_refusal() {
     let reason = refusal(&ran);
     assert!(reason.contains("use the pipeline") && reason.contains("work around it"), "{reason}");
     assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
+}
+
+#[tokio::test]
+async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
+    let database = Database::new().await;
+    let policy = policy_text()
+        + "\n[actions.run_command]\napprovals_required = 2\n"
+        + &binding("requester", "stranger", "workspaces = [\"team\"]");
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let (agent, alice) = (Person::of("stranger", server.address), server.caller("alice").await);
+    let ask = async |workspace: &str, wait: &str| {
+        let command = agent.command(&["hook", "--workspace", workspace, "--wait", wait]);
+        hook(command, &call("terraform destroy", "t1")).await
+    };
+    let wrong = ask("taem", "0s").await;
+    assert!(refusal(&wrong).contains("can request in team"), "{wrong:?}");
+
+    let started = Instant::now();
+    let approve = async {
+        loop {
+            match alice.list(Default::default()).await.expect("a list").approvals.first() {
+                Some(approval) => {
+                    alice.approve(&approval.id).await;
+                    break started.elapsed().as_secs() < 3;
+                }
+                None => crate::poll::pause().await,
+            }
+        }
+    };
+    let (waited, was_waiting) = tokio::join!(ask("team", "3s"), approve);
+    // On a busy machine, the approval can come after the wait.
+    for held in was_waiting.then_some(waited).into_iter().chain([ask("team", "0s").await]) {
+        assert!(refusal(&held).contains("; 1 of 2 approvals"), "{held:?}");
+    }
 }

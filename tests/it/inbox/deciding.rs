@@ -90,6 +90,10 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
     phone.press("button", "Too risky").await;
     phone.picture("denial").await;
+    let gap = "const box = (selector) => page.locator(selector).boundingBox();
+        const [buttons, stop] = [await box('.decide .buttons'), await box('.stop-links')];
+        return stop.y - buttons.y - buttons.height >= 2 * 44";
+    assert_eq!(phone.run(gap).await, true, "two fingertips lie between a decision and the stop");
     phone.press("button", "Deny, and allow asking again").await;
     phone.see("it can be requested again").await;
     phone.see("Back to inbox").await;
@@ -97,8 +101,13 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     assert_eq!(again.outcome(), Outcome::Pending);
     phone.open(&site.url(&format!("/approvals/{}", id(&again)))).await;
     phone.see("An approver denied the previous request").await;
-    let shown = Person::of("bob", site.process.address).runs(&["show", &id(&again)]).await;
+    let bob = Person::of("bob", site.process.address);
+    let shown = bob.runs(&["show", &id(&again)]).await;
     assert!(shown.out.contains("Too risky"), "{shown:?}");
+    let mut terminal = bob.types(&["approve", &id(&again)]);
+    terminal.shows("[y/N]").await;
+    terminal.types("n\n");
+    check(&terminal.ends().await.1, &["denied the previous request", "Too risky", "[y/N]"], &[]);
     assert_eq!(again.approval.expect("held").previous_denial_reason, "Too risky");
 }
 
@@ -114,6 +123,14 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
     bob.approve(&ids[0]).await;
     let terminal = Person::of("bob", site.process.address).runs(&["pending"]).await;
     assert_eq!(terminal.out.matches("you approved this").count(), 1, "{terminal:?}");
+    // The last command lists the requests because the workspace is ambiguous.
+    for list in [&["pending"][..], &["history", "list"], &["show", "w1"]] {
+        let ran = Person::of("bob", site.process.address).runs(list).await;
+        let output = format!("{}{}", ran.out, ran.err);
+        for text in ["differs by role: reader", "differs by role: <admin>", "you approved this"] {
+            check(&output, &[text], &["account"]);
+        }
+    }
     let context = r#"{"account":"same","role":"reader"}"#;
     let backend = Person::of("backend", site.process.address);
     let held = backend.runs(&["require", "w1", "grant", "--context", context]).await;
@@ -125,4 +142,30 @@ async fn lists_tell_equal_titles_apart_and_show_what_you_approved() {
         site.process.caller("alice").await.deny(approval).await;
     }
     check(&alice.read("/history").await, &["rowgroup", "&lt;admin", "reader"], &["<bdi>account"]);
+}
+
+#[tokio::test]
+async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() {
+    let site = Site::with_policy("\n[actions.grant]\napprovals_required = 2\n").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let mut pages = Vec::new();
+    for role in ["reader", "writer", "admin"] {
+        let grant = request_with("w1", "grant", json!({ "role": role }));
+        let asked = RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..grant };
+        let approval = site.ask(asked).await.approval.expect("held");
+        pages.push((format!("/approvals/{}", approval.id), approval));
+    }
+    check(&alice.read("/").await, &["3 requests from"], &["You approved"]);
+    let sam = Reader::new(&site, "sam", &[]).await;
+    check(&sam.read(&pages[0].0).await, &["pending, "], &["of 2 approvals"]);
+
+    for (_, approval) in &pages {
+        let form = format!("decision=approve&approval={}+{}", approval.id, approval.request_hash);
+        alice.send(alice.client.post(site.url("/decide")).body(form)).await;
+    }
+    check(&alice.read("/").await, &["3 requests from", "You approved 3 of these."], &[]);
+    check(&sam.read(&pages[0].0).await, &["pending, ", ", 1 of 2 approvals"], &["alice"]);
+    let mut terminal = Person::of("bob", site.process.address).types(&["pending"]);
+    terminal.shows("differs by role: admin").await;
+    check(&terminal.ends().await.1, &["3 requests from"], &["you approved"]);
 }

@@ -3,6 +3,7 @@
 use approval_api::names::Namespace;
 use jiff::{SignedDuration, Timestamp, ToSpan, tz::TimeZone};
 use reqwest::StatusCode;
+use serde_json::json;
 
 use super::{
     Site,
@@ -91,4 +92,36 @@ async fn browser_downloads_an_export_of_several_pages() {
         for await (const chunk of await (await started).createReadStream()) text += chunk;
         return text.trimEnd().split('\\n').length";
     assert_eq!(phone.run(download).await, 22);
+}
+
+/// The browser is in Berlin, where 23:30 UTC is already the next day.
+#[tokio::test]
+async fn browser_groups_the_history_by_the_readers_days() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::new().await;
+    let bob = site.process.caller("bob").await;
+    let first = Timestamp::now().to_zoned(TimeZone::UTC).date() - 3.days();
+    let second = first + 1.days();
+    for (workspace, time) in [
+        ("w1", first.at(12, 0, 0, 0)),
+        ("w2", first.at(23, 30, 0, 0)),
+        ("w3", second.at(12, 0, 0, 0)),
+    ] {
+        let time = TimeZone::UTC.to_timestamp(time).expect("a time");
+        let seconds = time.duration_since(Timestamp::now()).as_secs();
+        site.database.move_clock(&format!("{seconds} seconds")).await;
+        bob.deny(&site.request(workspace, "delete_workspace").await).await;
+    }
+    site.database.move_clock("0 days").await;
+
+    let [older, newer] = [first, second].map(|day| day.strftime("%-d %b %Y, UTC").to_string());
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/history").await;
+    check(&page, &[&newer, "<bdi>w3", &older, "<bdi>w2", "<bdi>w1"], &[]);
+    assert_eq!(page.matches("rowgroup").count(), 2, "{page}");
+
+    site.log_in(&mut phone, "alice", "/history").await;
+    phone.picture("history-of-several-days").await;
+    let days = "return await page.locator('.history tbody').evaluateAll((days) =>
+        days.map((day) => [...day.querySelectorAll('.line bdi')].map((name) => name.textContent)))";
+    assert_eq!(phone.run(days).await, json!([["w3", "w2"], ["w1"]]));
 }

@@ -72,3 +72,30 @@ async fn insights_work_without_javascript() {
     browser.open(&site.url("/insights?from=2001-01-01")).await;
     browser.see("at most 400 days").await;
 }
+
+#[tokio::test]
+async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let site = Site::new().await;
+    let bob = site.process.caller("bob").await;
+    bob.approve(&site.request("w1", "delete_workspace").await).await;
+    bob.deny(&site.request("w2", "delete_workspace").await).await;
+    site.request("w3", "delete_workspace").await;
+    site.log_in(&mut browser, "alice", "/insights").await;
+    let totals = "return (await page.locator('.totals strong').allInnerTexts()).slice(0, 2)";
+    assert_eq!(browser.run(totals).await, json!(["3", "50 %"]));
+
+    let mut colour = async |path: &str, selector: &str, property: &str| {
+        browser.open(&site.url(path)).await;
+        let style = format!("(element) => getComputedStyle(element).{property}");
+        browser.run(&format!("return await page.locator('{selector}').evaluate({style})")).await
+    };
+    for (series, path, selector, property) in [
+        ("approved", "/history", ".state.yes", "color"),
+        ("denied", "/history", ".state.no", "color"),
+        ("pending", "/", ".dot", "borderTopColor"),
+    ] {
+        let bar = colour("/insights", &format!("rect.series-{series}"), "fill").await;
+        assert_eq!(bar, colour(path, selector, property).await, "{series}");
+    }
+}

@@ -309,3 +309,17 @@ reason = "it is a system file"
     }
     assert_eq!(scene.approvals().await, []);
 }
+
+#[tokio::test]
+async fn held_call_says_how_many_approvals_it_has() {
+    let policy = policy_text()
+        + "\n[actions.grant]\napprovals_required = 2\n[mcp]\npath = '/mcp'\n"
+        + "[[tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
+    let scene = Scene::with_policy(&policy).await;
+    let mut peer = scene.around_cat(&["--wait", "0s"]);
+    let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;
+    assert!(!text(&first).contains("of 2 approvals"), "{first}");
+    scene.alice.approve(&scene.pending("admin").await.id).await;
+    let second = peer.exchange(call(2, "grant", json!({ "role": "admin" }))).await;
+    assert!(text(&second).contains("It has 1 of 2 approvals."), "{second}");
+}

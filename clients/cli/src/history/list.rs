@@ -27,8 +27,10 @@ use crate::{
     history::export,
     output::{
         Output, TITLE, colour,
-        describe::{abbreviate, heading, notices, own_approval, shorten, statement},
-        groups, print_stderr, times,
+        describe::{abbreviate, heading, notices, shorten, statement},
+        groups,
+        listing::Listing,
+        print_stderr, times,
         wrap::INDENT,
     },
 };
@@ -191,10 +193,10 @@ impl Pending {
                 approval.expire_time.map(|time| (time.seconds, time.nanos)),
             )
         });
-        let reader = reader(&authority, &listed.approvals).await;
+        let listing = Listing::new(&authority, &listed.approvals).await;
         output.print(&listed, || match listed.approvals.as_slice() {
             [] => "nothing is pending\n".to_owned(),
-            approvals => grouped(approvals, is_abridged, &reader),
+            approvals => grouped(approvals, is_abridged, &listing),
         })?;
         Ok(())
     }
@@ -224,10 +226,10 @@ impl List {
             Format::Csv => return export::run(&authority, request, limit).await,
         };
         let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
-        let reader = reader(&authority, &listed.approvals).await;
+        let listing = Listing::new(&authority, &listed.approvals).await;
         let records = Record::all(&listed);
         let text = |record: &Record<'_>| match record {
-            Record::Approval(approval) => entry(record.id(), past_or_pending(approval, &reader)),
+            Record::Approval(approval) => entry(record.id(), past_or_pending(approval, &listing)),
             Record::BudgetUse(used) => entry(record.id(), budget_use(used)),
         };
         output.print(&listed, || match records.as_slice() {
@@ -249,26 +251,18 @@ impl List {
     }
 }
 
-/// The caller's principal, if they may have approved one of the pending requests. Otherwise empty.
-async fn reader(authority: &Authority, approvals: &[Approval]) -> String {
-    if approvals.iter().all(|one| one.state() != ApprovalState::Pending || one.verdicts.is_empty())
-    {
-        return String::new();
-    }
-    authority.status().await.map(|status| status.principal).unwrap_or_default()
-}
-
 /// The pending requests, grouped. In a pipe, each request keeps its own complete line.
-fn grouped(approvals: &[Approval], is_abridged: bool, reader: &str) -> String {
+fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> String {
     let all = display::groups::group(approvals.iter().collect(), |approval| *approval);
     let text = |group: Vec<&Approval>| {
         if group.len() > 1 && io::stdout().is_terminal() {
-            return groups::text(&group, is_abridged, reader);
+            return groups::text(&group, is_abridged, listing);
         }
         let line = |(approval, mark): (&Approval, &str)| {
             entry(
                 &approval.id,
-                [pending(approval), vec![mark.to_owned(), own_approval(approval, reader)]].concat(),
+                [pending(approval, listing), vec![mark.to_owned(), listing.own_approval(approval)]]
+                    .concat(),
             )
         };
         groups::marked(&group).into_iter().map(line).collect()
@@ -277,15 +271,15 @@ fn grouped(approvals: &[Approval], is_abridged: bool, reader: &str) -> String {
 }
 
 /// The operation, the time left, the requester and the reason.
-fn pending(approval: &Approval) -> Vec<String> {
+fn pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let left = display::state(approval, Timestamp::now()).note;
     let details = format!("{left}, requested by {}", requester(approval));
-    [vec![heading(approval)], notices(approval), vec![details, abbreviate(&approval.reason)]]
-        .concat()
+    let operation = vec![heading(approval), listing.difference(approval)];
+    [operation, notices(approval), vec![details, abbreviate(&approval.reason)]].concat()
 }
 
 /// The same for an approval in any state, and who closed it, when and why.
-fn past_or_pending(approval: &Approval, reader: &str) -> Vec<String> {
+fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
     let (state, style) = (display::state_word(approval.state()), colour(approval.state()));
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
@@ -293,7 +287,14 @@ fn past_or_pending(approval: &Approval, reader: &str) -> Vec<String> {
     let line = display::state(approval, Timestamp::now());
     let ended = statement(&line, &times::date(line.time), &abbreviate(&line.reason));
     let ended = line.time.map(|_| format!("{} {ended}", line.word)).unwrap_or_default();
-    vec![operation, requested, abbreviate(&approval.reason), ended, own_approval(approval, reader)]
+    vec![
+        operation,
+        listing.difference(approval),
+        requested,
+        abbreviate(&approval.reason),
+        ended,
+        listing.own_approval(approval),
+    ]
 }
 
 /// The same for a budget use. `show` takes approvals only, so the context is here too.

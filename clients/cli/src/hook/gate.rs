@@ -122,7 +122,7 @@ impl GateArgs {
                     check_agent_is_waiting(parent)?;
                     consume(&authority, operation, &approval.id).await?
                 } else {
-                    Answer::Pending(approval)
+                    Answer::Pending(with_new_verdicts(&authority, approval).await)
                 }
             }
             answer => answer,
@@ -202,6 +202,17 @@ pub(super) async fn is_decided_by(deadline: Instant, authority: &Authority, id: 
         }
     }
     false
+}
+
+/// Adds the approvals that arrived while the call waited. Best effort: only a message needs them.
+async fn with_new_verdicts(authority: &Authority, mut approval: Box<Approval>) -> Box<Approval> {
+    if approval.approvals_required > 1
+        && let Ok(current) = authority.get(&approval.id).await
+        && current.state() == ApprovalState::Pending
+    {
+        approval.verdicts = current.verdicts;
+    }
+    approval
 }
 
 /// A hook outlives an agent that was killed or interrupted. It would then use up the approval for a

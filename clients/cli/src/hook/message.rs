@@ -10,7 +10,7 @@ use approval_client::proto::{Approval, Decision, context::context};
 use serde_json::json;
 
 use super::secrets::has_placeholder;
-use crate::output::describe::{after, operation, progress};
+use crate::output::describe::{after, operation};
 
 pub(super) const WAITING: &str = "Waiting for approval";
 
@@ -31,7 +31,7 @@ const MAX_QUOTED_CALL_BYTES: usize = 2_000;
 /// Claude Code shows its user only the first line of a refusal, so that line has the link.
 pub(super) fn held(approval: &Approval, url: &str) -> String {
     let request = operation(approval)
-        + &after("; ", &progress(approval))
+        + &after("; ", &display::progress(approval))
         + &display::previous_denial(approval);
     match url {
         "" => format!("{WAITING}: {request}\n{HELD}"),

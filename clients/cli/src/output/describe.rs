@@ -109,21 +109,6 @@ pub(crate) fn statement(line: &Line, time: &str, reason: &str) -> String {
     format!("{by}{time}{}{}", after("; ", note), after(": ", reason))
 }
 
-/// `1 of 2 approvals`, for a pending request. Empty until somebody has approved it.
-pub(crate) fn progress(approval: &Approval) -> String {
-    match (approval.verdicts.len(), approval.approvals_required) {
-        (given @ 1.., needed @ 2..) => format!("{given} of {needed} approvals"),
-        _ => String::new(),
-    }
-}
-
-/// A note if the reader has approved a request that is still pending, or empty.
-pub(crate) fn own_approval(approval: &Approval, reader: &str) -> String {
-    let is_own = approval.verdicts.iter().any(|verdict| verdict.approver == reader);
-    let is_pending = approval.state() == ApprovalState::Pending;
-    if is_own && is_pending { "you approved this".to_owned() } else { String::new() }
-}
-
 /// Prefixes a string with a separator, unless it is empty.
 pub(crate) fn after(separator: &str, text: &str) -> String {
     if text.is_empty() { String::new() } else { format!("{separator}{text}") }

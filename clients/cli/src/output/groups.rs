@@ -5,12 +5,13 @@ use approval_api::{
     display::{self, groups},
     escape::{Visible, quoted},
 };
-use approval_client::proto::{Approval, context::context};
+use approval_client::proto::Approval;
 use jiff::Timestamp;
 
 use super::{
     TITLE,
-    describe::{abbreviate, after, notices, operation, own_approval},
+    describe::{abbreviate, after, notices, operation},
+    listing::{Listing, context_of},
     wrap::INDENT,
 };
 
@@ -19,11 +20,7 @@ const MAX_ORDINARY_LINES: usize = 3;
 
 /// The requests of a group, each with a mark or an empty string. The marked ones come first.
 pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static str)> {
-    let parse = |approval: &&Approval| {
-        let parsed = approval.context.as_ref().and_then(|object| context(object).ok());
-        parsed.unwrap_or_else(|| Context::from_canonical("{}"))
-    };
-    let contexts: Vec<Context> = group.iter().map(parse).collect();
+    let contexts: Vec<Context> = group.iter().copied().map(context_of).collect();
     let unusual = groups::unusual(group.iter().map(|one| &*one.workspace_id).zip(&contexts));
     let marks = unusual.into_iter().map(|is_unusual| if is_unusual { groups::UNUSUAL } else { "" });
     let mut marked: Vec<_> = group.iter().copied().zip(marks).collect();
@@ -33,7 +30,7 @@ pub(crate) fn marked<'a>(group: &[&'a Approval]) -> Vec<(&'a Approval, &'static 
 
 /// A heading, and a line for each request. `is_abridged` leaves out most requests that have neither
 /// a mark nor a warning.
-pub(crate) fn text(group: &[&Approval], is_abridged: bool, reader: &str) -> String {
+pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) -> String {
     let Some(first) = group.first() else { return String::new() };
     let heading = groups::heading(first, group.len(), quoted);
     let left = display::state(first, Timestamp::now()).note;
@@ -54,8 +51,12 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, reader: &str) -> Stri
         }
         let mark =
             if mark.is_empty() { String::new() } else { format!("  {TITLE}[{mark}]{TITLE:#}") };
-        let own = after("; ", &own_approval(approval, reader));
+        let own = after("; ", &listing.own_approval(approval));
         text += &format!("{}{mark}{own}\n", operation(approval));
+        let difference = listing.difference(approval);
+        if !difference.is_empty() {
+            text += &format!("{INDENT}{difference}\n");
+        }
         for notice in notices(approval).into_iter().filter(|_| has_warning) {
             text += &format!("{INDENT}{notice}\n");
         }

@@ -13,6 +13,7 @@ pub(super) mod context;
 pub mod describe;
 pub(super) mod groups;
 pub(super) mod json;
+pub(super) mod listing;
 pub(super) mod page;
 pub(super) mod table;
 pub(super) mod times;

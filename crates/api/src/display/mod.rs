@@ -14,6 +14,7 @@ use crate::{
 pub mod block;
 pub mod comparison;
 mod diff;
+pub mod difference;
 pub mod export;
 pub mod groups;
 mod highlight;
@@ -91,7 +92,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
                 [] => String::new(),
                 groups => format!("one approver from each of: {}, ", quoted(&groups.join(", "))),
             };
-            match (approval.verdicts.len(), approval.approvals_required) {
+            match quorum(approval) {
                 (given, needed @ 2..) => format!("{given} of {needed} approvals, {from}{left}"),
                 _ => format!("{from}{left}"),
             }
@@ -116,6 +117,23 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
         note,
         reason: approval.close_reason.clone(),
     }
+}
+
+/// `1 of 2 approvals`, for the requester. Empty unless the request is pending, needs several
+/// approvers, and has at least one.
+pub fn progress(approval: &Approval) -> String {
+    match (approval.state(), quorum(approval)) {
+        (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
+        _ => String::new(),
+    }
+}
+
+/// How many approvals a pending request has, and how many it needs. At least one is missing, even
+/// if enough people have approved: they may not represent all required groups.
+fn quorum(approval: &Approval) -> (usize, usize) {
+    let required = usize::try_from(approval.approvals_required).unwrap_or_default();
+    let needed = required.max(approval.approvers_from.len());
+    (approval.verdicts.len().min(needed.saturating_sub(1)), needed)
 }
 
 /// A state as people read it.
@@ -366,6 +384,21 @@ mod tests {
         approval.set_result(OperationResult::Failed);
         assert_eq!(summary(&approval), "used|tokens:backend|result: failed");
         assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "used");
+    }
+
+    #[test]
+    fn progress_of_a_pending_request_is_never_complete() {
+        for (state, verdicts, approvals_required, expected) in [
+            (ApprovalState::Pending, 0, 2, ""),
+            (ApprovalState::Pending, 1, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 2, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 1, 1, ""),
+            (ApprovalState::Expired, 1, 2, ""),
+        ] {
+            let (state, verdicts) = (state.into(), vec![Default::default(); verdicts]);
+            let approval = Approval { state, verdicts, approvals_required, ..Default::default() };
+            assert_eq!(progress(&approval), expected);
+        }
     }
 
     #[test]

@@ -22,11 +22,16 @@ pub const ACTION_HEADINGS: [&str; 9] = [
     "By budget",
 ];
 
-/// Advice about one action, where its figures are clear. Pending and cancelled requests do not
-/// count, because approvers may have had no time to answer them.
+/// The requests that all shares are based on. Pending and cancelled ones do not count, because
+/// approvers may have had no time to answer them.
+pub fn settled(stats: &Stats) -> i32 {
+    stats.approved + stats.denied + stats.expired
+}
+
+/// Advice about one action, where its figures are clear.
 pub fn hints(stats: &Stats) -> Vec<String> {
     let Stats { approved, denied, expired, used, unused, failed, .. } = *stats;
-    let settled = approved + denied + expired;
+    let settled = settled(stats);
     let reaches = |part: i32, whole: i32, percent: i64| {
         whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
     };
@@ -58,11 +63,10 @@ pub fn hints(stats: &Stats) -> Vec<String> {
     hints.into_iter().flatten().collect()
 }
 
-/// A row of the table of actions. The name is not escaped. As in the hints, the shares leave out
-/// pending and cancelled requests.
+/// A row of the table of actions. The name is not escaped.
 pub fn action_cells(action: &ActionStats) -> [String; 9] {
     let stats = action.stats.unwrap_or_default();
-    let settled = stats.approved + stats.denied + stats.expired;
+    let settled = settled(&stats);
     [
         action_name(action).to_owned(),
         stats.requests.to_string(),

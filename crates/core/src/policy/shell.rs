@@ -9,7 +9,7 @@ use crate::approval::Operation;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellWarning {
     pub rule: &'static str,
-    /// What such a command does, without a final period.
+    /// The effect of the matching commands, without a final period: `Destroys infrastructure`.
     pub sentence: &'static str,
     /// The first command that matches, escaped and shortened.
     pub command: String,
