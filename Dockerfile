@@ -1,6 +1,6 @@
 # The service in a small image. Build it: docker build -t approval-authority .
 # Run it with a configuration that is mounted at /etc/approval-authority: see docs/production.md.
-# The image of a release has the settings of the last stage: see scripts/dist/archive-image.
+# A release replaces the stages `build` and `base`: see scripts/dist/images.
 
 FROM rust:1.95.0-bookworm AS build
 # `off` builds faster.
@@ -10,14 +10,17 @@ WORKDIR /source
 COPY . .
 # One package at a time, so that approvalctl gets none of the server's features.
 RUN cargo build --release --locked --package approval-authority \
- && cargo build --profile ctl --locked --package approval-cli
+ && cargo build --profile ctl --locked --package approval-cli \
+ && install -D -t /install/bin target/release/approval-authority target/ctl/approvalctl \
+ && install -Dm 644 -t /install/share/doc/approval-authority LICENSE
 
-FROM gcr.io/distroless/cc-debian12:nonroot
+FROM gcr.io/distroless/cc-debian12:nonroot AS base
+
+FROM base
 LABEL org.opencontainers.image.title="approval-authority" \
       org.opencontainers.image.description="Asks a person before a destructive operation, and permits it once" \
       org.opencontainers.image.licenses="Apache-2.0"
-COPY LICENSE /usr/share/doc/approval-authority/
-COPY --from=build /source/target/release/approval-authority /source/target/ctl/approvalctl /usr/local/bin/
+COPY --from=build /install /usr/local
 WORKDIR /etc/approval-authority
 USER 65532:65532
 EXPOSE 50051

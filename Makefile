@@ -51,7 +51,7 @@ bench: linker ## run the benchmarks; compare figures only within one run
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
 	scripts/failover $(or $(MINUTES),10)
 
-dist: linker ## build the release artifacts: binary, images, chart, clients
+dist: linker ## build a release into dist/, on Debian 12: programs, wheel, images, chart, clients
 	scripts/dist/build
 
 dist-test: ## test dist/ as a new user would, as root, on a system without Rust
@@ -100,8 +100,9 @@ check-sql: ## check that the SQL stays portable and preserves the guarantees
 check-workflows: ## check the GitHub Actions workflows
 	scripts/check-workflows
 
-test-checks: ## test check-architecture, check-sql and check-api
+test-checks: ## test check-architecture, check-sql, check-api and the checks before a release
 	scripts/test-checks
+	scripts/dist/test-notes
 
 # For .ci/run, which times each.
 list-checks:

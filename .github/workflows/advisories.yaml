@@ -16,4 +16,6 @@ jobs:
     container: rust:1.95.0-bookworm
     steps:
       - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
       - run: make advisories

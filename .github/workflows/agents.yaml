@@ -16,6 +16,8 @@ jobs:
       options: --privileged           # the Codex sandbox creates namespaces
     steps:
       - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
       - uses: actions/setup-node@v6
         with:
           node-version: 22

@@ -2,7 +2,7 @@
 # Create the Secrets below first. docs/production.md has the steps.
 
 image:
-  repository: ""                      # required
+  repository: ""                      # required; the chart of a release names the published image
   tag: ""                             # default: the chart's version
   pullSecrets: []                     # names of Secrets for a private registry
 

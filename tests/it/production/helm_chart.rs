@@ -14,20 +14,20 @@ use crate::{
     production::deployment::free_address,
     server::{ServerBuilder, policy_text, program, start, tokens_text},
     telemetry::get,
-    tool::tool,
+    tool::optional_tool,
 };
 
-/// The objects of the chart, from Helm's own library.
-async fn rendered(values: &Value) -> Vec<Value> {
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut command = Command::new(tool("python-helm"));
-    command.arg(repository.join("scripts/dist/chart.py")).arg("render");
-    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("a Python");
+/// The objects that `helm template` renders.
+async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
+    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/helm");
+    let mut command = Command::new(helm);
+    command.args(["template", "approvals", "--values", "-"]).arg(chart);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");
     let mut input = child.stdin.take().expect("piped");
     input.write_all(values.to_string().as_bytes()).await.expect("written");
     drop(input);
     let output = child.wait_with_output().await.expect("ended");
-    serde_json::from_slice(&output.stdout).expect("objects")
+    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("objects")
 }
 
 fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
@@ -110,6 +110,7 @@ impl<'a> Pod<'a> {
 
 #[tokio::test]
 async fn the_chart_serves_callers_and_the_page() {
+    let Some(helm) = optional_tool("helm") else { return };
     let database = Database::new().await;
     let certificate = tempfile::tempdir().expect("a directory");
     Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
@@ -124,7 +125,7 @@ async fn the_chart_serves_callers_and_the_page() {
         "evidence": {"secret": "signing", "claim": "heads"},
         "inbox": {"host": "approvals.test"},
     });
-    let objects = rendered(&values).await;
+    let objects = rendered(&helm, &values).await;
     let secrets = [
         ("approval-authority-database", "url", database.url.as_str()),
         ("approval-authority-tokens", "tokens.toml", &tokens_text()),
@@ -164,11 +165,12 @@ async fn the_chart_serves_callers_and_the_page() {
 
 #[tokio::test]
 async fn the_chart_migrates_as_the_owner() {
+    let Some(helm) = optional_tool("helm") else { return };
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");
     let values = |new_history: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "startStopped": true});
-    let objects = rendered(&values(false)).await;
+    let objects = rendered(&helm, &values(false)).await;
     let hook = &find(&objects, "Job")["metadata"]["annotations"]["helm.sh/hook"];
     assert_eq!(hook, "pre-install,pre-upgrade");
     let secrets = [("approval-authority-owner", "url", database.owner_url.as_str())];
@@ -178,7 +180,7 @@ async fn the_chart_migrates_as_the_owner() {
     database.count("SELECT count(*) FROM approval_authority.approvals").await;
 
     let _server = ServerBuilder::new(&database.url).spawn().await;
-    let objects = rendered(&values(true)).await;
+    let objects = rendered(&helm, &values(true)).await;
     let job = &find(&objects, "Job")["spec"]["template"]["spec"]["containers"][0];
     assert!(list(&job["args"]).contains(&json!("--stopped")), "{job}");
     let refused = Pod::of(&objects, "Job", &secrets).command().output().await.expect("the program");

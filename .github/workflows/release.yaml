@@ -1,0 +1,173 @@
+# A tag such as v0.1.0 builds, tests, attests and publishes a release. Any other run is a rehearsal, which publishes nothing.
+# No job that builds uses a cache, which another run could have altered. No job that publishes runs code of the repository.
+name: release
+on:
+  push:
+    tags: ["v[0-9]+.[0-9]+.[0-9]+"]
+  schedule:
+    - cron: "17 3 * * 3"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    if: github.event_name == 'push'
+    uses: ./.github/workflows/ci.yaml
+
+  notes:
+    if: github.event_name == 'push'
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: scripts/dist/notes "$GITHUB_REF_NAME" "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" >notes.md
+      - uses: actions/upload-artifact@v6
+        with:
+          name: notes
+          path: notes.md
+
+  # The chart and the clients.
+  packages:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: make advisories && scripts/dist/build packages
+      - uses: actions/upload-artifact@v6
+        with:
+          name: dist-packages
+          path: |
+            dist
+            !dist/SHA256SUMS
+
+  linux:
+    needs: packages
+    strategy:
+      matrix:
+        include:
+          - { arch: x86_64, runner: ubuntu-24.04 }
+          - { arch: aarch64, runner: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.runner }}
+    container:
+      image: rust:1.95.0-bookworm     # its glibc decides where the programs run, and its Debian is the images' base
+      options: --privileged           # `make dist-test` makes networks and mounts
+    env:
+      ARCH: ${{ matrix.arch }}
+      STORAGE_DRIVER: vfs             # buildah's default does not work inside a container
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 22
+          package-manager-cache: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist-packages
+          path: dist
+      - run: git config --global --add safe.directory "$PWD"
+      - run: scripts/dist/build linux "$ARCH" && make dist-test
+      - uses: actions/upload-artifact@v6
+        with:
+          name: dist-${{ matrix.arch }}-linux
+          path: dist/*${{ matrix.arch }}*
+
+  macos:
+    strategy:
+      matrix:
+        include:
+          - { arch: x86_64, runner: macos-15-intel }
+          - { arch: aarch64, runner: macos-15 }
+    runs-on: ${{ matrix.runner }}
+    env:
+      ARCH: ${{ matrix.arch }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - run: scripts/dist/build macos "$ARCH"
+      - run: pipx run --spec dist/approvalctl-*.whl approvalctl --version
+      - uses: actions/upload-artifact@v6
+        with:
+          name: dist-${{ matrix.arch }}-macos
+          path: |
+            dist
+            !dist/SHA256SUMS
+
+  # Before the release, whose notes must not name a package that somebody else owns.
+  pypi:
+    needs: [ci, notes, linux, macos]
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: dist-*
+          merge-multiple: true
+          path: dist
+      - run: mkdir pypi && mv dist/*.whl dist/approval_client-*.tar.gz pypi
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with:
+          packages-dir: pypi
+
+  publish:
+    needs: pypi
+    runs-on: ubuntu-24.04
+    permissions:
+      attestations: write
+      contents: write
+      id-token: write
+      packages: write
+    env:
+      GH_TOKEN: ${{ github.token }}
+      GH_REPO: ${{ github.repository }}
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: dist-*
+          merge-multiple: true
+          path: dist
+      - uses: actions/download-artifact@v7
+        with:
+          name: notes
+      - run: cd dist && sha256sum -- * >../SHA256SUMS && mv ../SHA256SUMS .
+      - uses: actions/attest-build-provenance@v4
+        with:
+          subject-path: dist/*
+      - run: buildah login --username "$GITHUB_ACTOR" --password-stdin --authfile ~/.docker/config.json ghcr.io <<<"$GH_TOKEN"
+      - name: Push the images, each for both processors
+        id: images
+        run: |
+          version=${GITHUB_REF_NAME#v}
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          echo "name=$image" >>"$GITHUB_OUTPUT"
+          for variant in "" -dev; do
+            buildah manifest create "list$variant"
+            for arch in x86_64 aarch64; do
+              buildah manifest add "list$variant" "docker-archive:dist/approval-authority-$version-$arch$variant-image.tar.gz"
+            done
+            buildah manifest push --all --format v2s2 --digestfile digest "list$variant" "docker://$image:$version$variant"
+            echo "digest$variant=$(cat digest)" >>"$GITHUB_OUTPUT"
+          done
+      - uses: actions/attest-build-provenance@v4
+        with:
+          subject-name: ${{ steps.images.outputs.name }}
+          subject-digest: ${{ steps.images.outputs.digest }}
+          push-to-registry: true
+      - uses: actions/attest-build-provenance@v4
+        with:
+          subject-name: ${{ steps.images.outputs.name }}
+          subject-digest: ${{ steps.images.outputs.digest-dev }}
+          push-to-registry: true
+      - run: gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --title "${GITHUB_REF_NAME#v}" --notes-file notes.md
+      # Go finds the versions of a module in a subdirectory by such tags.
+      - run: gh api "repos/$GH_REPO/git/refs" -f "ref=refs/tags/clients/go/$GITHUB_REF_NAME" -f "sha=$GITHUB_SHA"
