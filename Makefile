@@ -10,7 +10,7 @@ debug := $(or $(CARGO_TARGET_DIR),target)/debug
 checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
 
 run: binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -36,6 +36,11 @@ docs: binary ## build the documentation site in target/docs/site, and check its 
 update-docs: binary ## regenerate the reference pages after a change to the commands, the proto or the metrics
 	scripts/docs update $(debug)/approval-authority
 	UPDATE_DOCS=1 scripts/test all every_metric_is_documented
+
+pictures: binary ## regenerate the screenshots in docs/images; downloads Claude Code
+	FONTCONFIG_FILE=$$(scripts/tool fonts) && python=$$(scripts/tool python-pillow) && \
+	export FONTCONFIG_FILE PICTURES=$(abspath $(debug)/../pictures) && mkdir -p "$$PICTURES" && \
+	scripts/test all odd_name_among_200_requests && "$$python" scripts/pictures $(debug) "$$PICTURES"
 
 update-api-image: ## record the proto files in the image that check-api compares them with
 	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb

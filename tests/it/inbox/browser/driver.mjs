@@ -47,7 +47,8 @@ async function serve(test) {
     }
   } finally {
     test.destroy();
-    await context?.close();
+    // After the last test, the browser may be closing already.
+    await context?.close().catch(() => {});
   }
 }
 
