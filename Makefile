@@ -10,7 +10,7 @@ debug := $(or $(CARGO_TARGET_DIR),target)/debug
 checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
 
 run: binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -44,6 +44,9 @@ pictures: binary ## regenerate the screenshots in docs/images; downloads Claude 
 
 update-api-image: ## record the proto files in the image that check-api compares them with
 	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb
+
+fixtures: binary ## record this version's database and files in tests/fixtures, which later versions must read
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin PATH="$(debug):$$PATH" tests/fixtures/generate
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	TEST_TIMEOUT=3600 scripts/test all --ignored large_agents

@@ -4,6 +4,7 @@
 mod abuse;
 mod cli;
 mod clients;
+mod compatibility;
 mod credentials;
 mod documents;
 mod envoy;

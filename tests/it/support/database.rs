@@ -67,6 +67,11 @@ impl Database {
         Self::from(TEMPLATE).await
     }
 
+    /// A database without the schema.
+    pub async fn empty() -> Self {
+        Self::from("template0").await
+    }
+
     async fn from(template: &str) -> Self {
         let cluster = tokio::task::spawn_blocking(cluster).await.expect("a cluster");
         let name = format!("test_{}", DATABASES.fetch_add(1, Ordering::Relaxed));
@@ -138,7 +143,7 @@ impl Database {
 
     /// A database that was restored from a dump of this one.
     pub async fn restore_dump(&self) -> Self {
-        let restored = Self::from("template0").await;
+        let restored = Self::empty().await;
         let mut command = tokio::process::Command::new("sh");
         command.args(["-c", "\"$1/pg_dump\" -Fc -d \"$2\" | \"$1/pg_restore\" -e -d \"$3\"", "sh"]);
         command.arg(installation().bin()).args([&self.owner_url, &restored.owner_url]);

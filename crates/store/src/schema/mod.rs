@@ -21,6 +21,15 @@ mod embedded {
 /// The table of applied migrations.
 const HISTORY_TABLE: &str = "approval_authority.schema_history";
 
+/// Without a suffix such as `-rc1`: a release candidate can use the schema of its release.
+const OWN_VERSION: &str = concat!(
+    env!("CARGO_PKG_VERSION_MAJOR"),
+    ".",
+    env!("CARGO_PKG_VERSION_MINOR"),
+    ".",
+    env!("CARGO_PKG_VERSION_PATCH")
+);
+
 /// How many times migrations are retried. If two servers migrate at once, one of them fails on the
 /// table's primary key.
 const MAX_RETRIES: usize = 5;
@@ -256,7 +265,7 @@ fn migration_error(error: refinery::Error) -> StoreError {
 
 /// The newest version that a row requires, if this server is older.
 fn newer_server(rows: &[Row]) -> Result<Option<String>, StoreError> {
-    let own = version(env!("CARGO_PKG_VERSION"))?;
+    let own = version(OWN_VERSION)?;
     for row in rows {
         let oldest_server: &str = row.try_get(1)?;
         if version(oldest_server)? > own {
