@@ -22,13 +22,15 @@ use approval_core::evidence::{
     passkey::{PasskeyList, Requirements},
     receipt::Receipt,
 };
-use approval_core::policy;
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
-    commands::open_store::{open_as_owner, open_store},
+    commands::{
+        files::read_policy,
+        open_store::{open_as_owner, open_store},
+    },
     config::Config,
     inbox::auth::passkeys::public_keys,
 };
@@ -207,7 +209,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
 /// Which verdicts need a signature, according to the files and not the database.
 fn requirements(config: &Config, since: Vec<(Option<Action>, Timestamp)>) -> Result<Requirements> {
     let confirms = match &config.policy.file {
-        Some(path) => files::read(path, policy::file::parse)?.confirmations(),
+        Some(path) => read_policy(path)?.confirmations(),
         None => Default::default(),
     };
     let has_passkeys = config.inbox.as_ref().is_some_and(|inbox| inbox.has_passkeys());

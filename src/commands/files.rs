@@ -75,6 +75,11 @@ pub(super) fn check(config: &Config) -> Result<(Arc<Policy>, String), FileErrors
     Ok((access.policy, fingerprint))
 }
 
+/// Reads a policy, and the descriptor sets that it names.
+pub(super) fn read_policy(path: &Path) -> Result<Policy, FileErrors> {
+    read(path, |text| file::parse_with(text, &named_by(path)))
+}
+
 /// SHA-256 (hex) of the policy's digest, the digests of the issuers' key files and the text of the
 /// tokens file. Viewers know the policy's digest, but not the tokens' hashes.
 pub(super) fn fingerprint(policy: &Policy, key_digests: &str, tokens: &str) -> String {
@@ -233,7 +238,7 @@ impl AccessFiles {
     /// The files' content, and their [`fingerprint`].
     fn read(&self) -> Result<(Access, String), FileErrors> {
         let policy = match &self.policy {
-            Some(path) => read(path, |text| file::parse_with(text, &named_by(path))),
+            Some(path) => read_policy(path),
             None => file::parse(BUILT_IN).map_err(|errors| {
                 FileErrors(
                     errors.iter().map(|error| format!("the built-in policy: {error}")).collect(),

@@ -13,10 +13,9 @@ use approval_api::{
     escape::{Sentence, quoted},
     names::{OnBehalfOf, Principal},
 };
-use approval_command::files;
 use approval_core::{
     approval::{EntryKind, EventKind, stop::is_everywhere},
-    policy::{Policy, file},
+    policy::Policy,
 };
 use approval_engine::{
     auth::{PASSKEYS, commit_rights::CommitRights},
@@ -31,7 +30,10 @@ use jiff::Timestamp;
 use qrcode::{EcLevel, QrCode, render::unicode::Dense1x2};
 use uuid::Uuid;
 
-use super::open_store::{OwnerStore, open_as_owner};
+use super::{
+    files::read_policy,
+    open_store::{OwnerStore, open_as_owner},
+};
 use crate::{
     config::{Config, PublicUrl},
     inbox::auth::passkeys,
@@ -157,7 +159,7 @@ async fn remove(owner: &Store, config: &Config, target: &str) -> Result<()> {
     }
     // A broken policy file must not delay the removal. It only affects titles, and who counts as
     // one person, which servers check again.
-    let policy = config.policy.file.as_ref().and_then(|path| files::read(path, file::parse).ok());
+    let policy = config.policy.file.as_ref().and_then(|path| read_policy(path).ok());
     remove_records(owner, &records, policy.as_ref()).await
 }
 
@@ -260,7 +262,7 @@ fn principal(name: &str) -> Result<Principal> {
 
 fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
     let path = config.policy.file.as_ref().context("invitations need policy.file")?;
-    let policy = files::read(path, |text| file::parse_with(text, &files::named_by(path)))?;
+    let policy = read_policy(path)?;
     let bound = policy.bindings().iter().flat_map(|binding| &binding.principals);
     let names: BTreeSet<&str> =
         bound.filter(|bound| bound.authenticator() == PASSKEYS).map(Principal::subject).collect();

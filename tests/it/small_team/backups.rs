@@ -220,13 +220,16 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
 }
 
 #[tokio::test]
-async fn descriptors_of_the_policy_are_saved_and_restored() {
+async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let site = Installation::new(&[]).await;
     let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";
     fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).expect("written");
     let (file, descriptors) = (site.dir.join("etcd.binpb"), crate::grpc::etcd_descriptors());
     fs::write(&file, &descriptors).expect("written");
-    site.succeeds(&["migrate"]).await;
+    let (server, _) = site.serve().await;
+    let audit = site.run(&["audit"]).await;
+    assert!(audit.err.contains("there are no events"), "it must read the policy: {audit:?}");
+    terminate(server).await;
     site.succeeds(&["backup", ARCHIVE]).await;
     fs::remove_file(&file).expect("removed");
     fs::remove_dir_all(site.dir.join("postgres")).expect("removed");

@@ -158,7 +158,7 @@ async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
 
 #[tokio::test]
 async fn audit_reports_verdicts_forged_with_the_database_password() {
-    let (site, _dir, _) = site_with_evidence().await;
+    let (site, dir, _) = site_with_evidence().await;
     let Some(mut maria) = site.phone_of("maria").await else { return };
     let (erased, signed) =
         (site.request("w1", "drop_database").await, site.request("w2", "drop_database").await);
@@ -168,6 +168,22 @@ async fn audit_reports_verdicts_forged_with_the_database_password() {
     let (code, text) = site.audit(&[]).await;
     let counts = "verdicts signed with a passkey: 2; verdicts without a signature: 1";
     assert!(code == 0 && text.contains(counts), "{text}");
+
+    // The auditor's list replaces the keys in the database.
+    let exported = site.run(&["passkeys", "list", "--export"]).await;
+    let mut empty: Value = serde_json::from_str(&exported).expect("JSON");
+    empty["passkeys"] = Value::Array(Vec::new());
+    let file = format!("{}/passkeys.json", dir.path().display());
+    for (list, expected, words) in [
+        (exported.clone(), 0, counts),
+        (empty.to_string(), 1, "is not in the list of passkeys"),
+        (exported.replace("passkeys:maria", "passkeys:noor"), 1, "is from a passkey of"),
+        ("{}".to_owned(), 2, "is not from `passkeys list --export`"),
+    ] {
+        fs::write(&file, list).expect("written");
+        let (code, text) = site.audit(&["--passkeys", &file]).await;
+        assert!(code == expected && text.contains(words), "{words}: {code} {text}");
+    }
 
     site.backend.require("w1", "drop_database").await;
     site.until_signed().await;
