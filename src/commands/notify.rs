@@ -15,7 +15,11 @@ use crate::{
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let endpoint = endpoint(&config, name)?;
-    for one in EndpointGroup::read(endpoint)?.endpoints {
+    let receivers = EndpointGroup::read(endpoint)?.endpoints;
+    if receivers.is_empty() {
+        bail!("{name} notifies nobody, because its topics_file has no topics");
+    }
+    for one in receivers {
         let sent = one.test().await;
         sent.map_err(|failure| anyhow!("{} did not accept the message: {failure}", one.name))?;
     }

@@ -1,6 +1,8 @@
 //! ntfy: messages for phones.
 
-use anyhow::{Context, Result, bail};
+use std::fmt;
+
+use anyhow::{Context, Result};
 use jiff::Timestamp;
 use serde_json::json;
 use uuid::Uuid;
@@ -24,11 +26,16 @@ const STYLE: Style = Style {
     is_within_limit: |text| text.len() < MAX_MESSAGE_BYTES,
 };
 
-/// A topic, which phones subscribe to.
-#[derive(Debug)]
+/// A topic, which phones subscribe to. Its name is a secret.
 pub(super) struct Topic {
     server: ReceiverUrl,
     name: String,
+}
+
+impl fmt::Debug for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Topic")
+    }
 }
 
 impl Topic {
@@ -37,12 +44,20 @@ impl Topic {
     pub(super) fn new(mut address: ReceiverUrl) -> Result<Self> {
         let path = address.url.path().to_owned();
         let (server, name) = path.rsplit_once('/').context("must contain the URL of a topic")?;
+        address.url.set_path(server);
+        Self::on_server(address, name)
+            .context("must contain a URL that ends with a topic, as in https://ntfy.sh/TOPIC")
+    }
+
+    /// `None` unless the name has 1 to 64 ASCII letters, digits, `-` and `_`.
+    pub(super) fn on_server(mut server: ReceiverUrl, name: &str) -> Option<Self> {
         let allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
         if name.is_empty() || name.len() > 64 || !name.chars().all(allowed) {
-            bail!("must contain a URL that ends with a topic, as in https://ntfy.sh/TOPIC");
+            return None;
         }
-        address.url.set_path(&format!("{server}/"));
-        Ok(Self { server: address, name: name.to_owned() })
+        let root = format!("{}/", server.url.path().trim_end_matches('/'));
+        server.url.set_path(&root);
+        Some(Self { server, name: name.to_owned() })
     }
 
     pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {

@@ -5,7 +5,7 @@
 
 use std::{future::pending, sync::Arc};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use approval_api::{digest::sha256_hex, names::OnBehalfOf};
 use approval_command::files;
 use approval_core::parse::document;
@@ -63,7 +63,7 @@ impl EndpointGroup {
         personal.try_for_each(|config| Self::read(config).map(drop))
     }
 
-    /// The names of the endpoints. A personal one's depends on the person and the topic's URL.
+    /// The names of the endpoints. A personal one's depends on the person and the topic.
     pub fn names(&self) -> Vec<String> {
         self.endpoints.iter().map(|endpoint| endpoint.name.clone()).collect()
     }
@@ -89,13 +89,16 @@ fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Ve
     let server = read(&config.url_file, "url_file")?;
     let team: Arc<[OnBehalfOf]> = topics.iter().map(|entry| entry.person.clone()).collect();
     let endpoint = |TopicEntry { person, topic }: &TopicEntry| -> Result<Endpoint> {
-        let url = format!("{}/{topic}", server.trim().trim_end_matches('/'));
-        let address = ReceiverUrl::parse(&url).context("url_file")?;
-        let channel = Topic::new(address).map(Channel::Ntfy).ok().with_context(|| {
+        // A person who is removed would still read a shared topic.
+        let uses = topics.iter().filter(|other| other.topic == *topic).count();
+        ensure!(uses == 1, "the topic of {person} is also in another entry");
+        let address = ReceiverUrl::parse(server.trim()).context("url_file")?;
+        let channel = Topic::on_server(address, topic).map(Channel::Ntfy).with_context(|| {
             format!("the topic of {person} must have 1 to 64 letters, digits, '-' and '_'")
         })?;
         // With a new topic, a person who returns gets a new cursor instead of all old stops.
-        let name = format!("{}/{person}/{}", config.name, &sha256_hex(&url)[..6]);
+        // A new URL or access token keeps the cursor, so that the backlog is still delivered.
+        let name = format!("{}/{person}/{}", config.name, &sha256_hex(topic)[..6]);
         let recipient = Recipient { person: person.clone(), team: team.clone() };
         Ok(Endpoint::with_receiver(config, name, Receiver::People(channel), Some(recipient)))
     };
@@ -126,14 +129,37 @@ mod tests {
     }
 
     /// The endpoints of Alice and Bob.
-    fn endpoints() -> Vec<Endpoint> {
+    fn endpoints_on(server: &str, topics: [&str; 2]) -> Result<Vec<Endpoint>> {
         let dir = tempfile::tempdir().expect("a directory");
         let text = "name = \"phone\"\nkind = \"ntfy\"\nurl_file = \"url\"";
         let mut config: NotifyConfig = toml::from_str(text).expect("well-formed");
         config.url_file = dir.path().join("url");
-        fs::write(&config.url_file, "http://127.0.0.1:1").expect("written");
-        let entry = |name: &str| TopicEntry { person: person(name), topic: name.to_owned() };
-        personal_endpoints(&config, &[entry("alice"), entry("bob")]).expect("valid")
+        fs::write(&config.url_file, server).expect("written");
+        let entry = |name, topic: &str| TopicEntry { person: person(name), topic: topic.into() };
+        personal_endpoints(&config, &[entry("alice", topics[0]), entry("bob", topics[1])])
+    }
+
+    fn endpoints() -> Vec<Endpoint> {
+        endpoints_on("http://127.0.0.1:1", ["s3cret-a", "s3cret-b"]).expect("valid")
+    }
+
+    #[test]
+    fn cursor_outlives_an_access_token_but_not_a_topic() {
+        let old = endpoints();
+        for server in ["http://:tk_new@127.0.0.1:1", "http://127.0.0.1:1/?auth=new"] {
+            let new = endpoints_on(server, ["s3cret-a", "another"]).expect("valid");
+            assert!(new[0].name == old[0].name && new[1].name != old[1].name, "{server}");
+        }
+    }
+
+    #[test]
+    fn topic_is_validated_in_full_and_never_printed() {
+        assert!(!format!("{:?}", endpoints()).contains("s3cret"));
+        for topic in ["bob#s3cret", "bob?s3cret", "bob/s3cret", "", "s3cret-a"] {
+            let refused = endpoints_on("http://127.0.0.1:1", ["s3cret-a", topic]);
+            let why = format!("{:#}", refused.expect_err(topic));
+            assert!(why.contains("the topic of") && !why.contains("s3cret"), "{why}");
+        }
     }
 
     #[test]
