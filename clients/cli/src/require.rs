@@ -1,10 +1,10 @@
 //! `require`: requests permission for an operation.
 
-use std::{fs, time::Duration};
+use std::{fs, mem, time::Duration};
 
 use approval_api::{display, escape::Visible, json};
 use approval_client::{
-    Error, Gate, Operation, User, ValidOperation,
+    Error, Operation, User, ValidOperation,
     answer::{self, Answer},
     proto::{Approval, Outcome, RequireApprovalResponse},
 };
@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep_until};
 use uuid::Uuid;
 
 use super::{
-    authority::CommonArgs,
+    authority::{Authority, CommonArgs},
     exit::{CommandFailure, Exit},
     output::{
         describe::{after, operation},
@@ -92,14 +92,20 @@ impl Require {
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");
-        let response = match require(&authority.gate, &mut validated, &key, self.wait).await {
+        let response = match require(&authority, &mut validated, &key, self.wait).await {
             Ok(response) => response,
             Err(error) => {
+                let state = error.state();
                 let failure = authority.request_failure(error).await;
-                return Err(match failure.exit {
+                return Err(match (failure.exit, state) {
                     // An earlier call with this key may have been permitted. Only the same key can
                     // find out.
-                    Exit::TryAgain => failure.with_advice(&repeat),
+                    (Exit::TryAgain, _) => failure.with_advice(&repeat),
+                    (Exit::StateChanged, Some(state)) => {
+                        let state = state.to_lowercase().replace("consumed", "used");
+                        let why = format!("not allowed: the request is now {}", Visible(&state));
+                        CommandFailure::new(Exit::StateChanged, why)
+                    }
                     _ => failure,
                 });
             }
@@ -120,16 +126,31 @@ impl Require {
 
 /// Requests permission, and waits up to `wait` for a decision, over as many calls as that takes.
 ///
-/// Only the first call can create a request. Otherwise one that was withdrawn, or that another job
-/// used, would return to the approvers. All calls share the key, so a lost permission is replayed.
+/// After the first response, no call can create a request. Otherwise one that was withdrawn, or
+/// that another job used, would return to the approvers. All calls share the key, so a lost
+/// permission is replayed.
 async fn require(
-    gate: &Gate,
+    authority: &Authority,
     operation: &mut ValidOperation,
     key: &str,
     wait: Duration,
 ) -> Result<RequireApprovalResponse, Error> {
-    let end = Instant::now() + wait;
-    let first = gate.require_with_key(operation, key).await?;
+    let (gate, end) = (&authority.gate, Instant::now() + wait);
+    let mut is_outage_reported = false;
+    let first = loop {
+        let started = Instant::now();
+        match gate.require_with_key(operation, key).await {
+            Err(error @ Error::Unavailable(_)) if Instant::now() < end => {
+                // The cause may be a wrong option, which the user should not have to wait for.
+                if !mem::replace(&mut is_outage_reported, true) {
+                    let failure = CommandFailure::from(error).at(&authority.server);
+                    print_stderr(&format!("retrying: {}", failure.message()));
+                }
+                sleep_until(end.min(started + MIN_CALL_INTERVAL)).await;
+            }
+            first => break first?,
+        }
+    };
     let approval = match answer::validate(operation, first.clone())? {
         Answer::Pending(approval) if !wait.is_zero() => approval,
         _ => return Ok(first),

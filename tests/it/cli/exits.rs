@@ -108,31 +108,6 @@ async fn a_script_continues_only_with_an_approval() {
 }
 
 #[tokio::test]
-async fn a_long_wait_ends_with_its_own_request() {
-    let (_database, server) = TestServer::new().await;
-    let (backend, alice) = (Person::of("backend", server.address), server.caller("alice").await);
-    let ask = ["require", "w1", "delete_workspace", "--wait", "30m"];
-    let newest = async || alice.list(Default::default()).await.expect("a list").approvals.remove(0);
-
-    let mut job = backend.types(&ask);
-    job.shows("waiting: ").await;
-    alice.approve(&newest().await.id).await;
-    let (code, screen) = job.ends().await;
-    assert_eq!(code, Some(0), "{screen}");
-
-    let mut job = backend.types(&ask);
-    job.shows("waiting: ").await;
-    let id = newest().await.id;
-    let withdrawn = backend.runs(&["approval", "withdraw", &id, "--reason", "cancelled"]).await;
-    assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
-    let (code, screen) = job.ends().await;
-    assert_eq!(code, Some(6), "it must not ask again: {screen}");
-
-    let timed_out = backend.runs(&["require", "w1", "delete_workspace", "--wait", "1s"]).await;
-    assert_eq!(timed_out.code, Some(3), "{timed_out:?}");
-}
-
-#[tokio::test]
 async fn a_token_is_required_and_is_never_an_argument_or_printed() {
     let (_database, server) = TestServer::new().await;
     let address = server.address.to_string();

@@ -37,6 +37,7 @@ mod reasons;
 mod signing_in;
 pub mod stats;
 mod status;
+mod waiting;
 mod watching;
 
 /// A CLI user, interactive or scripted.

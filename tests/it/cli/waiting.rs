@@ -1,0 +1,103 @@
+//! `require --wait`.
+
+use approval_client::proto::{ApprovalState, Outcome};
+use tonic::Status;
+
+use super::Person;
+use crate::{
+    database::Database,
+    gate::fake::{Fake, approved_response},
+    harness::{Caller, TestServer},
+    port::unused_address,
+    server::ServerBuilder,
+};
+
+const ASK: [&str; 5] = ["require", "w1", "delete_workspace", "--wait", "30m"];
+
+async fn newest_id(viewer: &Caller) -> String {
+    viewer.list(Default::default()).await.expect("a list").approvals.remove(0).id
+}
+
+#[tokio::test]
+async fn long_wait_ends_with_its_own_request() {
+    let (_database, server) = TestServer::new().await;
+    let (backend, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+
+    let mut job = backend.types(&ASK);
+    job.shows("waiting: ").await;
+    let id = newest_id(&alice).await;
+    let withdrawn = backend.runs(&["approval", "withdraw", &id, "--reason", "cancelled"]).await;
+    assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
+    let (code, screen) = job.ends().await;
+    assert!(code == Some(6) && screen.contains("is now withdrawn"), "{code:?}: {screen}");
+
+    let timed_out = backend.runs(&["require", "w1", "delete_workspace", "--wait", "1s"]).await;
+    assert_eq!(timed_out.code, Some(3), "{timed_out:?}");
+
+    let mut jobs = [backend.types(&ASK), backend.types(&ASK)];
+    for job in &mut jobs {
+        job.shows("waiting: ").await;
+    }
+    alice.approve(&newest_id(&alice).await).await;
+    let [one, other] = jobs;
+    let mut codes = [one.ends().await.0, other.ends().await.0];
+    codes.sort();
+    assert_eq!(codes, [Some(0), Some(6)], "one approval allows one job");
+
+    let mut job = backend.types(&ASK);
+    job.shows("waiting: ").await;
+    let stop = Person::of("alice", server.address).runs(&["stop", "--reason", "incident"]).await;
+    assert_eq!(stop.code, Some(0), "{stop:?}");
+    // The stop refuses the call, unless it has already cancelled the request.
+    let (code, screen) = job.ends().await;
+    assert!(matches!(code, Some(5 | 6)), "{code:?}: {screen}");
+}
+
+#[tokio::test]
+async fn long_wait_survives_outages_before_and_after_its_request() {
+    let (database, address) = (Database::new().await, unused_address());
+    let listen = address.to_string();
+    let variables = [("APPROVAL_AUTHORITY_SERVER__LISTEN", listen.as_str())];
+    let serve = || ServerBuilder::new(&database.url).variables(&variables).spawn();
+    let backend = Person::of("backend", address);
+    let mut job = backend.types(&ASK);
+    job.shows("retrying: ").await;
+    let mut crashing = serve().await;
+    job.shows("waiting: ").await;
+    crashing.child.kill().await.expect("killed");
+
+    let server = serve().await;
+    let alice = server.caller("alice").await;
+    alice.approve(&newest_id(&alice).await).await;
+    let (code, screen) = job.ends().await;
+    assert_eq!(code, Some(0), "{screen}");
+    let all = alice.list(Default::default()).await.expect("a list").approvals;
+    assert_eq!(all.iter().map(|one| one.state()).collect::<Vec<_>>(), [ApprovalState::Consumed]);
+}
+
+#[tokio::test]
+async fn long_wait_spans_calls_with_one_key_and_one_approval() {
+    let mut calls = 0;
+    let fake = Fake::new(move |asked| {
+        calls += 1;
+        let mut response = approved_response(asked);
+        let approval = response.approval.as_mut().expect("an approval");
+        let wait_seconds = asked.wait.map_or(0, |wait| wait.seconds);
+        if calls > 1 && (asked.approval_id != approval.id || !(1..=60).contains(&wait_seconds)) {
+            return Err(Status::invalid_argument("it must wait for its own approval"));
+        }
+        match calls {
+            1 | 2 => {
+                approval.set_state(ApprovalState::Pending);
+                response.set_outcome(Outcome::Pending);
+                Ok(response)
+            }
+            3 => Err(Status::internal("an outage")),
+            _ => Ok(response),
+        }
+    });
+    let fake = fake.await;
+    let ran = Person::of("backend", fake.address).runs(&ASK).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+    assert_eq!(fake.keys(), vec![fake.keys()[0].clone(); 4]);
+}
