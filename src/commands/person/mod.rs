@@ -2,16 +2,20 @@
 //! anything.
 
 use std::{
-    fs::{self, File},
-    io::Write,
+    collections::{BTreeSet, HashMap},
+    fs::{self, File, Metadata},
+    io::{self, Write},
     os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use approval_api::names::Principal;
-use approval_command::files::{named_by, path_beside, write_private};
+use approval_api::names::{OnBehalfOf, Principal};
+use approval_command::files::{named_by, path_beside};
+use approval_core::policy::Policy;
 use approval_engine::auth::tokens::{self, AUTHENTICATOR, Tokens};
+use approval_store::postgres::PrivateDatabase;
 use reqwest::Url;
 use tempfile::NamedTempFile;
 
@@ -30,6 +34,8 @@ use crate::{config::Config, notify::EndpointGroup};
 
 mod edit;
 mod policy;
+
+const NOT_RELOADED: &str = "the files were changed, but the server needs a reload";
 
 #[derive(clap::Subcommand)]
 pub(super) enum PersonCommand {
@@ -66,41 +72,45 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
     let Installation { config, policy_file, tokens_file, .. } = installation;
     let inbox = config.inbox.as_ref().filter(|inbox| inbox.has_passkeys());
     let url = &inbox.context("`person add` needs inbox.login = \"passkeys\"")?.public_url;
-    let [person, agent] = policy::standard_principals(name)?;
-    let (token, mut topics) = (tokens::new_token(), Vec::new());
+    let principals = policy::standard_principals(name)?;
+    let [person, agent] = &principals;
+    let (token, token_file) = (tokens::new_token(), installation.token_file(agent));
     let mut edits = vec![
+        Edit::secret(&token_file, &token, tokens_file)
+            .with_context(|| format!("cannot write {}", token_file.display()))?,
         Edit::new(policy_file, |text| policy::add(text, name, &named_by(policy_file)))?,
         Edit::new(tokens_file, |text| {
-            ensure!(!parse_tokens(text)?.has(&agent), "it already has a token for {agent}");
+            ensure!(!parse_tokens(text)?.has(agent), "it already has a token for {agent}");
             let entry = tokens::entry(&name.agent(), &token, &[]).map_err(anyhow::Error::msg)?;
             let text = edit::append(text, &entry);
             parse_tokens(&text).map(|_| text)
         })?,
     ];
+    let (mut topics, mut topic_by_file) = (Vec::new(), HashMap::new());
     for endpoint in &config.notify {
         let Some(file) = &endpoint.topics_file else { continue };
-        let (server, topic) = (fs::read_to_string(&endpoint.url_file)?, random_topic());
+        // Endpoints can share a file.
+        let topic = topic_by_file.entry(fs::canonicalize(file)?).or_insert_with(random_topic);
+        let (server, topic) = (fs::read_to_string(&endpoint.url_file)?, topic.clone());
         edits.push(Edit::new(file, |text| {
             // An earlier person of this name may still know their topic.
-            Ok(edit::append(&without_topics(text, name)?, &templates::topic(name, &topic)))
+            let text = installation.without_topics(text, name, &principals)?;
+            Ok(edit::append(&text, &templates::topic(name, &topic)))
         })?);
         topics.push((Url::parse(server.trim())?, topic));
     }
     let owner = open_as_owner(config).await?;
-    if owner.store.passkeys(Some(&person)).await?.iter().any(is_usable) {
+    if owner.store.passkeys(Some(person)).await?.iter().any(is_usable) {
         bail!(
             "nothing was changed: {person} still has a passkey or an invitation, which would get \
              the new role; run `passkeys remove {name}` first"
         );
     }
 
-    let token_file = installation.token_file(&agent);
-    write_private(&token_file, &token)
-        .with_context(|| format!("cannot write {}", token_file.display()))?;
     apply(edits)?;
-    let reloaded = installation.reload().await;
+    let reloaded = installation.reload().await.context(NOT_RELOADED);
     print_line!("");
-    print_invitation(&owner.store, url, &person)
+    print_invitation(&owner.store, url, person)
         .await
         .with_context(|| format!("{name} was added, but needs `passkeys invite {name}`"))?;
     print_setup(url, name, &topics, &token_file);
@@ -110,14 +120,16 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
 async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let Installation { config, policy_file, tokens_file, .. } = installation;
     let mut principals = Vec::new();
-    let mut edits = vec![Edit::new(policy_file, |text| {
-        let (text, removed) = policy::remove(text, name, &named_by(policy_file))?;
+    let all_holders: Vec<Principal> =
+        parse_tokens(&fs::read_to_string(tokens_file)?)?.holders().cloned().collect();
+    let policy_edit = Edit::new(policy_file, |text| {
+        let (text, removed) = policy::remove(text, name, &all_holders, &named_by(policy_file))?;
         principals = removed;
         Ok(text)
-    })?];
+    })?;
     let holders: Vec<&Principal> =
         principals.iter().filter(|one| one.authenticator() == AUTHENTICATOR).collect();
-    edits.push(Edit::new(tokens_file, |text| {
+    let mut edits = vec![Edit::new(tokens_file, |text| {
         let text = edit::remove_tables(text, "tokens", |token| {
             holders.iter().any(|holder| holder.subject() == edit::string(token, "subject"))
         })?;
@@ -127,10 +139,12 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
             "its tokens must be written as [[tokens]] tables"
         );
         Ok(text)
-    })?);
+    })?];
     for file in config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref()) {
-        edits.push(Edit::new(file, |text| without_topics(text, name))?);
+        edits.push(Edit::new(file, |text| installation.without_topics(text, name, &principals))?);
     }
+    // Only the policy says what belongs to the person, so a repeated command still needs it.
+    edits.push(policy_edit);
     let owner = open_as_owner(config).await?;
     let mut records = owner.store.passkeys(None).await?;
     // Keys that are already removed count, too, so that an interrupted command can be repeated.
@@ -138,24 +152,26 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
         principals.contains(&record.principal)
             && (is_usable(record) || record.register_time.is_some())
     });
-    ensure!(
-        !records.is_empty() || edits.iter().any(|edit| edit.new_file.is_some()),
-        "nobody is named {name}; see `passkeys list`"
-    );
+    if records.is_empty() && edits.iter().all(|edit| edit.new_file.is_none()) {
+        // An earlier command may have ended before its reload.
+        let unknown = format!("nobody is named {name}");
+        installation.reload().await.with_context(|| format!("{unknown}, and the reload failed"))?;
+        bail!("{unknown}; see `passkeys list`");
+    }
 
     if !records.is_empty() {
-        let (policy, _) = files::check(config)?;
-        remove_records(&owner.store, &records, Some(&*policy)).await?;
+        remove_records(&owner.store, &records, Some(&*installation.policy)).await?;
     }
     apply(edits)?;
     let [_, agent] = policy::standard_principals(name)?;
     // The token is void, whether or not its file is still there.
     drop(fs::remove_file(installation.token_file(&agent)));
-    installation.reload().await?;
+    installation.reload().await.context(NOT_RELOADED)?;
     print_line!("Removed {name}.");
-    let is_external = |one: &&Principal| config.auth.jwt.contains_key(one.authenticator());
-    for principal in principals.iter().filter(is_external) {
-        print_line!("{principal} keeps the roles of its groups: disable it at its issuer.");
+    let groups = installation.policy.bindings().iter().flat_map(|binding| &binding.groups);
+    let issuers: BTreeSet<&str> = groups.map(Principal::authenticator).collect();
+    for issuer in issuers.into_iter().filter(|issuer| *issuer != AUTHENTICATOR) {
+        print_line!("Groups of {issuer} have roles, so disable any account of {name} there.");
     }
     Ok(())
 }
@@ -166,20 +182,12 @@ fn parse_tokens(text: &str) -> Result<Tokens> {
     })
 }
 
-fn without_topics(text: &str, name: &Approver) -> Result<String> {
-    let document = edit::parse(text)?;
-    ensure!(
-        document.get("topics").is_none_or(toml_edit::Item::is_array_of_tables),
-        "its topics must be written as [[topics]] tables"
-    );
-    let name = name.to_string();
-    edit::remove_tables(text, "topics", |topic| edit::string(topic, "person") == name)
-}
-
 /// A configuration whose files are valid.
 struct Installation {
     config: Config,
     config_file: PathBuf,
+    /// The policy before the change.
+    policy: Arc<Policy>,
     policy_file: PathBuf,
     tokens_file: PathBuf,
     /// Keeps two commands from overwriting each other's changes.
@@ -194,23 +202,47 @@ impl Installation {
         let policy_file = config.policy.file.clone().context("`person` needs policy.file")?;
         let tokens = config.auth.tokens.as_ref().context("`person` needs auth.tokens.file")?;
         let tokens_file = tokens.file.clone();
-        files::check(&config)?;
+        let (policy, _) = files::check(&config)?;
         EndpointGroup::check_topics(&config.notify)?;
-        Ok(Self { config, config_file, policy_file, tokens_file, _lock: lock })
+        Ok(Self { config, config_file, policy, policy_file, tokens_file, _lock: lock })
     }
 
     fn token_file(&self, agent: &Principal) -> PathBuf {
         path_beside(&self.config_file, &templates::token_file(agent.subject()))
     }
 
+    /// A topics file without the entries that name the person, in any spelling.
+    fn without_topics(&self, text: &str, name: &Approver, own: &[Principal]) -> Result<String> {
+        ensure!(
+            edit::parse(text)?.get("topics").is_none_or(toml_edit::Item::is_array_of_tables),
+            "its topics must be written as [[topics]] tables"
+        );
+        let (name, people) = (name.to_string(), self.policy.people());
+        let is_own = |person: OnBehalfOf| {
+            person.as_str() == name
+                || own.iter().any(|one| people.is_name_of(&person, &policy::actor(one)))
+        };
+        edit::remove_tables(text, "topics", |topic| {
+            OnBehalfOf::parse(edit::string(topic, "person")).is_ok_and(is_own)
+        })
+    }
+
+    /// Succeeds without a reload only if nothing suggests that a server is running here.
     async fn reload(&self) -> Result<()> {
+        let data_dir = self.config.database.data_dir.as_deref();
         match reload::run(ReloadArgs { config: Some(self.config_file.clone()) }).await {
-            Err(error) if error.downcast_ref().is_some_and(reqwest::Error::is_connect) => {
+            Err(error)
+                if error.downcast_ref().is_some_and(reqwest::Error::is_connect)
+                    && !data_dir.is_some_and(PrivateDatabase::is_served) =>
+            {
                 print_line!("No server is running here. The change applies when one starts.");
-                Ok(())
             }
-            reloaded => reloaded.context("the files were changed, but the server needs a reload"),
+            reloaded => reloaded?,
         }
+        if data_dir.is_none() {
+            print_line!("Any other server of this database needs the same files, and a reload.");
+        }
+        Ok(())
     }
 }
 
@@ -235,15 +267,27 @@ impl Edit {
             if new == old {
                 return Ok(Self { path, new_file: None });
             }
-            let mut file = NamedTempFile::new_in(path.parent().unwrap_or(&path))?;
-            fchown(file.as_file(), Some(metadata.uid()), Some(metadata.gid()))?;
+            let file = private_file_beside(&path, &new, &metadata)?;
             file.as_file().set_permissions(metadata.permissions())?;
-            file.write_all(new.as_bytes())?;
-            file.as_file().sync_all()?;
             Ok(Self { path, new_file: Some(file) })
         };
         prepare().with_context(|| format!("nothing was changed: {}", path.display()))
     }
+
+    /// A new private file with the owner of `like`, who must be able to back it up after a `sudo`.
+    fn secret(path: &Path, secret: &str, like: &Path) -> io::Result<Self> {
+        let path = std::path::absolute(path)?;
+        let file = private_file_beside(&path, &format!("{secret}\n"), &fs::metadata(like)?)?;
+        Ok(Self { path, new_file: Some(file) })
+    }
+}
+
+fn private_file_beside(path: &Path, text: &str, owner: &Metadata) -> io::Result<NamedTempFile> {
+    let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    fchown(file.as_file(), Some(owner.uid()), Some(owner.gid()))?;
+    file.write_all(text.as_bytes())?;
+    file.as_file().sync_all()?;
+    Ok(file)
 }
 
 fn apply(edits: Vec<Edit>) -> Result<()> {

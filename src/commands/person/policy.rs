@@ -1,11 +1,11 @@
 //! Adds a person to the text of a policy, or removes one.
 
-use std::io;
+use std::{collections::BTreeSet, io};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::names::Principal;
 use approval_core::{
-    approval::people::Person,
+    approval::people::{Actor, Person},
     policy::{Policy, Role, file},
 };
 use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
@@ -32,13 +32,31 @@ fn bound(policy: &Policy) -> impl Iterator<Item = &Principal> {
     policy.bindings().iter().flat_map(|binding| &binding.principals)
 }
 
+pub(super) fn actor(principal: &Principal) -> Actor {
+    Actor { principal: principal.clone(), alias: None }
+}
+
 /// The policy in which the person approves as the other people with passkeys do.
 pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<String> {
     let (old, principals) = (parse(text, read)?, standard_principals(name)?);
     let listed = old.people().listed.iter().flat_map(|person| &person.principals);
     let mut known = bound(&old).chain(listed).chain(&old.people().distrusted);
     if let Some(principal) = known.find(|principal| principals.contains(principal)) {
-        bail!("it already names {principal}; for another passkey, run `passkeys invite {name}`");
+        bail!(
+            "it already names {principal}; for another passkey, run `passkeys invite {name}`, and \
+             to start over, `person remove {name}`"
+        );
+    }
+    // Two entries are two people, so one person could count twice and approve their own requests.
+    let is_namesake =
+        |one: &Principal| old.people().are_same_person(&actor(one), &actor(&principals[0]));
+    let mut people = old.people().listed.iter();
+    if let Some(person) = people.find(|person| person.principals.iter().any(is_namesake)) {
+        bail!(
+            "{name} may be {}, who is in [[people]]; add {} to that entry, or choose another name",
+            person.name.as_str(),
+            principals[0]
+        );
     }
     let prefix = format!("{PASSKEYS}:");
     let text = edit::add_principal(text, principals[0].as_str(), |binding| {
@@ -54,10 +72,12 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
     Ok(text)
 }
 
-/// The policy without the person, and all principals of the person and their agent.
+/// The policy without the person, and all principals of the person and their agent. `holders` are
+/// the principals with a token, whose groups can have roles.
 pub(super) fn remove(
     text: &str,
     name: &Approver,
+    holders: &[Principal],
     read: ReadFile<'_>,
 ) -> Result<(String, Vec<Principal>)> {
     let (old, mut principals) = (parse(text, read)?, Vec::from(standard_principals(name)?));
@@ -71,10 +91,12 @@ pub(super) fn remove(
         }
     }
     let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
-    let is_unclear =
-        |one: &&Principal| one.subject() == name && !principals.contains(one) && !is_listed(one);
-    if let Some(namesake) = bound(&old).find(is_unclear) {
-        bail!("{namesake} has a role, and may be {name}; list it under its owner in [[people]]");
+    let is_unclear = |one: &&Principal| {
+        let is_namesake = |own: &Principal| old.people().are_same_person(&actor(one), &actor(own));
+        !principals.contains(one) && !is_listed(one) && principals.iter().any(is_namesake)
+    };
+    if let Some(namesake) = bound(&old).chain(holders).find(is_unclear) {
+        bail!("{namesake} may be {name}; list it under its owner in [[people]]");
     }
 
     let names: Vec<&str> = principals.iter().map(Principal::as_str).collect();
@@ -85,7 +107,12 @@ pub(super) fn remove(
     })?;
     let mut text = edit::remove_principals(&text, &names)?;
     // Removing a passkey voids its approvals. Those of other principals need the policy.
-    for principal in own.iter().flat_map(|person| &person.principals) {
+    let approvers = old.bindings().iter().filter(|binding| binding.role == Role::Approver);
+    let approvers = approvers.flat_map(|binding| &binding.principals);
+    let may_have_approved: BTreeSet<&Principal> = (own.iter().flat_map(|own| &own.principals))
+        .chain(approvers.filter(|one| principals.contains(one)))
+        .collect();
+    for principal in may_have_approved {
         if principal.authenticator() != PASSKEYS && !old.people().distrusted.contains(principal) {
             text = edit::distrust(&text, principal.as_str())?;
         }
@@ -121,7 +148,8 @@ mod tests {
     }
 
     fn without(text: &str, person: &str) -> Result<String> {
-        remove(text, &name(person), &no_files).map(|(text, _)| text)
+        let holders = [Principal::parse("tokens:dave").expect("a principal")];
+        remove(text, &name(person), &holders, &no_files).map(|(text, _)| text)
     }
 
     #[test]
@@ -153,6 +181,15 @@ mod tests {
     }
 
     #[test]
+    fn agent_that_could_approve_is_distrusted() {
+        let approvers = "\"passkeys:alice\", \"passkeys:bob\"";
+        let text = team(&["alice", "bob"])
+            .replace(approvers, &format!("{approvers}, \"tokens:bob-agent\""));
+        let policy = parse(&without(&text, "bob").expect("removed"), &no_files).expect("valid");
+        assert_eq!(policy.people().distrusted.len(), 1);
+    }
+
+    #[test]
     fn unclear_policy_is_refused() {
         let text = team(&["alice", "bob"]);
         let with_approver = |principal: &str| {
@@ -163,7 +200,13 @@ mod tests {
         };
         let inline = "bindings = [{ role = \"approver\", workspaces = [\"*\"], actions = [\"*\"], \
             principals = [\"passkeys:alice\", \"passkeys:bob\"] }]\n";
+        let listed = format!(
+            "{text}[[people]]\nname = \"C. Smith\"\nprincipals = [\"corp:carol@a.example\"]\n"
+        );
         for (refused, why) in [
+            (add(&listed, &name("carol"), &no_files), "may be C. Smith"),
+            (without(&with_approver("corp:Bob@a.example"), "bob"), "may be bob"),
+            (without(&team(&["alice", "dave"]), "dave"), "tokens:dave may be dave"),
             (add(&text, &name("bob"), &no_files), "already names"),
             (add(&with_approver("passkeys:bob"), &name("carol"), &no_files), "exactly one"),
             (add(inline, &name("carol"), &no_files), "exactly one"),

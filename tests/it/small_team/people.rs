@@ -1,16 +1,29 @@
 //! `person add`, `person remove`, `connect`, and each person's ntfy topic.
 
-use std::{fs, net::SocketAddr, path::Path};
+use std::{
+    fs,
+    net::SocketAddr,
+    os::unix::fs::{MetadataExt, chown},
+    path::Path,
+    process::Stdio,
+};
 
 use approval_client::proto::{ApprovalState, RequireApprovalRequest};
-use serde_json::Value;
-use tokio::process::Command;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::{Value, json};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+};
 use tonic::Code;
 
-use super::{Installation, URL, mode, private_home};
+use super::{Installation, URL, mode, private_database::terminate, private_home};
 use crate::{
     cli::{CommandOutput, Terminal, bare, run},
-    harness::request,
+    harness::{request, request_with},
     notify::receiver::Receiver,
     poll,
     port::unused_address,
@@ -55,7 +68,11 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let person = |change| run(with_admin(&installation, admin, &["person", change, "carol"]));
     let (_server, address) = start(with_admin(&installation, admin, &["serve"])).await;
 
+    // As after `sudo`. Only root can do this.
+    drop(chown(installation.dir.join("tokens.toml"), Some(1), None));
     let printed = succeeded(person("add").await);
+    let owner = |file: &str| fs::metadata(installation.dir.join(file)).expect(file).uid();
+    assert_eq!(owner("carol-agent.token"), owner("tokens.toml"));
     let [alice, bob, carol] = ["alice", "bob", "carol"].map(|name| topic_of(&installation, name));
     let connect = format!("approvalctl connect {URL} --workspace carol --user carol");
     for expected in [&connect, &format!("{URL}/invite/"), &carol] {
@@ -100,6 +117,61 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let refused = agent.ask(request_for("carol", "own")).await;
     assert_eq!(refused.expect_err("no token").code(), Code::Unauthenticated);
     assert!(person("remove").await.err.contains("nobody is named carol"));
+}
+
+#[tokio::test]
+async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
+    let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
+    let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"passkeys:Bob\"");
+    fs::write(installation.dir.join("ntfy-topics.toml"), topics).expect("written");
+    let admin = unused_address();
+    let (_server, address) = start(with_admin(&installation, admin, &["serve"])).await;
+    let agent = installation.caller(address, "bob-agent").await;
+    let remove = |admin| run(with_admin(&installation, admin, &["person", "remove", "bob"]));
+
+    let unreached = remove(unused_address()).await;
+    assert!(unreached.code == Some(1) && unreached.err.contains("needs a reload"), "{unreached:?}");
+    assert!(unreached.out.ends_with("policy.toml.\n"), "a repeat needs it longest: {unreached:?}");
+    assert!(!installation.read("ntfy-topics.toml").contains("Bob"));
+    agent.ask(request("bob", "deploy")).await.expect("the server still has the old files");
+
+    assert!(remove(admin).await.err.contains("nobody is named bob"));
+    let refused = agent.ask(request("bob", "deploy")).await;
+    assert_eq!(refused.expect_err("no token").code(), Code::Unauthenticated);
+}
+
+#[tokio::test]
+async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
+    let mut ntfy = Receiver::new().await;
+    let old = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
+    let topics = ["alice", "bob"].map(|name| topic_of(&old, name));
+    let (server, _) = old.serve().await;
+    let database = old.connect_as_owner().await;
+    let cursors = "SELECT count(DISTINCT endpoint) FROM approval_authority.endpoint_cursors";
+    while database.query_one(cursors, &[]).await.expect("a count").get::<_, i64>(0) < 2 {
+        poll::pause().await;
+    }
+    let archive = old.dir.join("../backup.tar.gz").display().to_string();
+    succeeded(old.run(&["backup", &archive]).await);
+    terminate(server).await;
+
+    let new = Installation::empty();
+    succeeded(new.run(&["restore", &archive]).await);
+    assert_eq!(mode(&new.dir.join("ntfy-topics.toml")), 0o600);
+    let printed = succeeded(new.run(&["notify", "test", "phone"]).await);
+    for topic in &topics {
+        assert_eq!(ntfy.next().await.json()["topic"], *topic);
+        assert!(!printed.contains(topic), "{printed}");
+    }
+    let (_server, address) = new.serve().await;
+    let mut own = request_with("bob", "use_tool", json!({ "tool": "Write" }));
+    own.on_behalf_of = "bob".to_owned();
+    new.caller(address, "bob-agent").await.ask(own).await.expect("held");
+    assert_eq!(ntfy.next().await.json()["topic"], topics[1]);
+
+    fs::write(new.dir.join("ntfy-topics.toml"), "\n").expect("written");
+    let empty = new.run(&["notify", "test", "phone"]).await;
+    assert!(empty.code == Some(1) && empty.err.contains("notifies nobody"), "{empty:?}");
 }
 
 #[tokio::test]
@@ -154,4 +226,25 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     let stored = state.join(format!("agent-127.0.0.1_{}.token", address.port()));
     assert_eq!((fs::read_to_string(&stored).expect("stored"), mode(&stored)), (token, 0o600));
     assert!(!stored.with_extension("unchecked").exists());
+}
+
+#[tokio::test]
+async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
+    let (installation, home) = (Installation::new(&[]).await, private_home());
+    let (_server, address) = installation.serve().await;
+    let mut command = bare(&["connect", &format!("http://{address}"), "--yes", "--wait=1h"]);
+    command.args(["--workspace=alice", "--user=bob"]).env_clear().env("HOME", home.path());
+    let token = fs::File::open(installation.dir.join("alice-agent.token")).expect("a token");
+    command.stdin(token).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().expect("the program");
+    let mut lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+    while !lines.next_line().await.expect("output").expect("a test").starts_with("Sent a test") {}
+    let pid = Pid::from_raw(child.id().expect("running").cast_signed());
+    kill(pid, Signal::SIGINT).expect("signalled");
+    let warnings = child.wait_with_output().await.expect("exited").stderr;
+    let warnings = String::from_utf8_lossy(&warnings);
+    assert!(warnings.contains("tokens:alice-agent, but --user is bob"), "{warnings}");
+    let viewer = installation.caller(address, "viewer").await;
+    let tests = viewer.list(Default::default()).await.expect("a list").approvals;
+    assert_eq!(tests[0].state(), ApprovalState::Withdrawn);
 }

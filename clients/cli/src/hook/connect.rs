@@ -15,6 +15,7 @@ use approval_client::{
     proto::{ApprovalState, WithdrawApprovalRequest},
 };
 use approval_command::files::write_private;
+use approval_runtime::process::stop_signal;
 use clap::{Args, Parser, ValueEnum, builder::NonEmptyStringValueParser};
 use serde_json::json;
 use tokio::time::Instant;
@@ -32,7 +33,7 @@ use crate::{
     authority::Authority,
     environment::state_dir,
     exit::{CommandFailure, Exit},
-    output::plain,
+    output::{plain, print_stderr},
     runtime::on_this_thread,
 };
 
@@ -107,6 +108,7 @@ impl Connect {
         let stored = on_this_thread(async {
             let (gate, authority) = self.open(&candidate).await?;
             install::check(&gate, &authority).await?;
+            self.warn_of_another_owner(&authority.status().await?.principal);
             fs::rename(&candidate, &file).map_err(CommandFailure::from)
         });
         if let Err(failure) = stored {
@@ -114,6 +116,20 @@ impl Connect {
             return Err(failure.about("the token was not stored"));
         }
         Ok(file)
+    }
+
+    /// The server believes `--user`, and `person add` names each token after its person. It is only
+    /// a warning, because a team can also share a token such as `prod-agent`.
+    fn warn_of_another_owner(&self, principal: &str) {
+        let owner = principal.strip_prefix("tokens:").and_then(|name| name.strip_suffix("-agent"));
+        if owner.is_some_and(|owner| owner != self.user) {
+            print_stderr(&format!(
+                "Warning: the token is {}, but --user is {}. With a wrong name, your requests \
+                 notify the wrong people, and you could approve them as somebody else's.",
+                Visible(principal),
+                Visible(&self.user)
+            ));
+        }
     }
 
     /// `hook` with some words and this laptop's options, so that the defaults are the hook's own.
@@ -137,12 +153,13 @@ impl Connect {
     }
 }
 
-/// Leaves no request open: it would escalate to the whole team.
+/// Leaves no request open, even after Ctrl-C: it would escalate to the whole team.
 async fn send_test_request(
     gate: &GateArgs,
     authority: &Authority,
     wait: Duration,
 ) -> Result<(), CommandFailure> {
+    let interrupted = stop_signal().map_err(io::Error::other)?;
     let key = Uuid::new_v4().to_string();
     // The directory makes each test a new operation, so that an earlier denial does not answer it.
     let context =
@@ -158,7 +175,10 @@ async fn send_test_request(
     };
     if obstacle.is_empty() {
         plain(&format!("Sent a test request. Approve it on your phone: {}\n", Visible(&url)))?;
-        is_decided_by(Instant::now() + wait, authority, &approval.id).await;
+        tokio::select! {
+            _ = is_decided_by(Instant::now() + wait, authority, &approval.id) => {}
+            () = interrupted => {}
+        }
     }
     let state = authority.get(&approval.id).await?.state();
     if matches!(state, ApprovalState::Pending | ApprovalState::Approved) {

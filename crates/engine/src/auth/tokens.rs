@@ -95,7 +95,12 @@ impl Tokens {
 
     /// Whether a principal has a token.
     pub fn has(&self, principal: &Principal) -> bool {
-        self.by_hash.values().any(|identity| identity.principal == *principal)
+        self.holders().any(|holder| holder == principal)
+    }
+
+    /// The principal of each token, including expired ones.
+    pub fn holders(&self) -> impl Iterator<Item = &Principal> {
+        self.by_hash.values().map(|identity| &identity.principal)
     }
 
     /// The holders of tokens that expire, and when.
