@@ -151,7 +151,7 @@ impl Inbox {
         let buttons = if needs_passkey { buttons.after_login() } else { buttons };
         let mut card = Card::new(&approval, buttons, &caller.policy, now);
         if card.is_pending && card.summary.recent_denials > 0 {
-            card.summary.previous_denial_reason = self.previous_denial(user, &approval).await?;
+            card.previous_denial = self.previous_denial(user, &approval).await?;
         }
         let (shown, policy) = (approval.clone(), caller.policy.clone());
         // A requester can make each diff run until its timeout, and the gate shares these threads.
@@ -198,13 +198,13 @@ impl Inbox {
         }))
     }
 
-    /// The approver's reason, if the requester's previous request for this workspace and action was
-    /// denied without a cooldown. Its parameters may differ, if the approver asked for a change.
+    /// The requester's previous request for this workspace and action, if it was denied without a
+    /// cooldown. Its parameters may differ, if the approver asked for a change.
     async fn previous_denial(
         &self,
         user: &CurrentUser,
         approval: &Approval,
-    ) -> Result<String, Error> {
+    ) -> Result<Option<approval_api::proto::Approval>, Error> {
         let operation = &approval.request.operation;
         let search = ApprovalQuery {
             workspaces: vec![operation.workspace_id.clone()],
@@ -223,7 +223,7 @@ impl Inbox {
                 && other.on_behalf_of == operation.on_behalf_of
         });
         let previous = previous.map(|one| summary(one, &user.caller.policy, user.now));
-        Ok(previous.filter(display::allows_retry).map(|one| one.close_reason).unwrap_or_default())
+        Ok(previous.filter(display::allows_retry))
     }
 
     /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request

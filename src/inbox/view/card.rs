@@ -55,6 +55,8 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) reasons: Vec<String>,
     pub(in crate::inbox) request_time: ProtoTimestamp,
     pub(in crate::inbox) denials: String,
+    /// The requester's previous request, if it was denied without a cooldown.
+    pub(in crate::inbox) previous_denial: Option<proto::Approval>,
     pub(in crate::inbox) notices: Vec<Notice>,
     pub(in crate::inbox) is_stale: bool,
     /// The id of the run that the notices show. Empty if there is none.
@@ -117,12 +119,13 @@ impl Card {
             title_has_workspace: rule
                 .and_then(|rule| rule.title.as_ref())
                 .is_none_or(|title| title.as_str().contains("{workspace}")),
-            heading: sentence(&policy.title_with(&request.operation, text::name)),
+            heading: text::with_options(&policy.title_with(&request.operation, text::name)),
             difference: sentence(""),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
+            previous_denial: None,
             notices: notices(&summary),
             is_stale: summary.stale_time().is_some(),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),

@@ -45,6 +45,18 @@ pub(in crate::inbox) fn render(line: &Line, link_hosts: &[String]) -> Html {
     })
 }
 
+/// Each line with the number for its gutter. Of the commands on one line, only the first has it.
+pub(in crate::inbox) fn numbered(lines: &[Line]) -> Vec<(Option<usize>, &Line)> {
+    let mut previous = None;
+    let mut numbered = Vec::new();
+    for line in lines {
+        let continues = line.is_command && line.number == previous;
+        numbered.push((line.number.filter(|_| !continues), line));
+        previous = line.number;
+    }
+    numbered
+}
+
 /// The class of a line in the stylesheet, and its diff mark.
 pub(in crate::inbox) fn change(line: &Line) -> (&'static str, &'static str) {
     match line.change {

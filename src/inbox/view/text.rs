@@ -15,6 +15,9 @@ pub(in crate::inbox) type Html = HtmlSafeOutput<String>;
 const ISOLATE_START: char = '\u{2068}';
 const ISOLATE_END: char = '\u{2069}';
 
+/// The maximum length of an option that stays on one line. A longer one might not fit on a phone.
+const MAX_OPTION_BYTES: usize = 16;
+
 /// A name for a [`sentence`].
 pub(in crate::inbox) fn name(name: &str) -> String {
     isolated(&quoted(name))
@@ -48,6 +51,21 @@ pub(in crate::inbox) fn sentence(text: &str) -> Html {
         is_isolated = c == ISOLATE_START || is_isolated && c != ISOLATE_END;
     }
     HtmlSafeOutput(html)
+}
+
+/// A [`sentence`] that may quote a command. Browsers would break `--force` after a hyphen.
+pub(in crate::inbox) fn with_options(text: &str) -> Html {
+    let is_in_option = |byte: &u8| byte.is_ascii_lowercase() || *byte == b'-';
+    let word = |word: &str| {
+        let length = word.bytes().take(MAX_OPTION_BYTES).take_while(is_in_option).count();
+        match word.split_at(length) {
+            (option, rest) if length > 1 && option.starts_with('-') => {
+                format!("<span class=\"option\">{option}</span>{rest}")
+            }
+            _ => word.to_owned(),
+        }
+    };
+    HtmlSafeOutput(sentence(text).0.split(' ').map(word).collect::<Vec<_>>().join(" "))
 }
 
 /// Renders a name outside a sentence.
@@ -86,6 +104,12 @@ pub(in crate::inbox) fn value(text: &str) -> Html {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn options_are_marked_and_still_escaped() {
+        let expected = "rm <span class=\"option\">--force</span>=&lt;é a-b - c";
+        assert_eq!(with_options("rm --force=<é a-b - c").0, expected);
+    }
 
     #[test]
     fn names_are_escaped_and_bidi_isolated() {

@@ -35,7 +35,9 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{}", id(&held))).await;
-    check(&page, &warnings, &[]);
+    let first = warnings[0].replace("-auto-approve", "<span class=\"option\">-auto-approve</span>");
+    check(&page, &[first.as_str(), warnings[1]], &[]);
+    assert_eq!(page.matches("data-line").count(), 1, "four commands share one line: {page}");
     check(&page, &["<span class=\"word\">-auto-approve;</span>"], &[]);
     assert_eq!(page.matches("highlighted\"><span class=\"gutter\"").count(), 2, "{page}");
 
@@ -57,4 +59,17 @@ async fn insights_offer_a_case_for_a_frequent_command_until_it_is_denied() {
 
     bob.deny(&id(&site.ask(run("rm -r out/a")).await)).await;
     check(&alice.read("/insights").await, &["3 requests, 2 approved"], &[case]);
+}
+
+/// All commands are one action, so the previous request can be another command.
+#[tokio::test]
+async fn earlier_denial_names_its_command_if_that_was_another_one() {
+    let site = Site::with_policy(POLICY).await;
+    let denied = site.ask(run("dropdb shop")).await.approval.expect("held");
+    let deny = ["deny", &denied.id, "--request-hash", &denied.request_hash];
+    let deny = [&deny[..], &["--allow-retry", "--reason", "back it up"]].concat();
+    assert_eq!(Person::of("bob", site.process.address).runs(&deny).await.code, Some(0));
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = format!("/approvals/{}", id(&site.ask(run("dropdb test")).await));
+    check(&alice.read(&page).await, &["previous request (<bdi>dropdb shop", "back it up"], &[]);
 }

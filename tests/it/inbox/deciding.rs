@@ -156,7 +156,7 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
         pages.push((format!("/approvals/{}", approval.id), approval));
     }
     check(&alice.read("/").await, &["3 requests from"], &["You approved"]);
-    let sam = Reader::new(&site, "sam", &[]).await;
+    let sam = Reader::without_role(&site, "sam", &pages[0].0).await;
     check(&sam.read(&pages[0].0).await, &["pending, "], &["of 2 approvals"]);
 
     for (_, approval) in &pages {

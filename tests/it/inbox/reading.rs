@@ -44,14 +44,25 @@ impl<'a> Reader<'a> {
         Self { site, client: client(), session }
     }
 
+    /// Logs in without a role, which only works on the way to an approval's page.
+    pub async fn without_role(site: &'a Site, name: &str, page: &str) -> Self {
+        let login = format!("/login?next={page}");
+        let session = cookie(&Self::logs_in_at(site, &login, name, &json!({ "groups": [] })).await);
+        Self { site, client: client(), session }
+    }
+
     /// Logs in with these claims. The response of the page to which the provider leads back.
     async fn logs_in(site: &Site, name: &str, claims: &Value) -> Response {
+        Self::logs_in_at(site, "/login", name, claims).await
+    }
+
+    async fn logs_in_at(site: &Site, login: &str, name: &str, claims: &Value) -> Response {
         *site.provider.forged.lock().expect("no panic") = claims.clone();
         let client = client();
         let see = async |url: &str, cookie: &str| {
             client.get(url).header(header::COOKIE, cookie).send().await.expect("an answer")
         };
-        let started = see(&site.url("/login"), "").await;
+        let started = see(&site.url(login), "").await;
         let provider = format!("{}&name={name}", text(&started, &header::LOCATION));
         let back = see(&provider, "").await;
         see(text(&back, &header::LOCATION), &cookie(&started)).await

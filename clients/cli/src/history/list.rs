@@ -22,7 +22,7 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
 use crate::{
-    authority::{Authority, CALL_TIMEOUT, CommonArgs, ConnectionArgs},
+    authority::{CALL_TIMEOUT, CommonArgs, ConnectionArgs},
     exit::{CommandFailure, Exit},
     history::export,
     output::{

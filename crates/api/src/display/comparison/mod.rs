@@ -81,7 +81,7 @@ impl Comparison {
         // The lines of another operation would seem to be removed by this one. But a `diff` can
         // fold lines on the requester's word, so it is always compared.
         if run.is_none() && rule.diff.is_empty() && approval.title != earlier.title {
-            return skipped(&format!("It has another title: {}", Sentence(&earlier.title)));
+            return skipped(&format!("That one was different: {}", Sentence(&earlier.title)));
         }
         let changes = changes([earlier_context, context], rule);
         let warning = unconfirmed_claim([earlier_context, context], rule).filter(|_| is_pending);

@@ -60,7 +60,7 @@ fn missing_comparison_says_why() {
     };
     let (plain, with_diff) = (ActionPolicy::default(), rule(&[]));
     for (now, earlier, rule, why) in [
-        (&now, Some(&earlier), &plain, "It has another title: Run ls"),
+        (&now, Some(&earlier), &plain, "That one was different: Run ls"),
         (&now, Some(&erased), &plain, "Its parameters were erased"),
         (&now, None, &with_diff, "None was found"),
         (&after_run(""), None, &plain, "A budget allowed it"),
