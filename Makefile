@@ -46,7 +46,7 @@ update-api-image: ## record the proto files in the image that check-api compares
 	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb
 
 fixtures: binary ## record this version's database and files in tests/fixtures, which later versions must read
-	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin PATH="$(debug):$$PATH" tests/fixtures/generate
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin PATH="$(abspath $(debug)):$$PATH" tests/fixtures/generate
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	TEST_TIMEOUT=3600 scripts/test all --ignored large_agents
