@@ -130,8 +130,9 @@ async fn earlier_decisions_still_apply() {
         }
 
         let next = json!({"service": "api", "version": 43});
-        let output = upgraded.require("series", "deploy", &next).await;
-        let last_run = &parse(&output.out)["approval"]["series"]["lastRun"];
+        assert_eq!(upgraded.require("series", "deploy", &next).await.code, HELD);
+        let output = bob.runs(&["history", "list", "--limit", "1", "--output", "json"]).await;
+        let last_run = &parse(&output.out)["approvals"][0]["series"]["lastRun"];
         assert!(last_run.is_object(), "{output:?}");
         assert_extends(last_run, &approval("series")["series"]["lastRun"], "the last run");
 
@@ -220,6 +221,7 @@ async fn backup_is_restored() {
         assert_success(&run_in(&restored, &["restore", "backup.tar.gz"]).await);
         let approvals = "SELECT count(*) FROM approval_authority.approvals";
         assert_eq!(new.count(approvals).await, old.count(approvals).await);
-        assert_success(&run_in(&restored, &["audit", "--namespace", "default"]).await);
+        let open = format!("{approvals} WHERE state IN ('PENDING', 'APPROVED')");
+        assert_eq!(new.count(&open).await, 0, "a restore cancels open approvals");
     }
 }
