@@ -24,6 +24,11 @@ impl Recipient {
         if event.kind == EventKind::Escalated && event.time > event.approval.request.create_time {
             return true;
         }
+        // An agent can name anybody as its owner, but its token confines it to its person's
+        // workspace. It must not be able to ask a colleague without that person noticing.
+        if path.iter().any(|workspace| workspace.as_str() == self.person.as_str()) {
+            return true;
+        }
         let Some(owner) = policy.self_approver(&event.approval, path) else { return true };
         let is_owner = |person: &OnBehalfOf| policy.people().is_name_of(person, &owner);
         is_owner(&self.person) || !self.team.iter().any(is_owner)

@@ -6,7 +6,7 @@ use tokio::process::Command;
 
 use super::read;
 use crate::{
-    cli::{Terminal, dev::Dev},
+    cli::{Person, Terminal, dev::Dev},
     database::Database,
     program,
     server::{ServerBuilder, policy_text},
@@ -139,12 +139,12 @@ async fn pipeline_applies_only_an_approved_plan() {
         let mut job = Terminal::start(bash);
         job.shows("waiting: ").await;
         let request = alice.list(Default::default()).await.expect("a list").approvals.remove(0);
-        let decided = match is_approved {
+        let shown = Person::of("alice", server.address).runs(&["show", &request.id]).await.out;
+        assert!(request.on_behalf_of == "sam" && shown.contains("1 to add"), "{shown}");
+        match is_approved {
             true => alice.approve(&request.id).await,
             false => alice.deny(&request.id).await,
         };
-        let shown = format!("{:?}", decided.context);
-        assert!(decided.on_behalf_of == "sam" && shown.contains("1 to add"), "{decided:?}");
         let (code, screen) = job.ends().await;
         assert_eq!(
             (code, screen.contains("applied plan")),

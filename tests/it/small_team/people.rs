@@ -60,6 +60,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let mut ntfy = Receiver::new().await;
     let installation = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
     let actions = "[actions.own]\nself_approval = true\n\n\
+        [actions.covert]\nself_approval = true\nseverity = \"high\"\n\n\
         [actions.shared]\nseverity = \"high\"\n\n\
         [actions.slow]\nself_approval = true\nseverity = \"high\"\nescalate_after = [\"1s\"]\n";
     let policy = format!("{}\n{actions}", installation.read("policy.toml"));
@@ -107,6 +108,14 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     // Carol cannot approve this one, so Bob hears of it at once.
     agent.ask(request_for("carol", "shared")).await.expect("held");
     while !topics_of("Shared").contains(&bob) {
+        poll::pause().await;
+    }
+
+    // Her agent cannot keep her phone silent by naming another owner.
+    let covert =
+        RequireApprovalRequest { on_behalf_of: "bob".to_owned(), ..request("carol", "covert") };
+    agent.ask(covert).await.expect("held");
+    while !topics_of("Covert").contains(&carol) {
         poll::pause().await;
     }
 

@@ -93,6 +93,27 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     assert!(code == 0 && text.contains("signed with a passkey: 2"), "{text}");
 }
 
+#[tokio::test]
+async fn removed_person_loses_sessions_and_approvals_even_if_the_reload_fails() {
+    let site = Site::new().await;
+    let ((_, maria), (_, noor)) = (site.session_of("maria").await, site.session_of("noor").await);
+    let unused = site.request("w1", "delete_workspace").await;
+    let pending = site.request("w2", "org_token_mint").await;
+    for id in [&unused, &pending] {
+        site.decide(&maria, id, "approve").await;
+    }
+    site.invite("maria").await;
+    // The command cannot find this server's admin port.
+    let removed = site.run_as(&site.database.owner_url, &["person", "remove", "maria"]).await;
+    assert!(String::from_utf8_lossy(&removed.stderr).contains("needs a reload"), "{removed:?}");
+
+    assert!(!site.run(&["passkeys", "list"]).await.contains("maria"));
+    assert_eq!(site.state(&unused).await, ApprovalState::Revoked);
+    site.decide(&noor, &pending, "approve").await;
+    site.post("/decide", &maria, &site.decision(&pending, "approve").await).await;
+    assert_eq!(site.state(&pending).await, ApprovalState::Pending);
+}
+
 /// The key is removed without the command's sweep, as if that had been interrupted.
 #[tokio::test]
 async fn removed_key_is_checked_under_the_logs_lock() {
