@@ -38,22 +38,3 @@ fn internal_errors_are_not_revealed_to_senders() {
     let answer = Rejection::from(Error::internal("password=hunter2 at 10.0.0.7"));
     assert!(!answer.reason.contains("hunter2"), "{answer:?}");
 }
-
-#[test]
-fn pending_request_says_how_many_approvals_it_has() {
-    let approval = proto::Approval {
-        state: proto::ApprovalState::Pending.into(),
-        approvals_required: 2,
-        verdicts: vec![Default::default()],
-        ..Default::default()
-    };
-    let answer = RequireApprovalResponse {
-        outcome: Outcome::Pending.into(),
-        approval: Some(approval),
-        ..Default::default()
-    };
-    let Err(rejection) = of(&answer, Hints::default()) else { panic!("it is held") };
-    for message in [rejection.http_message(), rejection.message()] {
-        assert!(message.contains(". It has 1 of 2 approvals."), "{message}");
-    }
-}

@@ -165,7 +165,8 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
     }
     check(&alice.read("/").await, &["3 requests from", "You approved 3 of these."], &[]);
     check(&sam.read(&pages[0].0).await, &["pending, ", ", 1 of 2 approvals"], &["alice"]);
-    let mut terminal = Person::of("bob", site.process.address).types(&["pending"]);
+    let bob = Person::of("bob", site.process.address);
+    let mut terminal = bob.types(&["pending"]);
     terminal.shows("differs by role: admin").await;
     check(&terminal.ends().await.1, &["3 requests from"], &["you approved"]);
 }

@@ -318,3 +318,17 @@ async fn approver_stops_and_resumes_everything() {
     phone.run("await page.getByText('Stopped: ').waitFor({ state: 'detached' })").await;
     site.backend.ask(request("w1", "unlisted")).await.expect("it goes on");
 }
+
+#[tokio::test]
+async fn long_title_of_a_row_starts_on_the_line_of_its_first_words() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::new().await;
+    site.request("a-workspace-whose-name-needs-more-than-one-line-on-a-phone", "delete_workspace")
+        .await;
+    site.log_in(&mut phone, "alice", "/").await;
+    let lines = "return await page.locator('.requests .line a').evaluate((link) => {
+        const [words, name] = [link, link.querySelector('bdi')].map((part) => part.getClientRects());
+        return [name.length > 1, name[0].top === words[0].top];
+    })";
+    assert_eq!(phone.run(lines).await, json!([true, true]));
+}

@@ -27,6 +27,11 @@ action = "delete_workspace"
 wait = "100ms"
 
 [[routes]]
+request = "POST /tokens/{workspace_id}"
+action = "org_token_mint"
+wait = "100ms"
+
+[[routes]]
 request = "POST /rpc"
 action = "delete_workspace"
 workspace_id = "rpc"
@@ -205,4 +210,15 @@ async fn tool_call_does_not_wait_on_a_route_that_does() {
         }
         () = until_waiting(admin, 1) => panic!("it waits"),
     }
+}
+
+#[tokio::test]
+async fn held_request_says_how_many_approvals_it_has() {
+    let (scene, _) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let first = proxy.send("POST /tokens/w1", &[], "").await;
+    assert!(!first.body.contains("of 2 approvals"), "{first:?}");
+    scene.alice.approve(&first.id()).await;
+    let second = proxy.send("POST /tokens/w1", &[], "").await;
+    assert!(second.body.contains("an approval. It has 1 of 2 approvals. Repeat"), "{second:?}");
 }
