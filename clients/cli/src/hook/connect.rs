@@ -12,11 +12,13 @@ use std::{
 use approval_api::escape::Visible;
 use approval_client::{
     answer::{self, Answer},
+    is_loopback,
     proto::{ApprovalState, WithdrawApprovalRequest},
 };
 use approval_command::files::write_private;
 use approval_runtime::process::stop_signal;
 use clap::{Args, Parser, ValueEnum, builder::NonEmptyStringValueParser};
+use http::{Uri, uri::Scheme};
 use serde_json::json;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -50,6 +52,7 @@ Examples:
     --workspace alice --user alice")]
 pub(crate) struct Connect {
     /// The authority's URL.
+    #[arg(value_parser = safe_url)]
     url: String,
     /// The workspace in which your agents work.
     #[arg(long)]
@@ -203,6 +206,15 @@ async fn send_test_request(
     })?)
 }
 
+/// Other commands can send a token in clear text, for networks that encrypt it. A laptop's don't.
+fn safe_url(url: &str) -> Result<String, &'static str> {
+    let uri: Uri = url.parse().map_err(|_| "it is not a URL")?;
+    if uri.scheme() == Some(&Scheme::HTTP) && !uri.host().is_some_and(is_loopback) {
+        return Err("use https, so that nobody can read the token");
+    }
+    Ok(url.to_owned())
+}
+
 /// Each server has its own file, so that a hook never sends one server's token to another.
 fn token_file_name(url: &str) -> String {
     let server = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
@@ -216,4 +228,17 @@ fn is_yes(answer: &str) -> bool {
 
 fn usage(why: impl std::fmt::Display) -> CommandFailure {
     CommandFailure::new(Exit::Usage, why)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::safe_url;
+
+    #[test]
+    fn plain_http_is_only_for_this_machine() {
+        for url in ["https://approvals.test", "approvals.test:443", "http://127.0.0.1:50051"] {
+            assert_eq!(safe_url(url).as_deref(), Ok(url));
+        }
+        assert!(safe_url("http://approvals.test").is_err_and(|why| why.starts_with("use https")));
+    }
 }
