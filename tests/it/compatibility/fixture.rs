@@ -1,4 +1,4 @@
-//! The recorded installations in `tests/fixtures`, one for each release.
+//! The recorded installations in `tests/fixtures`, one for each minor release.
 
 use std::{
     fs,
