@@ -1174,7 +1174,8 @@ type ShellWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The rule's id, such as "git-discard".
 	Rule string `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
-	// What such a command does. The wording can change.
+	// The effect of the commands that the rule matches, such as "Destroys
+	// infrastructure". The wording can change.
 	Sentence string `protobuf:"bytes,2,opt,name=sentence,proto3" json:"sentence,omitempty"`
 	// The first command that matches, escaped and shortened.
 	Command string `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
