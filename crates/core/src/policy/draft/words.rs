@@ -69,6 +69,11 @@ pub(in crate::policy) fn is_destructive(words: &[String]) -> bool {
     verbs.any(|verb| words.iter().any(|word| word.starts_with(verb) || word.ends_with(verb)))
 }
 
+/// Whether a name has a known verb, as `getUser` and `user.create` have.
+pub(in crate::policy) fn has_verb(name: &str) -> bool {
+    split(name).iter().any(|word| is_read_verb(word) || is_write_verb(word))
+}
+
 /// Whether a word has a destructive verb, as `deleteuser` has, and is not just a form of it.
 fn is_destructive_compound(word: &str) -> bool {
     let mut stems = ENDINGS.split(' ').filter_map(|ending| word.strip_suffix(ending));

@@ -223,8 +223,10 @@ impl<'a> Adviser<'a> {
                 toml: table + "allow = true\n",
             },
         };
+        // The template of a refusal may have a field in place of the operation's name.
         if route.gate.is_some()
             && warning.is_empty()
+            && !group.target.contains(ID)
             && check_is_harmless(method, &group.target).is_ok()
         {
             advice.toml += ALLOW_INSTEAD;

@@ -8,7 +8,7 @@ use super::{
     advice::{literal_template, route_table},
     graphql::GRAPHQL,
     group::TOOL_CALL,
-    path_template::{check_is_harmless, example_path},
+    path_template::{FIELD_WARNING, ID, check_is_harmless, example_path},
 };
 use crate::{
     approval::Operation,
@@ -33,6 +33,8 @@ pub(super) struct Offers<'a> {
     routes: Routes,
     /// The methods and paths of denied requests.
     denied: Vec<(String, String)>,
+    /// Those of held requests that may not be harmless.
+    dangerous: Vec<(String, String)>,
     attempts: usize,
 }
 
@@ -40,6 +42,7 @@ impl<'a> Offers<'a> {
     pub(super) fn new(
         backend: &'a Backend,
         routes: Routes,
+        held: &[(Group, Count)],
         counts: &[(Group, Count)],
         denied: &[Operation],
     ) -> Self {
@@ -49,7 +52,14 @@ impl<'a> Offers<'a> {
         let stored = denied.iter().filter_map(RequestLine::of);
         let stored = stored.filter(|line| line.backend == backend.label());
         let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
-        Self { backend, routes, denied, attempts: 0 }
+        let is_dangerous = |(group, count): &&(Group, Count)| {
+            // An offered field accepts no escapes.
+            !group.target.contains('%') && check_group_is_harmless(group, count).is_err()
+        };
+        let dangerous = held.iter().filter(is_dangerous);
+        let dangerous =
+            dangerous.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
+        Self { backend, routes, denied, dangerous: dangerous.collect(), attempts: 0 }
     }
 
     pub(super) fn advise(&mut self, group: &Group, count: &Count) -> Advice {
@@ -57,7 +67,8 @@ impl<'a> Offers<'a> {
             Ok(request) => {
                 let table = route_table(self.backend, &request) + "allow = true\n";
                 let toml = table.lines().map(|line| format!("# {line}\n")).collect();
-                Advice { text: String::new(), toml }
+                let text = if group.target.contains(ID) { FIELD_WARNING } else { "" };
+                Advice { text: text.to_owned(), toml }
             }
             Err(why) => Advice::text(why),
         }
@@ -75,17 +86,15 @@ impl<'a> Offers<'a> {
         } else if self.routes.allows(method, &example) {
             return Err("A route above covers this.");
         }
-        check_is_harmless(method, &group.target)?;
-        let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
-        if count.names.query.iter().any(is_selector) {
-            return Err("Its query seems to choose the operation.");
-        }
+        check_group_is_harmless(group, count)?;
         let request = literal_template(method, &group.target).ok_or("No route can name it.")?;
         let is_covered = |(method, path): &(String, String)| {
             request.is_for(method) && request.matches(&Path::read(path))
         };
         if self.denied.iter().any(is_covered) {
             return Err("Such a request was denied.");
+        } else if self.dangerous.iter().any(is_covered) {
+            return Err("Its route would also allow another held request that may be dangerous.");
         }
         let path = Path::read(&example);
         let names_it = |route: &Route| {
@@ -110,6 +119,15 @@ impl<'a> Offers<'a> {
         }
         self.routes = extended;
         Ok(request)
+    }
+}
+
+fn check_group_is_harmless(group: &Group, count: &Count) -> Result<(), &'static str> {
+    check_is_harmless(&group.method, &group.target)?;
+    let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
+    match count.names.query.iter().any(is_selector) {
+        true => Err("Its query seems to choose the operation."),
+        false => Ok(()),
     }
 }
 

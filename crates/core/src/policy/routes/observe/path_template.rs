@@ -10,6 +10,10 @@ use crate::policy::{
 /// Stands for a segment that is not kept.
 pub(super) const ID: &str = "{id}";
 
+/// Accompanies the offer to allow a template with an [`ID`], whose values are not stored.
+pub(super) const FIELD_WARNING: &str =
+    "A field matches any segment, so check that the API has no other operation of this form.";
+
 /// Stands for the segments after the first [`MAX_SEGMENTS`].
 const REST: &str = "{rest...}";
 
@@ -47,14 +51,18 @@ impl Routes {
         format!("/{}", kept.chain(rest).collect::<Vec<_>>().join("/"))
     }
 
-    /// The template of a request that a fallback holds. Empty if it would leave out a destructive
-    /// word, as `/{id}/confirm` does for `/deleteUser/confirm`.
+    /// The template of a request that a fallback holds. Empty if it would leave out the operation,
+    /// as `/{id}/confirm` does for `/deleteUser/confirm` and `/createUser/confirm`.
     pub(super) fn held_template(&self, path: &Path<'_>) -> String {
         let is_destructive = |text: &str| words::is_destructive(&words::split(text));
         let template = self.path_template(path);
         let mut segments = path.readings().flat_map(|path| path.segments.iter().flatten());
         let hides_verb = !is_destructive(&template) && segments.any(|one| is_destructive(one));
-        if hides_verb { String::new() } else { template }
+        // No route is offered for a template that ends in a field, so that one can be listed.
+        let mut inner = path.segments.iter().flatten().rev().skip(1);
+        let hides_operation =
+            inner.any(|one| words::has_verb(one) && self.segment_template(one).contains(ID));
+        if hides_verb || hides_operation { String::new() } else { template }
     }
 
     fn segment_template<'s>(&self, segment: &'s str) -> Cow<'s, str> {

@@ -102,7 +102,7 @@ fn report(
         (group, count, advice)
     });
     report.refusals = advised.collect();
-    let mut offers = Offers::new(backend, routes, &report.other_groups, denied);
+    let mut offers = Offers::new(backend, routes, &held, &report.other_groups, denied);
     let held = held.into_iter().map(|(group, count)| {
         let advice = offers.advise(&group, &count);
         (group, count, advice)

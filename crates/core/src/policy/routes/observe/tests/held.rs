@@ -45,6 +45,8 @@ fn no_route_is_offered_that_may_allow_a_dangerous_request() {
         "POST /logs/_delete_by_query",
         "POST /deleteUser/confirm",
         "POST /%64eleteUser/confirm",
+        "POST /createUser/confirm",
+        "POST /api/user.get/run",
         "POST /logs/Doc1",
         "POST /a%2Fb/search",
         "POST /",
@@ -55,6 +57,45 @@ fn no_route_is_offered_that_may_allow_a_dangerous_request() {
     ] {
         let report = report(&policy, &policy, &[line]);
         assert_eq!((report.held.len(), offered(&report)), (1, String::new()), "{line}");
+    }
+}
+
+#[test]
+fn no_field_is_offered_that_also_matches_a_dangerous_held_request() {
+    let policy = policy(&drafted());
+    for (other, is_offered) in [
+        ("POST /jobs/purge/run", false),
+        ("POST /jobs/sql/run", false),
+        ("PUT /jobs/purge/run", true),
+        ("POST /jobs/purge", true),
+        ("POST /jobs/a%2Fb/run", true),
+    ] {
+        let offered = offered(&report(&policy, &policy, &["POST /jobs/J1/run", other]));
+        assert_eq!(offered.contains("POST /jobs/{id1}/run"), is_offered, "{other}");
+    }
+}
+
+#[test]
+fn offered_field_has_a_warning_and_opens_no_gated_route() {
+    let gate = "[[backends.git.routes]]\nrequest = \"POST /jobs/prod/run\"\n\
+                action = \"git_post\"\nworkspace_id = \"git\"\n";
+    let before = policy(&(drafted() + gate));
+    let listed = report(&before, &before, &["POST /jobs/J1/run"]);
+    assert_eq!(listed.held[0].2.text, path_template::FIELD_WARNING);
+    let after = policy(&(drafted() + gate + &offered(&listed)));
+    assert_eq!(decide(&after, "POST /jobs/J2/run").treatment, Treatment::Ungated);
+    for name in ["prod", "PROD", "pr%6Fd", "prod.json", "prod%20", "prod;a", "a%2F..%2Fprod"] {
+        let line = format!("POST /jobs/{name}/run");
+        assert_ne!(decide(&after, &line).treatment, Treatment::Ungated, "{line}");
+    }
+}
+
+#[test]
+fn unlisted_write_with_a_field_is_only_suggested_as_gated() {
+    let policy = policy(POLICY);
+    for (line, is_offered) in [("POST /deleteUser/confirm", false), ("POST /users/confirm", true)] {
+        let suggested = toml(&report(&policy, &policy, &[line]));
+        assert_eq!(suggested.contains("allow = true"), is_offered, "{suggested}");
     }
 }
 
