@@ -19,5 +19,6 @@ pub mod money;
 pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
+pub mod quorum;
 #[cfg(feature = "shell")]
 pub mod shell;

@@ -9,6 +9,7 @@ use crate::{
     escape::{Visible, quoted},
     names::Namespace,
     proto::{Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult},
+    quorum::count_represented,
 };
 
 pub mod block;
@@ -120,7 +121,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
 }
 
 /// `1 of 2 approvals`, for the requester. Empty unless the request is pending, needs several
-/// approvers, and has at least one.
+/// approvers, and has at least one that counts.
 pub fn progress(approval: &Approval) -> String {
     match (approval.state(), quorum(approval)) {
         (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
@@ -128,12 +129,16 @@ pub fn progress(approval: &Approval) -> String {
     }
 }
 
-/// How many approvals a pending request has, and how many it needs. At least one is missing, even
-/// if enough people have approved: they may not represent all required groups.
+/// How many of a pending request's approvals count, and how many it needs. Each unrepresented group
+/// keeps a place free. At least one is missing, because a reload can keep a verdict from counting.
 fn quorum(approval: &Approval) -> (usize, usize) {
     let required = usize::try_from(approval.approvals_required).unwrap_or_default();
     let needed = required.max(approval.approvers_from.len());
-    (approval.verdicts.len().min(needed.saturating_sub(1)), needed)
+    let persons: Vec<Vec<&String>> =
+        approval.verdicts.iter().map(|verdict| verdict.groups.iter().collect()).collect();
+    let groups = approval.approvers_from.as_slice();
+    let unrepresented = groups.len() - count_represented(groups, &persons);
+    (persons.len().min(needed.saturating_sub(unrepresented.max(1))), needed)
 }
 
 /// A state as people read it.
@@ -398,6 +403,30 @@ mod tests {
             let (state, verdicts) = (state.into(), vec![Default::default(); verdicts]);
             let approval = Approval { state, verdicts, approvals_required, ..Default::default() };
             assert_eq!(progress(&approval), expected);
+        }
+    }
+
+    #[test]
+    fn progress_keeps_a_place_for_each_unrepresented_group() {
+        let groups = |letters: &str| letters.chars().map(String::from).collect::<Vec<_>>();
+        for (approvals_required, from, approvers, expected) in [
+            (2, "ab", &[""][..], ""),
+            (2, "ab", &["ab"], "1 of 2 approvals"),
+            (3, "ab", &["", ""], "1 of 3 approvals"),
+            (3, "abc", &["a", "a"], "1 of 3 approvals"),
+            (3, "abc", &["ab", "a"], "2 of 3 approvals"),
+            (3, "abc", &["abc", ""], "1 of 3 approvals"),
+        ] {
+            let verdict =
+                |of: &&str| crate::proto::Verdict { groups: groups(of), ..Default::default() };
+            let approval = Approval {
+                state: ApprovalState::Pending.into(),
+                verdicts: approvers.iter().map(verdict).collect(),
+                approvals_required,
+                approvers_from: groups(from),
+                ..Default::default()
+            };
+            assert_eq!(progress(&approval), expected, "{from} {approvers:?}");
         }
     }
 

@@ -1,6 +1,9 @@
 //! Whose approvals count. Quorums count people, and nobody approves their own request.
 
-use approval_api::names::{Principal, Text};
+use approval_api::{
+    names::{Principal, Text},
+    quorum::count_represented,
+};
 
 use super::{
     Approval, Decision, Request, Verdict,
@@ -90,37 +93,6 @@ fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing 
     }
 }
 
-/// How many groups are represented by distinct people. Each person counts for one group, so this is
-/// the size of a maximum matching.
-fn count_represented(groups: &[Principal], persons: &[Vec<&Principal>]) -> usize {
-    /// Finds a person for a group, reassigning others to different groups if necessary.
-    fn assign<'a>(
-        group: &'a Principal,
-        persons: &[Vec<&Principal>],
-        assigned: &mut [Option<&'a Principal>],
-        tried: &mut [bool],
-    ) -> bool {
-        for (index, person) in persons.iter().enumerate() {
-            if tried[index] || !person.contains(&group) {
-                continue;
-            }
-            tried[index] = true;
-            let is_free = match assigned[index] {
-                Some(other) => assign(other, persons, assigned, tried),
-                None => true,
-            };
-            if is_free {
-                assigned[index] = Some(group);
-                return true;
-            }
-        }
-        false
-    }
-    let mut assigned = vec![None; persons.len()];
-    let mut fill = |group| assign(group, persons, &mut assigned, &mut vec![false; persons.len()]);
-    groups.iter().filter(|group| fill(group)).count()
-}
-
 impl Verdict {
     pub(super) fn actor(&self) -> Actor {
         Actor { principal: self.approver.clone(), alias: self.alias.clone() }
@@ -190,29 +162,6 @@ mod tests {
             });
             let counts = approval.would_count(&Actor::example("alice"), groups, &People::default());
             assert_eq!(counts, expected, "{required} {groups:?}");
-        }
-    }
-
-    #[test]
-    fn each_group_needs_a_person_of_its_own() {
-        let group = |name: &str| Principal::parse(format!("corp:{name}")).unwrap();
-        let [finance, security, legal] = ["finance", "security", "legal"].map(group);
-        let (both, all) = (
-            [finance.clone(), security.clone()],
-            [finance.clone(), security.clone(), legal.clone()],
-        );
-        for (groups, persons, expected) in [
-            (&[][..], vec![], true),
-            (&both, vec![vec![&finance], vec![&security]], true),
-            (&both, vec![vec![&finance, &security]], false),
-            (&both, vec![vec![&finance], vec![&finance]], false),
-            // The first person can represent the other group.
-            (&both, vec![vec![&finance, &security], vec![&finance]], true),
-            (&all, vec![vec![&finance, &security], vec![&finance, &legal], vec![&finance]], true),
-            (&all, vec![vec![&finance, &security], vec![&legal], vec![&legal]], false),
-        ] {
-            let filled = count_represented(groups, &persons);
-            assert_eq!(filled == groups.len(), expected, "{groups:?} {persons:?}");
         }
     }
 }

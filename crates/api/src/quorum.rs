@@ -1,0 +1,56 @@
+//! The part of a quorum that both the rules and the display compute.
+
+/// How many groups are represented by distinct people. Each person counts for one group, so this is
+/// the size of a maximum matching. `persons` has the groups of each person.
+pub fn count_represented<G: PartialEq>(groups: &[G], persons: &[Vec<&G>]) -> usize {
+    /// Finds a person for a group, reassigning others to different groups if necessary.
+    fn assign<'a, G: PartialEq>(
+        group: &'a G,
+        persons: &[Vec<&G>],
+        assigned: &mut [Option<&'a G>],
+        tried: &mut [bool],
+    ) -> bool {
+        for (index, person) in persons.iter().enumerate() {
+            if tried[index] || !person.contains(&group) {
+                continue;
+            }
+            tried[index] = true;
+            let is_free = match assigned[index] {
+                Some(other) => assign(other, persons, assigned, tried),
+                None => true,
+            };
+            if is_free {
+                assigned[index] = Some(group);
+                return true;
+            }
+        }
+        false
+    }
+    let mut assigned = vec![None; persons.len()];
+    let mut fill = |group| assign(group, persons, &mut assigned, &mut vec![false; persons.len()]);
+    groups.iter().filter(|group| fill(group)).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_group_needs_a_person_of_its_own() {
+        let [finance, security, legal] = ["finance", "security", "legal"];
+        let (both, all) = ([finance, security], [finance, security, legal]);
+        for (groups, persons, expected) in [
+            (&[][..], vec![], true),
+            (&both, vec![vec![&finance], vec![&security]], true),
+            (&both, vec![vec![&finance, &security]], false),
+            (&both, vec![vec![&finance], vec![&finance]], false),
+            // The first person can represent the other group.
+            (&both, vec![vec![&finance, &security], vec![&finance]], true),
+            (&all, vec![vec![&finance, &security], vec![&finance, &legal], vec![&finance]], true),
+            (&all, vec![vec![&finance, &security], vec![&legal], vec![&legal]], false),
+        ] {
+            let filled = count_represented(groups, &persons);
+            assert_eq!(filled == groups.len(), expected, "{groups:?} {persons:?}");
+        }
+    }
+}
