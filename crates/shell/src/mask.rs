@@ -26,9 +26,9 @@ pub struct Masked {
 /// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
 ///
 /// Secrets are the literal values of `NAME=value` and `--name=value` whose name ends in password,
-/// secret, token, API key, secret key or secret access key, the password of a URL, and a bearer
-/// token. A variable that the line expands stays visible. A line that cannot be parsed is not
-/// masked.
+/// secret, token, API key, secret key or secret access key, a URL's password, a long token in
+/// its query, a bearer token, and the password in `mysql -psecret`. A variable that the line
+/// expands stays visible. A line that cannot be parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.
 pub fn mask(

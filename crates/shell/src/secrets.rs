@@ -28,13 +28,25 @@ const INDIRECT_READS: &[&str] = &[
 const NAME_ENDINGS: [&str; 6] =
     ["password", "secret", "token", "apikey", "secretkey", "secretaccesskey"];
 
+/// The complete names of secrets in a URL's query, in the same form. `secret` and `from_token`
+/// often name what a request acts on.
+const QUERY_NAMES: [&str; 7] =
+    ["token", "accesstoken", "apitoken", "authtoken", "privatetoken", "apikey", "clientsecret"];
+
+/// A shorter value is more likely a name, as in `?token=USDC`.
+const MIN_QUERY_SECRET_BYTES: usize = 16;
+
+/// In these programs, the rest of a word that starts with `-p` is the password.
+const MYSQL_CLIENTS: [&str; 6] =
+    ["mysql", "mysqladmin", "mysqldump", "mariadb", "mariadb-admin", "mariadb-dump"];
+
 /// The secrets that free text shows by their form alone.
 pub(crate) fn plain_secrets(text: &str) -> Vec<Range<usize>> {
     let mut found: Vec<_> = bearer_tokens(text).collect();
     let mut start = 0;
     for word in text.split([' ', '\t', '\n', '`']) {
-        let values =
-            named_value(word).map(|(_, value)| value).into_iter().chain(url_passwords(word));
+        let named = named_value(word).into_iter().chain(query_secrets(word));
+        let values = named.map(|(_, value)| value).chain(url_passwords(word));
         found.extend(values.map(|value| start + value.start..start + value.end));
         start += word.len() + 1;
     }
@@ -52,12 +64,51 @@ fn named_value(word: &str) -> Option<(&str, Range<usize>)> {
         {
             return None;
         }
-        let letters = name.to_ascii_lowercase().replace(['_', '-'], "");
+        let letters = letters(name);
         if NAME_ENDINGS.iter().any(|end| letters.ends_with(end)) {
             return (start < word.len()).then_some((name, start..word.len()));
         }
     }
     None
+}
+
+fn letters(name: &str) -> String {
+    name.to_ascii_lowercase().replace(['_', '-'], "")
+}
+
+/// The names and values of the secrets in the query of `URL` or `name=URL`. A value has no
+/// character that could start another parameter or a path, not even after decoding.
+fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
+    let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
+    let has_url = is_url(word) || word.split_once('=').is_some_and(|(_, value)| is_url(value));
+    if !has_url || word.contains(char::is_whitespace) {
+        return Vec::new();
+    }
+    let before_fragment = word.split('#').next().unwrap_or(word);
+    let Some((path, query)) = before_fragment.split_once('?') else { return Vec::new() };
+    let (mut found, mut start) = (Vec::new(), path.len() + 1);
+    for parameter in query.split('&') {
+        let end = start + parameter.len();
+        if let Some((name, value)) = parameter.split_once('=')
+            && QUERY_NAMES.contains(&letters(name).as_str())
+            && value.len() >= MIN_QUERY_SECRET_BYTES
+            && value.bytes().all(|byte| is_name_byte(byte) || b"-.".contains(&byte))
+        {
+            found.push((name, end - value.len()..end));
+        }
+        start = end + 1;
+    }
+    found
+}
+
+/// Whether a MySQL client surely reads the word after this one as an option, and not as a value.
+fn is_complete_argument(word: &Word) -> bool {
+    let text = word.as_str();
+    let has_value = text.starts_with("--") && text.contains('=')
+        || text.len() > 2 && ["-u", "-h", "-P", "-D"].iter().any(|name| text.starts_with(name));
+    word.text.is_literal()
+        && !text.contains(['{', '*', '?', '['])
+        && (has_value || !text.starts_with('-'))
 }
 
 /// RFC 3986, section 3.2: the authority ends at the first `/`, `?` or `#`.
@@ -121,12 +172,29 @@ impl Secrets {
 
     pub(crate) fn visit(&mut self, word: &Word, depth: usize) {
         let text = word.as_str();
-        let named = named_value(text).map(|(name, value)| (Some(name.to_owned()), value));
+        let named = named_value(text).into_iter().chain(query_secrets(text));
+        let named = named.map(|(name, value)| (Some(name.to_owned()), value));
         let others = url_passwords(text).chain(bearer_tokens(text)).map(|value| (None, value));
-        for (name, range) in named.into_iter().chain(others) {
+        for (name, range) in named.chain(others) {
             let continues = word.text.is_expanded(range.end);
             let value = word.text.slice(range);
             if value.is_literal() && !continues {
+                self.candidates.push(Candidate { value, name, depth });
+            }
+        }
+    }
+
+    /// Finds the password in `mysql -psecret`. `words` must be a complete command: behind a
+    /// wrapper, `mysql` may be a container's name, and `-p` the wrapper's option.
+    pub(crate) fn visit_mysql(&mut self, words: &[&Word], depth: usize) {
+        if !words.first().is_some_and(|program| MYSQL_CLIENTS.contains(&program.as_str())) {
+            return;
+        }
+        for pair in words.windows(2).take_while(|pair| pair[0].as_str() != "--") {
+            let (previous, text) = (pair[0], &pair[1].text);
+            let has_password = text.len() > 2 && text.as_str().starts_with("-p");
+            if has_password && text.is_literal() && is_complete_argument(previous) {
+                let (value, name) = (text.slice(2..text.len()), Some("-p".to_owned()));
                 self.candidates.push(Candidate { value, name, depth });
             }
         }

@@ -175,6 +175,9 @@ impl Walker<'_> {
         for word in words() {
             self.secrets.visit(word, context.depth);
         }
+        if !context.may_be_other_code {
+            self.secrets.visit_mysql(&command.words, context.depth);
+        }
         if let Some(program) = command.words.first() {
             self.secrets.keep_visible(program);
         }

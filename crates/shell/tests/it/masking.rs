@@ -37,6 +37,15 @@ fn literal_secrets_are_masked() {
         ("curl -H 'X-Auth: Bearer 1|abc' x", "curl -H 'X-Auth: Bearer █' x"),
         ("AWS_SECRET_ACCESS_KEY=a/b+c ls", "AWS_SECRET_ACCESS_KEY=█ ls"),
         ("SECRET_KEY='a b' acme --secret-key=c", "SECRET_KEY='█' acme --secret-key=█"),
+        ("curl https://a/b?token=0123456789abcdef", "curl https://a/b?token=█"),
+        (
+            "curl 'http://a?b=1&api_key=sk-0123456789.a_b&c=2#d'",
+            "curl 'http://a?b=1&api_key=█&c=2#d'",
+        ),
+        ("acme --url=https://a?accessToken=0123456789abcdef", "acme --url=https://a?accessToken=█"),
+        ("mysql -psecret -e 'DROP TABLE t'", "mysql -p█ -e 'DROP TABLE t'"),
+        ("mysqladmin -uroot -p'se!cret' drop a", "mysqladmin -uroot -p'█' drop a"),
+        ("ssh a 'mariadb -u root -psecret shop'", "ssh a 'mariadb -u root -p█ shop'"),
         ("TOKEN=a ls; : > b", "TOKEN=█ ls; : > b"),
         ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
         ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),
@@ -107,6 +116,27 @@ fn what_may_run_or_name_a_target_stays_visible() {
         "curl https://prod.example/a:b@staging.example",
         "curl 'https://prod.example#:b@staging.example'",
         "sh -c 'echo Authorization: Bearer a|reboot'",
+        "curl -X DELETE https://a/pools?token=USDC",
+        "curl -X DELETE https://a/secrets?secret=production-database",
+        "curl https://a/swap?from_token=0123456789abcdef",
+        "curl 'https://a?token=0123456789abcdef;force=1'",
+        "curl https://a?token=0123456789abcdef%26force%3D1",
+        "curl https://a?token=0123456789abcdef/../b",
+        "curl 'https://a/b&token=0123456789abcdef'",
+        "curl 'https://a?next=b?token=0123456789abcdef'",
+        "curl https://a?token=0123456789abcdef$B",
+        "cp a b?token=0123456789abcdef",
+        "mysql -p shop",
+        "mysql -D -pshop",
+        "mysql $OPTION -pshop",
+        "mysql {-f,-D} -pshop",
+        "mysqldump -- shop -porders",
+        "mysql -p'a; DROP TABLE t'",
+        "mysql -p$B",
+        "./mysql -pshop",
+        "psql -p5433",
+        "docker run --name mysql -p3306:3306 a",
+        "acme destroy mysql -pproduction",
         "TOKEN=abc echo 'unparsable",
     ] {
         assert_eq!(shown(line, "").0, line);
@@ -118,6 +148,7 @@ fn description_loses_the_same_secrets() {
     let description = "Apply with hunter2, not hunter22x, or with API_KEY=other";
     let expected = "Apply with █, not hunter22x, or with API_KEY=█";
     assert_eq!(shown("PASSWORD=hunter2 terraform apply", description).1, expected);
+    assert_eq!(shown("ls", "Get https://a?token=0123456789abcdef").1, "Get https://a?token=█");
     let Masked { line, description } = masked("TOKEN='a b'", "a b");
     assert_eq!(line, format!("TOKEN='{description}'"));
 }
