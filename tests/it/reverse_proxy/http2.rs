@@ -1,7 +1,7 @@
 //! HTTP/2 clients, and what becomes of their requests on the way to an HTTP/1.1 backend.
 
 use approval_client::proto::OperationResult;
-use futures_util::future::select_all;
+use futures_util::future::{join_all, select_all};
 use h2::{
     Reason, RecvStream, SendStream,
     client::{ResponseFuture, SendRequest},
@@ -9,7 +9,10 @@ use h2::{
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::net::TcpStream;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 use tonic::codegen::Bytes;
 
 use super::{DELETE, RawBackend, ReverseProxy, Scene};
@@ -186,4 +189,94 @@ async fn to_http2_sends_all_requests_over_one_connection() {
     let response = Http2::connect(&proxy).await.send("GET /c", &[("host", "other")], b"").await;
     assert_eq!(response.headers()["x-uri"], "http://api/c");
     assert_eq!(response.headers()["x-headers"], "1", "only `te`");
+}
+
+/// Accepts a connection and this many requests. Sends GOAWAY, and then each response's headers.
+async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStream<Bytes>> {
+    let (socket, _) = backend.0.accept().await.expect("a connection");
+    let mut connection = h2::server::handshake(socket).await.expect("a handshake");
+    let mut requests = Vec::new();
+    for _ in 0..count {
+        requests.push(connection.accept().await.expect("a request").expect("valid"));
+    }
+    connection.graceful_shutdown();
+    let mut bodies = Vec::new();
+    for (_, mut respond) in requests {
+        bodies.push(respond.send_response(Response::new(()), false).expect("sent"));
+    }
+    tokio::spawn(async move { while let Some(Ok(_)) = connection.accept().await {} });
+    bodies
+}
+
+#[tokio::test]
+async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connection() {
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
+    let client = Http2::connect(&proxy).await;
+    let open = async |count: usize| {
+        let responses = join_all((0..count).map(|_| get(&client)));
+        let (responses, bodies) = tokio::join!(responses, respond_after_goaway(&backend, count));
+        responses.into_iter().zip(bodies).collect::<Vec<_>>()
+    };
+    let finish = async |(mut received, mut sent): (RecvStream, SendStream<Bytes>)| {
+        sent.send_data(Bytes::from_static(b"done"), true).expect("sent");
+        assert_eq!(received.data().await.expect("a body").expect("intact"), "done");
+    };
+
+    // The first connection is full, so the proxy opens a second. Then both have room.
+    let mut streams = open(100).await;
+    streams.extend(open(1).await);
+    for stream in streams.drain(..10) {
+        finish(stream).await;
+    }
+    streams.extend(open(1).await);
+    for stream in streams {
+        finish(stream).await;
+    }
+}
+
+async fn get(client: &Http2) -> RecvStream {
+    let response = client.send("GET /", &[], b"").await;
+    assert_eq!(response.status(), 200);
+    response.into_body()
+}
+
+#[tokio::test]
+async fn approved_request_is_not_sent_again_after_goaway() {
+    const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
+    // With 0, the backend claims that it has not processed the request, which invites a retry.
+    for last_stream in [0, 1] {
+        let id = proxy.send(DELETE, &[], "payload").await.id();
+        scene.alice.approve(&id).await;
+        let go_away = async {
+            let (mut socket, _) = backend.0.accept().await.expect("a connection");
+            socket.write_all(&SETTINGS).await.expect("sent");
+            let mut read = Vec::new();
+            while !String::from_utf8_lossy(&read).contains("payload") {
+                assert!(socket.read_buf(&mut read).await.expect("readable") > 0);
+            }
+            let goaway: [u8; 17] = [0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, last_stream, 0, 0, 0, 0];
+            socket.write_all(&goaway).await.expect("sent");
+            socket.shutdown().await.expect("closed");
+            backend.0.accept().await
+        };
+        let answer = tokio::select! {
+            answer = proxy.send(DELETE, &[], "payload") => answer,
+            _ = go_away => panic!("the proxy has connected again"),
+        };
+        assert!(answer.status == 502 && answer.body.contains("may have been"), "{answer:?}");
+        assert_eq!(scene.result(&id).await, OperationResult::Unknown);
+    }
+
+    // The approval is used, but a new one works.
+    let client = Http2::connect(&proxy).await;
+    let held = client.send(DELETE, &[], b"payload").await;
+    let id = held.headers()["x-approval-id"].to_str().expect("ASCII");
+    scene.alice.approve(id).await;
+    let (response, _open) =
+        tokio::join!(client.send(DELETE, &[], b"payload"), respond_after_goaway(&backend, 1));
+    assert_eq!(response.status(), 200);
+    assert_eq!(scene.result(id).await, OperationResult::Succeeded);
 }

@@ -90,6 +90,8 @@ impl Pool {
                 Some(_) => return Err(Error::new(error.into_error()).context(NotConnected)),
                 None => return Err(error.into_error().into()),
             };
+            // A backend that shuts down ends all its connections, and hyper notices each only now.
+            pooled = self.with_room();
         }
     }
 
