@@ -32,6 +32,7 @@ mod cases;
 mod cells;
 mod credentials;
 mod frameworks;
+mod graphql;
 mod hidden;
 mod named_backends;
 mod outages;

@@ -15,6 +15,7 @@ use crate::{
 };
 
 mod checks;
+mod draft;
 mod etcd;
 mod temporal;
 
