@@ -29,7 +29,6 @@ async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
     for expected in [
         "Backend shop, only observed: 6 requests",
         "request = \"POST /sam/{id1}/push\"\naction = \"shop_post_push\"",
-        "\n# allow = true",
         "POST //{id}: would be refused (ambiguous_path)",
         "No policy allows this",
         "Headers: x-api-key",

@@ -192,6 +192,7 @@ async fn to_http2_sends_all_requests_over_one_connection() {
 }
 
 /// Accepts a connection and this many requests. Sends GOAWAY, and then each response's headers.
+/// The open bodies are ordered by their request's path.
 async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStream<Bytes>> {
     let (socket, _) = backend.0.accept().await.expect("a connection");
     let mut connection = h2::server::handshake(socket).await.expect("a handshake");
@@ -199,6 +200,7 @@ async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStr
     for _ in 0..count {
         requests.push(connection.accept().await.expect("a request").expect("valid"));
     }
+    requests.sort_by_key(|(request, _)| request.uri().path().to_owned());
     connection.graceful_shutdown();
     let mut bodies = Vec::new();
     for (_, mut respond) in requests {
@@ -214,7 +216,7 @@ async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connectio
     let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     let client = Http2::connect(&proxy).await;
     let open = async |count: usize| {
-        let responses = join_all((0..count).map(|_| get(&client)));
+        let responses = join_all((0..count).map(|number| get(&client, number)));
         let (responses, bodies) = tokio::join!(responses, respond_after_goaway(&backend, count));
         responses.into_iter().zip(bodies).collect::<Vec<_>>()
     };
@@ -235,8 +237,8 @@ async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connectio
     }
 }
 
-async fn get(client: &Http2) -> RecvStream {
-    let response = client.send("GET /", &[], b"").await;
+async fn get(client: &Http2, number: usize) -> RecvStream {
+    let response = client.send(&format!("GET /{number:03}"), &[], b"").await;
     assert_eq!(response.status(), 200);
     response.into_body()
 }
