@@ -1,5 +1,5 @@
 # The service with a PostgreSQL of its own, on one machine:
-#   docker load -i approval-authority-VERSION-x86_64-image.tar.gz
+#   docker load -i approval-authority-VERSION-x86_64-image.tar
 #   deploy/compose/make-secrets && docker compose -f deploy/compose.yaml up --wait
 
 x-hardened: &hardened

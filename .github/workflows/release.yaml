@@ -153,7 +153,7 @@ jobs:
           for variant in "" -dev; do
             buildah manifest create "list$variant"
             for arch in x86_64 aarch64; do
-              buildah manifest add "list$variant" "docker-archive:dist/approval-authority-$version-$arch$variant-image.tar.gz"
+              buildah manifest add "list$variant" "docker-archive:dist/approval-authority-$version-$arch$variant-image.tar"
             done
             buildah manifest push --all --format v2s2 --digestfile digest "list$variant" "docker://$image:$version$variant"
             echo "digest$variant=$(cat digest)" >>"$GITHUB_OUTPUT"
