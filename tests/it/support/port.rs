@@ -10,8 +10,9 @@ use std::{
 pub fn free_port() -> u16 {
     static PORTS_TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
-        // Two runs on one machine begin at different ports.
-        let number = std::process::id() % 100 * 200 + PORTS_TAKEN.fetch_add(1, Ordering::Relaxed);
+        // Two runs on one machine begin at different ports. Every other port stays unused, because
+        // Vault also listens on the one after its own.
+        let number = std::process::id() % 100 * 200 + PORTS_TAKEN.fetch_add(2, Ordering::Relaxed);
         let port = 12_000 + (number % 20_000) as u16;
         if TcpListener::bind(("0.0.0.0", port)).is_ok() {
             return port;
