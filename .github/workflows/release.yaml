@@ -155,8 +155,10 @@ jobs:
             for arch in x86_64 aarch64; do
               buildah manifest add "list$variant" "docker-archive:dist/approval-authority-$version-$arch$variant-image.tar"
             done
-            buildah manifest push --all --format v2s2 --digestfile digest "list$variant" "docker://$image:$version$variant"
-            echo "digest$variant=$(cat digest)" >>"$GITHUB_OUTPUT"
+            buildah manifest push --all --format v2s2 "list$variant" "docker://$image:$version$variant"
+            # Asks the registry: see findings/buildah-digestfile-hides-failed-push.sh.
+            digest=$(skopeo inspect --format '{{.Digest}}' "docker://$image:$version$variant")
+            echo "digest$variant=$digest" >>"$GITHUB_OUTPUT"
           done
       - uses: actions/attest-build-provenance@v4
         with:
