@@ -4,7 +4,7 @@ use std::{
     convert::Infallible,
     future::poll_fn,
     panic::AssertUnwindSafe,
-    pin::pin,
+    pin::{Pin, pin},
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -20,10 +20,7 @@ use hyper::{
     server::conn::{http1, http2},
     service::service_fn,
 };
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    server::graceful::GracefulConnection,
-};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
     body::Body,
@@ -98,7 +95,7 @@ pub(crate) async fn serve<S>(
 
 async fn serve_one<S>(
     builder: http2::Builder<CallExecutor>,
-    connection: ClientConnection,
+    mut connection: ClientConnection,
     burst: Burst,
     service: S,
     draining: CancellationToken,
@@ -119,13 +116,8 @@ async fn serve_one<S>(
         service.clone().oneshot(request)
     });
     let ended = if connection.is_http2() {
-        run(
-            builder.serve_connection(TokioIo::new(connection), service),
-            draining,
-            burst,
-            started_calls,
-        )
-        .await
+        let serving = builder.serve_connection(TokioIo::new(connection), service);
+        run(serving, http2::Connection::graceful_shutdown, draining, burst, started_calls).await
     } else {
         let mut builder = http1::Builder::new();
         builder
@@ -134,13 +126,10 @@ async fn serve_one<S>(
             .max_buf_size(MAX_HEADER_BYTES as usize)
             // Otherwise it copies responses, and they are no longer counted.
             .writev(true);
-        run(
-            builder.serve_connection(TokioIo::new(connection), service),
-            draining,
-            burst,
-            started_calls,
-        )
-        .await
+        // If hyper owned the socket, it would close it before it drops the call in progress, which
+        // could still consume an approval in between.
+        let serving = builder.serve_connection(TokioIo::new(&mut connection), service);
+        run(serving, http1::Connection::graceful_shutdown, draining, burst, started_calls).await
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection ended early");
@@ -148,19 +137,20 @@ async fn serve_one<S>(
 }
 
 /// Runs a connection until it closes. Once `draining` is cancelled, it accepts no new calls.
-async fn run<C: GracefulConnection>(
+async fn run<C: Future<Output = hyper::Result<()>>>(
     connection: C,
+    graceful_shutdown: fn(Pin<&mut C>),
     draining: CancellationToken,
     mut burst: Burst,
     started_calls: Arc<AtomicUsize>,
-) -> Result<(), C::Error> {
+) -> hyper::Result<()> {
     let mut serving = Box::pin(connection);
     let mut stopping = pin!(draining.cancelled());
     let mut is_stopping = false;
     poll_fn(|cx| {
         if !is_stopping && stopping.as_mut().poll(cx).is_ready() {
             is_stopping = true;
-            serving.as_mut().graceful_shutdown();
+            graceful_shutdown(serving.as_mut());
         }
         // The responses of calls that have just begun are written in the next round. Tokio's
         // cooperative budget for reads ends the loop.
@@ -202,13 +192,52 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::{
+        io::{ErrorKind, Read, Write},
+        net::{Shutdown, TcpStream},
+    };
+
+    use tokio::{net::TcpListener, sync::mpsc};
+
     use super::*;
+    use crate::transport::limits::tests::call_limits;
+
+    /// Reports whether the client's connection is still open when a call is dropped.
+    struct Probe(Arc<TcpStream>, mpsc::UnboundedSender<bool>);
+
+    impl Drop for Probe {
+        fn drop(&mut self) {
+            let read = self.0.as_ref().read(&mut [0]);
+            self.1.send(read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)).unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn http1_call_is_cancelled_before_its_connection_closes() {
+        let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(socket.local_addr().unwrap()).unwrap();
+        client.write_all(b"POST / HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n").unwrap();
+        client.set_nonblocking(true).unwrap();
+        let (client, (sender, mut was_open)) = (Arc::new(client), mpsc::unbounded_channel());
+        let service = tower::service_fn(move |_| {
+            client.shutdown(Shutdown::Write).unwrap();
+            let probe = Probe(client.clone(), sender.clone());
+            std::future::pending().inspect(move |_| drop(probe))
+        });
+        let minute = Duration::from_secs(60);
+        let (limits, draining) = (call_limits(), CancellationToken::new());
+        let listener = Listener::new(socket, None, 1, minute);
+        tokio::select! {
+            () = serve(listener, &limits, service, minute, &draining) => unreachable!(),
+            was_open = was_open.recv() => assert_eq!(was_open, Some(true)),
+        }
+    }
 
     #[tokio::test]
     async fn call_starts_inline_and_its_panic_is_isolated() {
         // Panics without a message, which would clutter the log.
         CallExecutor.execute(async { std::panic::resume_unwind(Box::new(())) });
-        let (sender, mut steps) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut steps) = mpsc::unbounded_channel();
         CallExecutor.execute(async move {
             sender.send("begun").unwrap();
             tokio::task::yield_now().await;

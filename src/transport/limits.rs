@@ -300,7 +300,7 @@ impl CallSlot {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use approval_core::test_util::example_principal;
 
     use super::*;
