@@ -55,11 +55,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
     let MigrateArgs { status, new_history, stopped, release_budgets, .. } = *arguments;
     let owner = open_as_owner(config).await?;
     let store = &owner.store;
-    if !status {
-        for name in store.migrate().await? {
-            print_line!("applied {name}");
-        }
-    }
+    let applied_now = if status { Vec::new() } else { store.migrate().await? };
     let mut is_compatible = true;
     for migration in store.migrations().await? {
         let state = match migration.state {
@@ -69,7 +65,8 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
             MigrationState::Newer => "newer",
         };
         is_compatible &= matches!(migration.state, MigrationState::Applied | MigrationState::Newer);
-        print_line!("{state:8} {}", migration.name);
+        let note = if applied_now.contains(&migration.name) { " (just now)" } else { "" };
+        print_line!("{state:8} {}{note}", migration.name);
     }
     if let Some(newer) = store.needs_newer_server().await? {
         let why = format!("the schema needs a server of version {newer} or newer");

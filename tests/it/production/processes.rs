@@ -174,10 +174,10 @@ async fn the_server_requires_a_migrated_schema() {
     assert!(status.contains("missing  V1__schema"));
     let (code, migrated) = migrate(false).await;
     assert_eq!(code, Some(0), "{migrated}");
-    assert!(migrated.contains("applied V1__schema"));
+    assert!(migrated.starts_with("applied  V1__schema (just now)\n"), "{migrated}");
     let (code, status) = migrate(true).await;
     assert_eq!(code, Some(0), "{status}");
-    assert!(status.contains("applied  V1__schema"));
+    assert!(status.contains("applied  V1__schema\n"));
     let mut as_the_service = program();
     as_the_service.args(["migrate", "--status", "--config"]).arg(services);
     let refused = as_the_service.output().await.expect("the program");
