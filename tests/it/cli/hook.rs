@@ -39,7 +39,7 @@ pub(super) fn tool_call(tool: &str, input: Value) -> Value {
     json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
 }
 
-pub(super) fn stdin(input: &str) -> File {
+pub fn stdin(input: &str) -> File {
     let mut file = tempfile::tempfile().expect("a file");
     file.write_all(input.as_bytes()).expect("written");
     file.rewind().expect("at its beginning");

@@ -17,8 +17,10 @@ use tokio::{
 
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
-    cli::{bare, run},
+    cli::{bare, hook::stdin, run, run_with},
     database::{Database, installation},
+    gate::Token,
+    program,
 };
 
 /// The exit codes of `approvalctl require`.
@@ -177,6 +179,47 @@ async fn policy_decides_as_before() {
         ] {
             assert_eq!(upgraded.check(method, uri).await, outcome, "{method} {uri}");
         }
+    }
+}
+
+/// A hook that fails refuses every command, and an upgrade does not rewrite the agent's settings.
+#[tokio::test]
+async fn installed_hook_still_holds_resumes_and_reports() {
+    for fixture in Fixture::all() {
+        let upgraded = fixture.upgrade().await;
+        let (state, token) = (TempDir::new().expect("a directory"), Token::of("backend"));
+        let settings = (fixture.read("claude-settings.json"))
+            .replace("https://approvals.example.com", &upgraded.server.address.to_string())
+            .replace("/etc/agent.token", &token.path().display().to_string());
+        let settings = parse(&settings);
+        let hook = async |event: &str, command: &str| {
+            let line = settings["hooks"][event][0]["hooks"][0]["command"].as_str().expect(event);
+            let input = json!({
+                "hook_event_name": event, "session_id": "s1", "tool_use_id": "c1", "cwd": "/srv",
+                "tool_name": "Bash", "tool_input": {"command": command},
+            });
+            let mut shell = Command::new("/bin/sh");
+            shell.args(["-c", line]).env_clear().env("PATH", program::directory());
+            shell.env("XDG_STATE_HOME", state.path());
+            run_with(shell, stdin(&input.to_string())).await
+        };
+        let alice = upgraded.person("alice");
+        let newest = async || {
+            let listed = alice.runs(&["history", "list", "--limit", "1", "--output", "json"]).await;
+            parse(&listed.out)["approvals"][0].take()
+        };
+
+        assert_success(&hook("PreToolUse", "ls").await);
+        let held = hook("PreToolUse", "make release").await;
+        assert!(held.code == Some(2) && held.err.contains("Waiting for approval"), "{held:?}");
+        let approval = newest().await;
+        let [id, hash] = ["id", "requestHash"].map(|name| approval[name].as_str().expect(name));
+        assert_success(&alice.runs(&["approve", id, "--request-hash", hash]).await);
+        let woken = hook("Stop", "").await;
+        assert_eq!(woken.code, Some(2), "the agent resumes: {woken:?}");
+        assert_success(&hook("PreToolUse", "make release").await);
+        assert_success(&hook("PostToolUse", "make release").await);
+        assert_eq!(newest().await["result"], "OPERATION_RESULT_SUCCEEDED");
     }
 }
 
