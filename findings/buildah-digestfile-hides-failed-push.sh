@@ -8,7 +8,7 @@ set -euo pipefail
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 cd "$dir"
-micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge buildah=1.43.0
+micromamba create -q -y --prefix "$dir/env" --override-channels --channel conda-forge buildah==1.43.0
 buildah() { env/bin/buildah --storage-driver vfs --root "$dir/storage" --runroot "$dir/run" "$@"; }
 echo '{"default": [{"type": "insecureAcceptAnything"}]}' >policy.json
 

@@ -126,8 +126,8 @@ async fn serve_one<S>(
             .max_buf_size(MAX_HEADER_BYTES as usize)
             // Otherwise it copies responses, and they are no longer counted.
             .writev(true);
-        // If hyper owned the socket, it would close it before it drops the call in progress, which
-        // could still consume an approval in between.
+        // hyper only borrows the socket. Otherwise it closes the socket before it cancels the call,
+        // and the call can consume an approval in between.
         let serving = builder.serve_connection(TokioIo::new(&mut connection), service);
         run(serving, http1::Connection::graceful_shutdown, draining, burst, started_calls).await
     };

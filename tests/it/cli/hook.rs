@@ -39,14 +39,14 @@ pub(super) fn tool_call(tool: &str, input: Value) -> Value {
     json!({ "hook_event_name": "PreToolUse", "cwd": "/srv", "tool_name": tool, "tool_input": input })
 }
 
-pub fn stdin(input: &str) -> File {
+pub(super) fn stdin(input: &str) -> File {
     let mut file = tempfile::tempfile().expect("a file");
     file.write_all(input.as_bytes()).expect("written");
     file.rewind().expect("at its beginning");
     file
 }
 
-pub(super) async fn hook(command: Command, input: &str) -> CommandOutput {
+pub async fn hook(command: Command, input: &str) -> CommandOutput {
     run_with(command, stdin(input)).await
 }
 

@@ -110,7 +110,7 @@ pub async fn run(command: Command) -> CommandOutput {
     run_with(command, Stdio::null()).await
 }
 
-pub async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandOutput {
+async fn run_with(mut command: Command, input: impl Into<Stdio>) -> CommandOutput {
     let done = command.stdin(input).output().await.expect("the program");
     let text = |bytes| String::from_utf8(bytes).expect("text");
     CommandOutput { code: done.status.code(), out: text(done.stdout), err: text(done.stderr) }

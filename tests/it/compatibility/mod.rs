@@ -17,7 +17,7 @@ use tokio::{
 
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
-    cli::{bare, hook::stdin, run, run_with},
+    cli::{self, bare, run},
     database::{Database, installation},
     gate::Token,
     program,
@@ -201,7 +201,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
             let mut shell = Command::new("/bin/sh");
             shell.args(["-c", line]).env_clear().env("PATH", program::directory());
             shell.env("XDG_STATE_HOME", state.path());
-            run_with(shell, stdin(&input.to_string())).await
+            cli::hook::hook(shell, &input.to_string()).await
         };
         let alice = upgraded.person("alice");
         let newest = async || {
