@@ -7,12 +7,12 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
-checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy deny
+checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker postgres help
 
-run: binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
+run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
 
 check: fmt clippy ## run rustfmt, clippy and the unit tests; needs no PostgreSQL and downloads no tools
@@ -27,8 +27,8 @@ test-all: linker ## also run the tests with browsers, proxies and other language
 test-extended: linker ## run only the tests that test-all adds
 	scripts/test extended
 
-update-snapshots: linker ## accept the current terminal output and messages; review them with git diff
-	INSTA_UPDATE=always $(MAKE) test
+update-snapshots: linker ## accept the current terminal output and messages, ARGS=NAME for some tests; review them with git diff
+	INSTA_UPDATE=always scripts/test all $(ARGS)
 
 docs: binary ## build the documentation site in target/docs/site, and check its links and anchors
 	scripts/docs build $(debug)/approval-authority
@@ -45,16 +45,16 @@ pictures: binary ## regenerate the screenshots in docs/images; downloads Claude 
 update-api-image: ## record the proto files in the image that check-api compares them with
 	buf=$$(scripts/tool buf) && "$$buf" build proto --path proto/approvals --exclude-source-info -o proto/image.binpb
 
-fixtures: binary ## record this version's database and files in tests/fixtures, which later versions must read
+fixtures: postgres binary ## record this version's database and files in tests/fixtures, which later versions must read
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin PATH="$(abspath $(debug)):$$PATH" tests/fixtures/generate
 
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
-	TEST_TIMEOUT=3600 scripts/test all --ignored large_agents
+	scripts/test all large_agents_are_gated
 
-bench: linker ## run the benchmarks; compare figures only within one run
+bench: postgres linker ## run the benchmarks; compare figures only within one run
 	cargo build --profile ctl --locked --package approval-cli
 	install -D $(debug)/../ctl/approvalctl $(debug)/../release/approvalctl
-	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --bench '*' $(ARGS)
+	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin cargo bench --locked --features jemalloc --bench '*' $(ARGS)
 
 failover: linker ## test database failover under load, as root, MINUTES=10; see scripts/failover
 	scripts/failover $(or $(MINUTES),10)
@@ -66,7 +66,7 @@ dist-test: ## test dist/ as a new user would, as root, on a system without Rust
 	scripts/dist/test
 
 systemd-test: ## test the systemd unit, as root, in a freshly booted Debian; see scripts/test-systemd
-	cargo build --release --locked && scripts/test-systemd
+	cargo build --release --locked --package approval-authority --features jemalloc && scripts/test-systemd
 
 compose-test: ## test deploy/compose.yaml, with docker and the image it names; see scripts/test-compose
 	scripts/test-compose
@@ -83,6 +83,9 @@ fmt: ## check code formatting
 
 clippy: linker ## check the code with clippy; warnings are errors
 	cargo clippy --workspace --all-targets --locked -- -D warnings
+
+rustdoc: linker ## build the documentation of the crates; warnings are errors
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --lib --no-deps
 
 deploy: ## validate the files in deploy/ against their schemas
 	scripts/check-deploy
@@ -106,9 +109,9 @@ check-sql: ## check that the SQL stays portable and preserves the guarantees
 	scripts/check-sql
 
 check-workflows: ## check the GitHub Actions workflows
-	scripts/check-workflows
+	actionlint=$$(scripts/tool actionlint) && "$$actionlint"
 
-test-checks: ## test check-architecture, check-sql, check-api and the checks before a release
+test-checks: ## test check-architecture, check-sql and the checks before a release
 	scripts/test-checks
 	scripts/dist/test-notes
 
@@ -119,7 +122,11 @@ list-checks:
 # Builds both programs. Naming a test, here a tiny one, makes cargo enable the same features as for
 # `make test`, which then compiles no dependency again.
 binary: linker
-	cargo build --workspace --locked --bins --test help
+	cargo build --workspace --locked --bins --test features
+
+# Comes before a build, so that a missing PostgreSQL fails at once.
+postgres:
+	@scripts/tool postgres >/dev/null
 
 # Rust links with the C compiler, which a fresh Debian does not have.
 linker:

@@ -13,7 +13,7 @@ updates:
       - dependency-name: idna_adapter
 
   - package-ecosystem: npm
-    directory: /clients/typescript
+    directories: [/clients/typescript, /tools/node-*]
     schedule:
       interval: weekly
     versioning-strategy: increase-if-necessary
@@ -21,8 +21,27 @@ updates:
       compatible:
         update-types: [minor, patch]
 
+  - package-ecosystem: uv
+    directories: [/tools/python-*, /tools/wheels]
+    schedule:
+      interval: weekly
+    groups:
+      compatible:
+        update-types: [minor, patch]
+    ignore:
+      # Held back on purpose: see tools/python-build/requirements.in.
+      - dependency-name: grpcio-tools
+
+  - package-ecosystem: conda
+    directory: /tools
+    schedule:
+      interval: weekly
+    ignore:
+      # Held back on purpose: see tools/environment.yml.
+      - dependency-name: go-nocgo
+
   - package-ecosystem: github-actions
-    directory: /
+    directories: [/, /.github/actions/*]
     schedule:
       interval: weekly
     groups:

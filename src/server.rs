@@ -14,6 +14,7 @@ use approval_runtime::{
     listener::{Listener, Tls},
 };
 use approval_store::Store;
+use futures_util::FutureExt;
 use jiff::SignedDuration;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
@@ -158,14 +159,15 @@ impl Server {
 
         // These stop last, because calls in progress may need them. They have nothing to finish.
         let mut background = JoinSet::new();
-        background.spawn(feed.run());
-        background.spawn(jobs.run());
-        background.spawn(traffic.clone().run());
-        background.spawn(stops.follow(executor.clone(), self.access.clone()));
-        background.spawn(revoke_distrusted(self.store, executor, self.access));
-        background.spawn(call_limits.unread().clone().close_overdue());
+        // Boxed, so that tokio's task code is compiled once for all of them.
+        background.spawn(feed.run().boxed());
+        background.spawn(jobs.run().boxed());
+        background.spawn(traffic.clone().run().boxed());
+        background.spawn(stops.follow(executor.clone(), self.access.clone()).boxed());
+        background.spawn(revoke_distrusted(self.store, executor, self.access).boxed());
+        background.spawn(call_limits.unread().clone().close_overdue().boxed());
         if let Some(settings) = self.inbox {
-            background.spawn(inbox::serve(settings, approvals));
+            background.spawn(inbox::serve(settings, approvals).boxed());
         }
 
         let stopping = async {

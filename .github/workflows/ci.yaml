@@ -1,4 +1,4 @@
-# Every change passes `.ci/run`.
+# Every change passes the steps of `.ci/run`, here as parallel jobs.
 name: ci
 on:
   push:
@@ -11,6 +11,12 @@ permissions:
 
 jobs:
   check:
+    strategy:
+      fail-fast: false
+      matrix:
+        targets: [lint, test docs, test-extended]
+    env:
+      NEXTEST_PROFILE: ci
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
@@ -18,21 +24,13 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v6
-        with:
-          node-version: 22
-      # The tests get Gitea, SeaweedFS and their clients from conda-forge.
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
-      - run: git config --global --add safe.directory "$PWD"
+      - uses: ./.github/actions/setup
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: .tools
-          key: ${{ hashFiles('scripts/tool') }}
+          key: ${{ strategy.job-index }}-${{ hashFiles('scripts/tool', 'tools/**') }}
           save-if: ${{ github.ref == 'refs/heads/main' }}
-      - run: bash .ci/run
+      - run: make ${{ matrix.targets }}
 
   # The server runs only on Linux.
   macos:

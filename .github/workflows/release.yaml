@@ -37,6 +37,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - uses: ./.github/actions/setup
       - run: make advisories && scripts/dist/build packages
       - uses: actions/upload-artifact@v6
         with:

@@ -2,7 +2,7 @@
 //! processor time of the server plus PostgreSQL, unless a row says otherwise.
 //!
 //! With `BASELINE=path/to/approval-authority`, it also compares this build with another one. Name
-//! rows to run only those: `cargo bench --bench growth -- stop budget`.
+//! rows to run only those: `cargo bench --features jemalloc --bench growth -- stop budget`.
 
 use std::path::{Path, PathBuf};
 

@@ -171,10 +171,12 @@ impl<Resp: Send + 'static> Drop for DetachOnDrop<Resp> {
         if let Some(Work { work, slot, trace }) = self.0.take()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(trace.carry(async move {
+            let task = async move {
                 let _result = work.await;
                 drop(slot);
-            }));
+            };
+            // Boxed, so that tokio's task code is not compiled again for each type of response.
+            runtime.spawn(trace.carry(task.boxed()));
         }
     }
 }

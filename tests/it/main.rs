@@ -1,5 +1,11 @@
 //! Tests through the wire: a real PostgreSQL, real servers, real clients. Each test has a database
 //! of its own on a cluster that the run starts, and that is gone when the run is, however it ends.
+//!
+//! Tests that need other software or much processor time are `#[ignore]`d, with the reason.
+//! `make test-all` runs them.
+
+// clippy.toml allows it only in the test functions, but not in their helpers.
+#![allow(clippy::unwrap_used)]
 
 mod abuse;
 mod cli;

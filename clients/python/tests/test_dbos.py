@@ -19,7 +19,7 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
     (tmp_path / "deleting.py").write_text(module.replace("DBOS.sleep(10)", "DBOS.sleep(0.2)"))
     workspaces = [f"{name}-{uuid4()}" for name in ("approved", "denied", "crash", "catch")]
     approved, denied, crash, catch = workspaces
-    command = [os.environ["PYTHON_DBOS"], Path(__file__).with_name("dbos_worker.py"), tmp_path / "dbos.sqlite", *workspaces]
+    command = [os.environ["PYTHON_TESTS"], Path(__file__).with_name("dbos_worker.py"), tmp_path / "dbos.sqlite", *workspaces]
     options = {"env": os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}, "stdout": subprocess.PIPE, "text": True}
 
     # Killed while all four wait.

@@ -1,6 +1,7 @@
 //! The database. Only this crate contains SQL. Each module holds the statements of one table or
 //! task, and [`postgres`] runs a private PostgreSQL.
 
+use futures_util::future::BoxFuture;
 use std::{
     collections::{HashMap, HashSet},
     path::PathBuf,
@@ -213,15 +214,18 @@ impl Store {
         self.checkout([Some(permit), own]).await
     }
 
-    async fn checkout(
+    /// Boxed, or the compiler would prove for every handler again that the pool's future is `Send`.
+    fn checkout(
         &self,
         permits: [Option<OwnedSemaphorePermit>; 2],
-    ) -> Result<Lease, StoreError> {
-        match self.pool.get().await {
-            Ok(connection) => Ok(Lease::new(connection, permits)),
-            Err(PoolError::Backend(failure)) => Err(failure),
-            Err(error) => Err(StoreError::Unavailable(error.to_string())),
-        }
+    ) -> BoxFuture<'_, Result<Lease, StoreError>> {
+        Box::pin(async move {
+            match self.pool.get().await {
+                Ok(connection) => Ok(Lease::new(connection, permits)),
+                Err(PoolError::Backend(failure)) => Err(failure),
+                Err(error) => Err(StoreError::Unavailable(error.to_string())),
+            }
+        })
     }
 
     /// Adds the state of the pool to the metrics. Fails if another store has done so.

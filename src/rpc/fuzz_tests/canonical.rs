@@ -1,7 +1,7 @@
 //! Contexts in JSON, and their hashes.
 
 use approval_api::digest::{CONTEXT_BYTES, CONTEXT_LEVELS, Context, LARGEST_INTEGER, canonical};
-use approval_core::test_util::fuzz::{check_displayable, json, mutate, mutations, run, texts};
+use approval_fuzz::{check_displayable, json, mutate, mutations, run, texts};
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Map, Number, Value};
 

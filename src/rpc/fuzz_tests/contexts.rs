@@ -7,9 +7,7 @@ use approval_api::{
         context::{context, object},
     },
 };
-use approval_core::test_util::fuzz::{
-    check_displayable, few_mutations, mutate, numbers, run, texts,
-};
+use approval_fuzz::{check_displayable, few_mutations, mutate, numbers, run, texts};
 use proptest::{collection::vec, prelude::*};
 use prost::Message;
 use prost_types::{Value, value::Kind};

@@ -8,10 +8,7 @@ use std::{
 };
 
 use approval_api::{names::Namespace, proto};
-use approval_core::{
-    policy::file,
-    test_util::fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts},
-};
+use approval_core::policy::file;
 use approval_engine::{
     auth::{
         Access,
@@ -22,6 +19,7 @@ use approval_engine::{
     executor::Executor,
     feed::{Feed, cursor::Cursor},
 };
+use approval_fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts};
 use approval_runtime::{
     connections::{ConnectionSlot, Connections},
     listener::Peer,
@@ -375,6 +373,7 @@ impl FieldValue {
 }
 
 #[test]
+#[ignore = "slow"]
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let (harness, calls) = (Harness::new(), calls());
     assert_eq!(calls.len(), 20);

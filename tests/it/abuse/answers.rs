@@ -88,6 +88,7 @@ async fn connection_with_unread_responses_is_closed() {
 
 /// The server also frees what remains of a closed stream that nobody reads.
 #[tokio::test]
+#[ignore = "slow"]
 async fn connection_with_an_unread_closed_stream_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     record(&server).await;
@@ -116,6 +117,7 @@ async fn stream_that_is_read_outlives_the_write_timeout() {
 
 /// A peer that never reads its socket is disconnected, although its TCP connection is alive.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_peer_that_reads_nothing_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     let mut peer = Peer::new(server.address, &[]).await;

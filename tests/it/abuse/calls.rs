@@ -132,6 +132,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn call_whose_request_never_arrives_releases_its_slot() {
     let limits = Limits { calls_per_principal: 1, ..LIMITS };
     let (_database, server) = server(limits).await;

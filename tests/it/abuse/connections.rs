@@ -42,6 +42,7 @@ async fn connect(address: SocketAddr) -> TcpStream {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn connections_without_a_complete_request_are_closed() {
     let (_database, server) = server(100).await;
     let mut sockets = Vec::new();
@@ -59,6 +60,7 @@ async fn connections_without_a_complete_request_are_closed() {
 
 /// A subscriber's machine is gone, but its TCP connection is still open.
 #[tokio::test]
+#[ignore = "slow"]
 async fn connections_without_a_ping_response_are_closed() {
     let database = Database::new().await;
     let limits = Limits { ping_interval: Duration::from_secs(3), ..LIMITS };

@@ -25,6 +25,7 @@ async fn ends(process: &mut Process) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn drain_finishes_despite_silent_and_stalled_peers() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).settings(&[DRAIN_GRACE]).spawn().await;

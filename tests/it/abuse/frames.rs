@@ -62,6 +62,7 @@ const MIB: usize = 1024 * 1024;
 
 /// CVE-2023-44487: calls that are reset immediately, so that they count against no limit.
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_a_rapid_reset_flood() {
     let block = headers(&approvals("RequireApproval"), Some(&token("backend")));
     let pairs = move |first: u32| {
@@ -78,6 +79,7 @@ async fn server_survives_a_rapid_reset_flood() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_that_cancels_calls_at_once_is_disconnected() {
     let (_database, server) = TestServer::new().await;
     let mut peer = Peer::new(server.address, &[]).await;
@@ -98,6 +100,7 @@ async fn a_client_that_cancels_calls_at_once_is_disconnected() {
 
 /// CVE-2025-8671: calls that the server resets itself because they are malformed.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
     const MALFORMED_CALLS: usize = 256;
     let (_database, server) = TestServer::new().await;
@@ -127,17 +130,20 @@ async fn a_client_that_makes_the_server_reset_calls_is_disconnected() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_a_ping_flood() {
     flood(|_| frame(PING, 0, 0, &[0; 8]).repeat(1_000), 50 * MIB).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_a_settings_flood() {
     flood(|_| frame(SETTINGS, 0, 0, &[0, 4, 0, 0, 255, 255]).repeat(1_000), 50 * MIB).await;
 }
 
 /// CVE-2024-27316 and similar: an endless header list.
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_a_continuation_flood() {
     let mut block = Vec::new();
     literal(&mut block, "x", &"y".repeat(1_000));
@@ -150,6 +156,7 @@ async fn server_survives_a_continuation_flood() {
 
 /// Data of calls that nobody waits for.
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_an_empty_data_flood() {
     let empty = |stream: u32| match stream {
         1 => frame(HEADERS, END_HEADERS, 1, &headers(&approvals("Decide"), Some(&token("alice")))),
@@ -160,6 +167,7 @@ async fn server_survives_an_empty_data_flood() {
 
 /// Any number of calls whose responses are never read.
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_survives_a_flood_of_calls_with_unread_responses() {
     let block = headers(&approvals("GetPolicy"), Some(&token("viewer")));
     let calls = move |stream: u32| {
@@ -173,6 +181,7 @@ async fn server_survives_a_flood_of_calls_with_unread_responses() {
 /// An unauthenticated client that reads no response makes the transport buffer its data, up to the
 /// window.
 #[tokio::test]
+#[ignore = "slow"]
 async fn requests_on_a_blocked_stream_are_limited() {
     const FLOW_CONTROL_ERROR: u32 = 3;
     let (_database, server) = TestServer::new().await;
@@ -199,6 +208,7 @@ async fn requests_on_a_blocked_stream_are_limited() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn headers_and_streams_are_limited_by_the_settings() {
     let (_database, server) = TestServer::new().await;
     let mut peer = Peer::new(server.address, &[]).await;

@@ -113,6 +113,7 @@ fn ask(workspace: String, context: Struct) -> RequireApprovalRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn server_with_256_mib_survives_worst_case_callers() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).max_memory_mib(MEMORY_LIMIT_MIB).spawn().await;

@@ -124,6 +124,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn dev_keeps_its_data_after_it_was_killed() {
     let mut first = Dev::start_fresh().await;
     let dir = first.dir.clone();
@@ -151,6 +152,7 @@ async fn dev_keeps_its_data_after_it_was_killed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn dev_makes_a_new_database_when_the_schema_has_changed() {
     let mut first = Dev::start_fresh().await;
     let held = first.caller("workspace-server").await.require("w1", "delete_workspace").await;
@@ -198,6 +200,7 @@ async fn only_its_user_can_use_dev() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn dev_reads_its_policy_again_after_a_sighup() {
     let dev = Dev::start_fresh().await;
     let alice = dev.caller("alice").await;
@@ -240,6 +243,7 @@ async fn dev_exits_when_its_terminal_closes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn explain_finds_the_policy_in_the_directory_of_dev() {
     let dev = Dev::start_fresh().await;
     let file = dev.dir.join("policy.toml");
@@ -274,6 +278,7 @@ async fn dev_on_a_busy_port_fails_with_one_error_that_names_the_remedy() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn receipt_works_with_the_environment_of_dev() {
     let dev = Dev::start_fresh().await;
     let approval =

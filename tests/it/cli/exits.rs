@@ -14,6 +14,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_outcome_has_its_exit_code() {
     let (_database, server) = TestServer::new().await;
     let (open, denied) = (pending(&server, "w1").await, pending(&server, "w2").await);
@@ -195,6 +196,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
     let (_database, server) = TestServer::new().await;
     let full = || std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
@@ -214,6 +216,7 @@ async fn the_exit_code_reports_the_outcome_even_if_the_output_fails() {
 
 /// Simulates a mount that has disappeared.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_command_ends_if_its_token_file_hangs() {
     let (_database, server) = TestServer::new().await;
     let dir = tempfile::tempdir().expect("a directory");

@@ -284,6 +284,7 @@ async fn invalid_description_does_not_prevent_a_request() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_a_valid_answer_the_command_is_blocked() {
     let gone = ["hook", "--server", "127.0.0.1:1", "--workspace", "prod"];
     let (delete, list) = (call("kubectl delete ns a", "t"), call("ls", "t"));
@@ -382,6 +383,7 @@ async fn model_reads_the_reason_of_a_refusal() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
     let database = Database::new().await;
     let policy = policy_text()

@@ -204,6 +204,7 @@ async fn unusable_settings_file_stays_untouched() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn install_checks_the_server_the_token_and_the_policy_first() {
     let database = Database::new().await;
     let run_command = actions().split("[actions.use_tool]").next().expect("a part").to_owned();
@@ -269,6 +270,7 @@ async fn install_replaces_every_entry_that_names_the_server() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn status_finds_what_keeps_a_hook_from_working() {
     let (_database, server) = server().await;
     let (home, person) = (Home::new(), Person::of("backend", server.address));

@@ -200,6 +200,7 @@ async fn only_codex_wake_takes_over_from_a_waiting_call() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn wake_and_report_exit_with_0_after_errors() {
     let session = Session::start().await;
     session.hold(&shell("one")).await;
@@ -262,6 +263,7 @@ async fn wake_outlasts_a_crash_of_the_server() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
     let mut session = Session::start().await;
     let id = session.hold(&shell("one")).await;

@@ -6,6 +6,7 @@ use super::{Person, bare, run};
 use crate::{certificates::Authority, database::Database, gate::Token, server::ServerBuilder};
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     let database = Database::new().await;
     let (servers, people) = (Authority::new("servers"), Authority::new("people"));
@@ -48,6 +49,7 @@ fn of_an_authority(params: &mut CertificateParams) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn usual_mistakes_with_tls_have_advice() {
     let database = Database::new().await;
     let servers = Authority::new("servers");

@@ -210,6 +210,7 @@ fn from_the_export(csv: &str) -> Counts {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let database = Database::new().await;
     database.move_clock("-720 hours").await;

@@ -61,6 +61,7 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn status_says_what_to_do_about_a_problem() {
     let (_database, server) = TestServer::new().await;
     pending(&server, "w1").await;
@@ -93,6 +94,7 @@ async fn status_says_what_to_do_about_a_problem() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn advice_names_the_workspaces_the_token_file_and_the_stopped_service() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");

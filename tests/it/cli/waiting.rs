@@ -54,6 +54,7 @@ async fn long_wait_ends_with_its_own_request() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn long_wait_survives_outages_before_and_after_its_request() {
     let (database, address) = (Database::new().await, unused_address());
     let listen = address.to_string();

@@ -89,6 +89,7 @@ async fn run(language: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Python"]
 async fn python_client_passes_its_suite() {
     run("python").await;
 }
@@ -122,11 +123,13 @@ fn all_clients_have_the_version_of_the_service() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js"]
 async fn typescript_client_passes_its_suite() {
     run("typescript").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Go"]
 async fn go_client_passes_its_suite() {
     run("go").await;
 }

@@ -156,6 +156,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_server_works_with_a_database_that_requires_tls() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
@@ -189,6 +190,7 @@ fn an_unreadable_ca_file_is_an_error() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;

@@ -321,6 +321,7 @@ fn http_value(bytes: &[u8]) -> tonic::metadata::MetadataValue<tonic::metadata::A
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn nothing_secret_is_printed_in_a_whole_run() {
     let mut scene = Scene::new().await;
     let config = scene.file("approval-authority.toml");

@@ -375,6 +375,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
 
 /// Covers database owners with and without CREATEROLE. Roles are shared by the whole cluster.
 #[tokio::test]
+#[ignore = "slow"]
 async fn migrate_makes_the_role_or_says_what_to_run() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await;

@@ -259,6 +259,7 @@ async fn two_credentials_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_stream_ends_when_its_certificate_expires() {
     let secured = TlsServer::new("uri").await;
     let short = ending_in(Duration::from_secs(6));
@@ -284,6 +285,7 @@ async fn a_stream_ends_when_its_certificate_expires() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn new_connections_use_changed_certificates_if_they_are_valid() {
     let mut secured = TlsServer::new("uri").await;
     let address = secured.process.address;
@@ -369,6 +371,7 @@ async fn expired_certificate_is_logged_and_not_loaded() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn unfinished_handshakes_are_closed_and_do_not_block_others() {
     let secured = TlsServer::new("uri").await;
     let mut silent = Vec::new();
@@ -440,6 +443,7 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn a_client_certificate_works_over_plain_http_too() {
     let server = TlsServer::new("uri").await;
     let dir = tempfile::tempdir().expect("a directory");

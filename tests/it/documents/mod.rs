@@ -1,5 +1,5 @@
 //! The pages for readers: README.md, SECURITY.md, CHANGELOG.md, docs/ and those of the clients.
-//! Their links work, and so do the commands of their walk-throughs.
+//! These tests run their commands, and `make docs` checks their links.
 
 use std::{
     fs,
@@ -9,7 +9,6 @@ use std::{
 use approval_core::approval::EventKind;
 
 mod production;
-mod shown_fields;
 mod tutorials;
 
 pub fn root() -> &'static Path {
@@ -47,32 +46,6 @@ pub fn recipe(heading: &str) -> String {
     let section = section(heading);
     let (_, block) = section.split_once("```toml").expect("a block");
     block.split("```").next().expect("its text").to_owned()
-}
-
-/// The name by which links refer to a heading.
-fn anchor(heading: &str) -> String {
-    let kept = heading.trim_start_matches('#').trim().chars();
-    let kept = kept.filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
-    kept.collect::<String>().to_lowercase().replace(' ', "-")
-}
-
-/// Pages move, and links to them break silently.
-#[test]
-fn no_link_is_broken() {
-    for page in pages() {
-        let text = fs::read_to_string(&page).expect("a page");
-        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for link in links.filter(|link| !link.starts_with("https://")) {
-            let (file, heading) = link.split_once('#').unwrap_or((link, ""));
-            let target = if file.is_empty() { page.clone() } else { page.with_file_name(file) };
-            assert!(target.exists(), "{}: {link}", page.display());
-            if !heading.is_empty() {
-                let text = fs::read_to_string(&target).expect("a page");
-                let mut headings = text.lines().filter(|line| line.starts_with('#'));
-                assert!(headings.any(|h| anchor(h) == heading), "{}: {link}", page.display());
-            }
-        }
-    }
 }
 
 #[test]

@@ -42,6 +42,7 @@ fn restore(guide: &str) -> String {
 /// All blocks of the page for operators, and a restore, in one shell. Only the ports differ, and
 /// the place of the database.
 #[tokio::test]
+#[ignore = "slow"]
 async fn two_server_deployment_guide_works() {
     let section = section("From nothing to two servers");
     let mut blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());

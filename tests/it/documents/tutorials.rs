@@ -33,8 +33,9 @@ fn transcript(page: &str) -> (String, Vec<&str>) {
 
 /// Starts a shell in which the reader has pasted the line that `dev` prints.
 fn shell(dev: &Dev, script: &str) -> Terminal {
-    let [grpcurl, jq] = ["grpcurl", "jq"].map(tool);
-    let path = format!("PATH=$PATH:$(dirname '{grpcurl}'):$(dirname '{jq}')");
+    let tools = ["grpcurl", "jq"].into_iter().filter(|name| script.contains(name));
+    let path: String =
+        tools.map(|name| format!("PATH=$PATH:$(dirname '{}')\n", tool(name))).collect();
     let mut bash = Command::new("bash");
     bash.args(["-c", &format!("{}\n{path}\n{script}", dev.environment())]).kill_on_drop(true);
     Terminal::start(bash)
@@ -79,11 +80,12 @@ async fn quick_start_works() {
 }
 
 #[tokio::test]
-async fn two_minute_tutorial_works() {
+async fn first_tutorial_works() {
     follow("docs/try-it.md").await;
 }
 
 #[tokio::test]
+#[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_works() {
     let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
     let (script, output) = transcript(&page);
@@ -94,6 +96,7 @@ async fn grpc_tutorial_works() {
 }
 
 #[tokio::test]
+#[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
     let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
     let (script, _) = transcript(&page);
@@ -110,13 +113,13 @@ async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
     let waiting = "waiting for an approver";
     let refusals = ["Unauthenticated", "not allowed", waiting, "PermissionDenied", waiting];
     assert_shown_in_order(&screen, &refusals);
-    // This grpcurl uses the older reflection, v1alpha.
     let services =
         ["approvals.v1.ApprovalService", "grpc.health.v1.Health", "grpc.reflection.v1alpha."];
     assert_shown_in_order(&screen, &services);
 }
 
 #[tokio::test]
+#[ignore = "needs jq"]
 async fn pipeline_applies_only_an_approved_plan() {
     const FAKE_TERRAFORM: &str = r#"terraform() {
         case $1 in plan) echo saved >plan ;; show) echo '1 to add' ;; apply) echo "applied $2" ;; esac

@@ -24,6 +24,7 @@ async fn http2(envoy: &Envoy) -> Channel {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn an_upload_passes_where_nothing_is_gated() {
     let scene = Scene::new().await;
     let upload = "x".repeat(UPLOAD_BYTES);
@@ -45,6 +46,7 @@ async fn an_upload_passes_where_nothing_is_gated() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn gated_request_with_an_incomplete_body_is_refused() {
     let partial = [("max_request_bytes: 262144", "max_request_bytes: 10")];
     let scene = Scene::with(&partial, 0).await;
@@ -67,6 +69,7 @@ async fn gated_request_with_an_incomplete_body_is_refused() {
 
 /// As .NET and Node.js send it.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
     let scene = Scene::new().await;
     let chunked = [("transfer-encoding", "chunked"), ("content-type", "application/json")];
@@ -85,6 +88,7 @@ async fn json_without_a_length_is_complete_if_it_ends_with_its_bracket() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn text_bodies_work_without_pack_as_bytes() {
     let scene = Scene::with(&[(", pack_as_bytes: true", "")], 0).await;
     let held = scene.envoy.send("DELETE /workspaces/w1", &[], "Grüße").await;
@@ -93,6 +97,7 @@ async fn text_bodies_work_without_pack_as_bytes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_grpc_call_gets_a_grpc_status() {
     let scene = Scene::new().await;
     let client = http2(&scene.envoy).await;
@@ -122,6 +127,7 @@ async fn a_grpc_call_gets_a_grpc_status() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_grpc_stream_passes_on_a_route_without_buffering() {
     let route = "route: { cluster: backend, timeout: 0s }";
     let unbuffered = r#"route: { cluster: backend, timeout: 0s }

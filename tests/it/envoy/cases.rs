@@ -25,6 +25,7 @@ context = { amount = "body:/amount", currency = "body:/currency" }
 "#;
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_small_refund_passes_if_the_route_names_all_of_it() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url)
@@ -51,6 +52,7 @@ async fn a_small_refund_passes_if_the_route_names_all_of_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
     let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', sum = 'amount', max_sum = 0.3, max_calls = 9, window = '1h' }";
@@ -82,6 +84,7 @@ async fn form_of_a_named_user_is_charged_to_a_budget_and_a_held_one_says_why() {
 
 /// The client chooses the key, and the budget counts it once.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn repeated_key_cannot_exceed_a_budget() {
     let database = Database::new().await;
     let refunds = REFUNDS.replace(
@@ -102,6 +105,7 @@ async fn repeated_key_cannot_exceed_a_budget() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 1, window = '5m' }";
@@ -128,6 +132,7 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
 
 /// The route does not name the version, so all deploys of a service share a denial hash.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
     let deploys = r#"
         [actions.deploy]
@@ -152,6 +157,7 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     let database = Database::new().await;
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
@@ -217,6 +223,7 @@ async fn budget_allows_no_other_spelling_of_a_held_or_denied_request(front: Fron
 
 /// An approved variant of the request ends the block, but not the denial.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn denial_holds_other_spellings_after_its_block_has_ended() {
     let scene = Scene::new().await;
     scene.server.reload(&with_budget(1), &tokens_text()).await;
@@ -230,6 +237,7 @@ async fn denial_holds_other_spellings_after_its_block_has_ended() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn key_of_another_spelling_is_not_replayed_after_a_stop() {
     let scene = Scene::new().await;
     scene.server.reload(&(with_budget(9) + "idempotent = true\n"), &tokens_text()).await;
@@ -245,6 +253,7 @@ async fn key_of_another_spelling_is_not_replayed_after_a_stop() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn stop_ignores_case_only_behind_a_proxy() {
     let scene = Scene::new().await;
     let budgeted = with_budget(9) + "idempotent = true\n";

@@ -21,6 +21,7 @@ use crate::{
 
 /// The commands of the README, with the output that it shows.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn envoy_routes_each_namespace_to_its_cell() {
     // Download it now, because the commands below run with a timeout.
     tool("envoy");

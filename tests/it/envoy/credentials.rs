@@ -88,6 +88,7 @@ impl Deployment {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn sign_in_proxy_headers_are_treated_like_authorization() {
     let deployment = Deployment::without_redaction_key().await;
     let names = [
@@ -107,6 +108,7 @@ async fn sign_in_proxy_headers_are_treated_like_authorization() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn credentials_in_a_query_are_hidden_and_covered() {
     let deployment = Deployment::start().await;
     let visible = "key=k&author=sam&bypass=1&page_token=2&design=3";
@@ -136,6 +138,7 @@ async fn credentials_in_a_query_are_hidden_and_covered() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn url_that_is_presigned_again_matches_its_approval() {
     let deployment = Deployment::without_redaction_key().await;
     let delete = async |attempt: u32| {
@@ -150,6 +153,7 @@ async fn url_that_is_presigned_again_matches_its_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn jwts_are_hidden_and_covered_under_any_name() {
     let deployment = Deployment::start().await;
     let delete = async |in_query: u32, in_header: u32| {
@@ -170,6 +174,7 @@ async fn jwts_are_hidden_and_covered_under_any_name() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn sender_cannot_conceal_other_values_beside_a_credential() {
     let deployment = Deployment::start().await;
     for query in [format!("token={SECRET};force=true"), format!("force=true;token={SECRET}")] {
@@ -191,6 +196,7 @@ async fn sender_cannot_conceal_other_values_beside_a_credential() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn credential_is_refused_without_a_redaction_key() {
     let deployment = Deployment::without_redaction_key().await;
     for query in [format!("token={SECRET}"), format!("assertion={}", jwt(1))] {

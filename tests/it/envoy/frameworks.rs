@@ -151,6 +151,7 @@ async fn approved_once(alice: &Caller, envoy: &Envoy) {
 
 /// Ruby: Rack's `MethodOverride`.
 #[tokio::test]
+#[ignore = "needs Python, Ruby and PHP"]
 async fn no_gated_operation_runs_unapproved_in_rack() {
     let ruby = tool("rack");
     let (_child, address) = backend(&ruby, &["rack.rb", "PORT"]).await;
@@ -159,6 +160,7 @@ async fn no_gated_operation_runs_unapproved_in_rack() {
 
 /// PHP: Symfony's `HttpFoundation`.
 #[tokio::test]
+#[ignore = "needs Python, Ruby and PHP"]
 async fn no_gated_operation_runs_unapproved_in_symfony() {
     let php = tool("symfony");
     let (_child, address) = backend(&php, &["-S", "127.0.0.1:PORT", "-t", "symfony"]).await;
@@ -167,16 +169,18 @@ async fn no_gated_operation_runs_unapproved_in_symfony() {
 
 /// Python: Flask, behind a prefix.
 #[tokio::test]
+#[ignore = "needs Python, Ruby and PHP"]
 async fn no_gated_operation_runs_unapproved_in_flask() {
-    let python = tool("python-backends");
+    let python = tool("python-tests");
     let (_child, address) = backend(&python, &["prefix.py", "PORT"]).await;
     executes_only_what_was_approved(address, &OPENED).await;
 }
 
 /// Python: Django, with a view that runs for all methods, and also below a language.
 #[tokio::test]
+#[ignore = "needs Python, Ruby and PHP"]
 async fn no_gated_operation_runs_unapproved_in_django() {
-    let python = tool("python-backends");
+    let python = tool("python-tests");
     let (_child, address) = backend(&python, &["translated.py", "PORT"]).await;
     executes_only_what_was_approved(address, &[]).await;
 }
@@ -190,7 +194,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
         std::fs::write(path, text).expect("written");
     }
     let shared = dir.path().display().to_string();
-    let python = tool("python-backends");
+    let python = tool("python-tests");
     let (_child, address) = backend(&python, &["webdav.py", "PORT", &shared]).await;
     let (_database, server, envoy) = scene(front, address, &[]).await;
     for target in ["/workspaces/w1", "http://api/workspaces/w1", "/x/../workspaces/w1"] {
@@ -204,4 +208,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
     assert!(!file.exists());
 }
 
-with_each_front!(no_gated_file_is_replaced_unapproved_on_a_webdav_server);
+with_each_front!(
+    #[ignore = "needs Python"]
+    no_gated_file_is_replaced_unapproved_on_a_webdav_server
+);

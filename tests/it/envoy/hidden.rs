@@ -20,6 +20,7 @@ redact = ["arguments:/password"]
 
 /// Pages, messages and subscribers get their values from the database.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
     let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
@@ -61,6 +62,7 @@ async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
 
 /// No case allows a request with a hidden value, because its condition cannot read it.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn budget_use_records_no_hidden_or_ignored_value() {
     const REFUNDS: &str = r#"
 [actions.refund]

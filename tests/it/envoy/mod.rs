@@ -190,14 +190,16 @@ pub enum Front {
 
 /// Makes two tests of a function, one for each [`Front`].
 macro_rules! with_each_front {
-    ($($name:ident),+ $(,)?) => {$(
+    ($($(#[$builtin:meta])? $name:ident),+ $(,)?) => {$(
         mod $name {
             #[tokio::test]
+            #[ignore = "needs Envoy"]
             async fn envoy() {
                 super::$name($crate::envoy::Front::Envoy).await;
             }
 
             #[tokio::test]
+            $(#[$builtin])?
             async fn builtin() {
                 super::$name($crate::envoy::Front::Builtin).await;
             }

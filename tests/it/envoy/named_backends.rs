@@ -57,6 +57,7 @@ impl Scene {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
     let scene = Scene::new(&policy("")).await;
     let (Scene { blue, green, .. }, alice) = (&scene, scene.server.caller("alice").await);
@@ -80,6 +81,7 @@ async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn proxy_may_name_only_its_own_backends() {
     let scene = Scene::new(&policy("principals = [\"tokens:backend-2\"]")).await;
     let (authority, backend) = (scene.server.address, scene.backend.address);
@@ -111,6 +113,7 @@ async fn proxy_may_name_only_its_own_backends() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
     let requester =
         binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
@@ -125,6 +128,7 @@ async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn stop_reaches_only_the_backends_of_its_namespace() {
     let scene = Scene::new(&(policy("namespace = \"acme\"") + ROUTES)).await;
     let default = Envoy::start(scene.server.address, scene.backend.address).await;

@@ -47,6 +47,7 @@ async fn send_with_retries(envoy: &Envoy, workspace: usize) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Envoy"]
 async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
@@ -112,6 +113,7 @@ async fn nothing_runs_unapproved_or_twice_while_server_and_database_are_killed()
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn proxy_that_times_out_first_executes_nothing() {
     let scene = Scene::new().await;
     let short = [("timeout: 55s", "timeout: 1s")];
@@ -131,6 +133,7 @@ async fn proxy_that_times_out_first_executes_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_failed_operation_is_not_repeated() {
     let scene = Scene::with(&[], 1).await;
     let held = scene.envoy.delete("w1").await;
@@ -153,6 +156,7 @@ async fn without_the_authority_nothing_passes(front: Front) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Envoy"]
 async fn without_the_database_only_ungated_requests_pass() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");

@@ -9,6 +9,7 @@ macro_rules! in_each_scene {
             use crate::envoy::{Front, Scene};
 
             #[tokio::test]
+            #[ignore = "needs Envoy"]
             async fn envoy() {
                 super::$name(Scene::behind(Front::Envoy).await).await;
             }
@@ -19,6 +20,7 @@ macro_rules! in_each_scene {
             }
 
             #[tokio::test]
+            #[ignore = "needs Envoy"]
             async fn observed() {
                 super::$name(Scene::observed().await).await;
             }

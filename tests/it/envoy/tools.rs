@@ -65,9 +65,10 @@ async fn client_output(python: &str, envoy: &Envoy) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_model_reads_that_a_call_waits_for_an_approval() {
     let scene = Scene::new().await;
-    let python = tool("python-mcp");
+    let python = tool("python-tests");
     let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(scene.server.address, server.address).await;
     let call = async || client_output(&python, &envoy).await;
@@ -91,10 +92,11 @@ async fn a_model_reads_that_a_call_waits_for_an_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_client_shows_the_page_of_the_approval_and_repeats_the_call() {
     let database = Database::new().await;
     let authority = ServerBuilder::new(&database.url).policy(&policy()).inbox().start().await;
-    let python = tool("python-mcp");
+    let python = tool("python-tests");
     let mut server = McpServer::start(&python, EXAMPLE).await;
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async || client_output(&python, &envoy).await;
@@ -145,11 +147,13 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
     let database = Database::new().await;
     let policy = policy() + "[[tools]]\ntool = \"list_*\"\nallow = true\n";
     let authority = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let server = McpServer::start(&tool("python-mcp"), "tests/it/envoy/backends/versions.py").await;
+    let server =
+        McpServer::start(&tool("python-tests"), "tests/it/envoy/backends/versions.py").await;
     let envoy = Envoy::start(authority.address, server.address).await;
     let call = async |address, account, params: &Value| {
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });

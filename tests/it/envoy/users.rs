@@ -35,6 +35,7 @@ async fn scene(on_behalf_of: &str, filter: &str) -> (Database, Process, Backend,
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn user_header_is_trusted_only_from_the_proxy() {
     let documented = section("Who sent the request");
     let filter = documented.split("```yaml\n").nth(1).and_then(|rest| rest.split("```").next());
@@ -51,6 +52,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
 
 /// Without a source for names, users could approve their own requests.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn a_server_must_know_who_sends_gated_requests() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
@@ -65,6 +67,7 @@ async fn a_server_must_know_who_sends_gated_requests() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn approvals_belong_to_the_subject_of_the_jwt() {
     let key = Key::ec();
     let keys = published(&[key.jwk("k")]);
@@ -104,6 +107,7 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
 
 /// The documented cluster, and a policy that gets its routes while the server runs.
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn proxy_can_authenticate_with_a_certificate() {
     let database = Database::new().await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));

@@ -34,6 +34,7 @@ pub async fn until_it_listens(port: u16) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn the_commands_of_the_readme_work() {
     // Download it now, because the commands below run with a timeout.
     tool("envoy");

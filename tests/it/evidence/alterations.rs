@@ -57,6 +57,7 @@ pub(super) async fn columns(client: &Client, table: &str) -> Vec<(String, String
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -130,6 +131,7 @@ const ROW_ALTERATIONS: &[(&str, &str)] = &[
 ];
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_audit_names_the_first_row_that_is_missing_added_or_moved() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -262,6 +264,7 @@ async fn an_audit_finds_an_approval_that_was_consumed_and_that_nobody_approved()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -307,6 +310,7 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn audit_covers_budgets_and_stale_requests() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets") + &recipe(HEADING))).await;

@@ -26,6 +26,7 @@ async fn receipt(site: &Site, id: &str, file: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + REFUNDS)).await;

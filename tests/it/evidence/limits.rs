@@ -69,6 +69,7 @@ async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
     let site = Site::new().await;
     let server = site.server().await;

@@ -135,6 +135,7 @@ async fn call_in(namespace: &str, caller: &Caller, action: &str) -> Result<(), t
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_history_can_start_with_every_namespace_stopped() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -160,6 +161,7 @@ async fn a_new_history_can_start_with_every_namespace_stopped() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn released_budgets_allow_operations_and_still_count_known_uses() {
     let site = Site::new().await;
     let policy = policy_text() + &recipe("Budgets");

@@ -46,6 +46,7 @@ async fn verified(site: &Site) -> Counts {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn crash_while_signing_leaves_one_checkpoint_per_size() {
     let site = Site::new().await;
     let (owner, holder) = (site.database.connect().await, site.database.connect().await);
@@ -106,6 +107,7 @@ async fn one_server_at_a_time_appends_to_a_tree() {
 /// A thief of the service's password can change tiles. The next checkpoint would have another root,
 /// and later the right one again.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_tree_that_was_altered_is_not_signed() {
     let site = Site::new().await;
     let mut server = site.server().await;
@@ -163,6 +165,7 @@ fn keep_checkpoints(site: &Site, server: &Process) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     let mut site = Site::new().await;
     let server = site.server().await;
@@ -207,6 +210,7 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -238,6 +242,7 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace() {
     let mut site = Site::new().await;
     let backup = site.database.copy().await;
@@ -260,6 +265,7 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_running_server_notices_that_its_database_was_restored() {
     let site = Site::new().await;
     let mut server = site.server().await;

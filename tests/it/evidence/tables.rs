@@ -89,6 +89,7 @@ async fn disable_protections(site: &Site) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
     let site = Site::new().await;
     let server = server(&site).await;
@@ -198,6 +199,7 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer() {
     let site = Site::new().await;
     let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());

@@ -206,11 +206,13 @@ macro_rules! with_each_proxy {
     ($($name:ident),+ $(,)?) => {$(
         mod $name {
             #[tokio::test]
+            #[ignore = "needs nginx"]
             async fn nginx() {
                 super::$name(super::ProxyKind::Nginx).await;
             }
 
             #[tokio::test]
+            #[ignore = "needs Caddy"]
             async fn caddy() {
                 super::$name(super::ProxyKind::Caddy).await;
             }

@@ -50,6 +50,7 @@ async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx and Caddy"]
 async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
     let (_database, scene) = Scene::new().await;
     scene.approve(&scene.proxy(ProxyKind::Nginx, &[]).await, DELETE, &[]).await;

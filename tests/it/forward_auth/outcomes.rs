@@ -122,6 +122,7 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
 }
 
 #[tokio::test]
+#[ignore = "needs nginx and Caddy"]
 async fn documented_sign_in_server_names_the_user() {
     let database = Database::new().await;
     let scene = Scene::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;

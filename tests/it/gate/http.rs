@@ -73,6 +73,7 @@ async fn reported(viewer: &Caller, id: &str) -> proto::OperationResult {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_example_deletes_a_workspace_after_an_approval() {
     let database = Database::new().await;
     let mut server = ServerBuilder::new(&database.url).spawn().await;

@@ -197,6 +197,7 @@ async fn a_call_without_a_response_is_repeated_and_consumes_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_over() {
     let database = Database::new().await;
     let mut server = ServerBuilder::new(&database.url).spawn().await;

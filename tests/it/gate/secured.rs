@@ -10,6 +10,7 @@ use crate::{certificates::Authority, database::Database, server::ServerBuilder};
 const SERVER_NAME: &str = "approvals.test";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let database = Database::new().await;
     let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));

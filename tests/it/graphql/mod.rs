@@ -27,7 +27,7 @@ const DELETE: &str = "mutation Delete($id: ID!) { volumeDelete(volumeId: $id) }"
 fn node(script: &str, argument: &str) -> Command {
     let mut node = Command::new("node");
     node.arg(root().join("tests/it/graphql").join(script));
-    node.arg(tool("node-graphql")).arg(argument).kill_on_drop(true);
+    node.arg(tool("node-tests")).arg(argument).kill_on_drop(true);
     node
 }
 
@@ -71,6 +71,7 @@ impl Client {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn deletion_is_held_with_its_id_and_runs_once() {
     let backend = unused_address();
     let _backend = listening(&mut node("server.mjs", &backend.port().to_string()), backend).await;

@@ -101,3 +101,21 @@ async fn descriptors_are_reloaded_with_the_policy() {
     let checked = run(bare(&["policy", "check", policy.to_str().expect("UTF-8")])).await;
     assert!(checked.out.contains(&second), "{checked:?}");
 }
+
+/// Older clients, such as grpcurl 1.8.6, know only this version of reflection.
+#[tokio::test]
+async fn server_answers_v1alpha_reflection() {
+    use tonic_reflection::pb::v1alpha::{
+        ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
+        server_reflection_request::MessageRequest,
+    };
+
+    let (_database, server) = crate::server::TestServer::new().await;
+    let endpoint = tonic::transport::Endpoint::try_from(format!("http://{}", server.address));
+    let mut client = ServerReflectionClient::new(endpoint.unwrap().connect_lazy());
+    let message_request = Some(MessageRequest::ListServices(String::new()));
+    let request = ServerReflectionRequest { message_request, ..Default::default() };
+    let responses = client.server_reflection_info(tokio_stream::once(request)).await.unwrap();
+    let services = responses.into_inner().message().await.unwrap();
+    assert!(format!("{services:?}").contains("approvals.v1.ApprovalService"), "{services:?}");
+}

@@ -1,6 +1,6 @@
 //! etcd and `etcdctl`, with the policy of the Envoy example.
 
-use std::{net::SocketAddr, path::Path, process::Stdio};
+use std::{net::SocketAddr, process::Stdio};
 
 use tempfile::TempDir;
 use tokio::{
@@ -14,7 +14,7 @@ use crate::{
     documents::read,
     envoy::Envoy,
     port::unused_address,
-    tool::{listening, optional_tool},
+    tool::{listening, tool},
 };
 
 struct Etcd {
@@ -25,18 +25,18 @@ struct Etcd {
 }
 
 impl Etcd {
-    async fn start() -> Option<(Self, Scene)> {
-        let etcdctl = optional_tool("etcdctl")?;
+    async fn start() -> (Self, Scene) {
+        let etcdctl = tool("etcdctl");
         let (dir, address) = (tempfile::tempdir().expect("a directory"), unused_address());
         let [clients, peers] = [address, unused_address()].map(|one| format!("http://{one}"));
-        let mut command = Command::new(Path::new(&etcdctl).with_file_name("etcd"));
+        let mut command = Command::new(tool("etcd"));
         command.arg("--data-dir").arg(dir.path().join("data")).stderr(Stdio::null());
         command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);
         command.args(["--listen-peer-urls", &peers]);
         let child = listening(&mut command, address).await;
         let scene =
             Scene::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await;
-        Some((Self { address, etcdctl, _child: child, _dir: dir }, scene))
+        (Self { address, etcdctl, _child: child, _dir: dir }, scene)
     }
 
     fn command(&self, endpoint: SocketAddr, line: &str) -> Command {
@@ -84,15 +84,17 @@ impl Etcd {
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn deletion_is_held_with_its_key_and_runs_once() {
-    let Some((etcd, scene)) = Etcd::start().await else { return };
+    let (etcd, scene) = Etcd::start().await;
     let proxy = scene.proxy(etcd.address).await;
     etcd.assert_gated(&scene, proxy.address).await;
 }
 
 #[tokio::test]
+#[ignore = "needs etcd"]
 async fn envoy_example_gates_it_too() {
-    let Some((etcd, scene)) = Etcd::start().await else { return };
+    let (etcd, scene) = Etcd::start().await;
     let port = format!("port_value: {}", etcd.address.port());
     let edits = [("port_value: 2379", port.as_str())];
     let envoy = Envoy::with(scene.server.address, unused_address(), &edits).await;

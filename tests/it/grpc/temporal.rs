@@ -9,7 +9,7 @@ use crate::{
     cli::{bare, run},
     poll,
     port::unused_address,
-    tool::{listening, optional_tool},
+    tool::{listening, tool},
 };
 
 const ALLOW_START: &str = r#"
@@ -27,8 +27,9 @@ fn reviewed(draft: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Temporal"]
 async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id() {
-    let Some(program) = optional_tool("temporal") else { return };
+    let program = tool("temporal");
     let (dir, address) = (tempfile::tempdir().expect("a directory"), unused_address());
     let command = |line: &str| {
         let mut command = Command::new(&program);

@@ -18,6 +18,7 @@ use crate::{
 };
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn cross_origin_form_changes_nothing() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

@@ -28,11 +28,11 @@ pub struct Browser(BufReader<UnixStream>);
 fn driver() -> Option<&'static str> {
     static DRIVER: OnceLock<Option<(Child, String)>> = OnceLock::new();
     let started = DRIVER.get_or_init(|| {
-        let modules = optional_tool("browser")?;
+        let chromium = optional_tool("chromium")?;
         let mut command = Command::new("node");
         command
             .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs"));
-        command.args([modules, tool("chromium")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut child = command.spawn().expect("started");
         let mut lines = std::io::BufReader::new(child.stdout.take().expect("piped")).lines();
         Some((child, lines.next().expect("the driver listens").expect("a path")))

@@ -39,6 +39,7 @@ async fn line_that_the_requester_calls_unchanged_is_shown_with_a_warning() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
     for series in ["", "series_key = []\n"] {
         let (site, mut chat, _endpoint) =

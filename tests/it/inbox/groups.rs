@@ -119,6 +119,7 @@ async fn count(site: &Site, state: &str) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn odd_name_among_200_requests_is_visible_without_a_tap() {
     let Some(mut browser) = Browser::with(PHONE, json!({ "deviceScaleFactor": 2 })).await else {
         return;
@@ -181,6 +182,7 @@ async fn odd_name_among_200_requests_is_visible_without_a_tap() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn group_is_decided_in_one_step_without_javascript() {
     let settings = json!({ "javaScriptEnabled": false });
     let Some(mut phone) = Browser::with(PHONE, settings).await else { return };
@@ -213,6 +215,7 @@ async fn group_is_decided_in_one_step_without_javascript() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn enter_on_a_checkbox_decides_nothing() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let site = Site::with_policy(ACTIONS).await;

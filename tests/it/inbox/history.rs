@@ -25,6 +25,7 @@ workspaces = ["w2"]
 "#;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let keys = tempfile::tempdir().expect("a directory");
     crate::evidence::new_key(keys.path()).await;
@@ -74,6 +75,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 
 /// Large contexts make several pages out of a few rows.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn browser_downloads_an_export_of_several_pages() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(REFUNDS).await;
@@ -96,6 +98,7 @@ async fn browser_downloads_an_export_of_several_pages() {
 
 /// The browser is in Berlin, where 23:30 UTC is already the next day.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn browser_groups_the_history_by_the_readers_days() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

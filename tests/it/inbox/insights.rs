@@ -9,6 +9,7 @@ use super::{
 use crate::cli::stats::fill;
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -39,6 +40,7 @@ async fn insights_are_accessible_on_a_phone_and_a_desktop_in_light_and_dark() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn insights_work_without_javascript() {
     let Some(mut browser) = Browser::with(PHONE, json!({"javaScriptEnabled": false})).await else {
         return;
@@ -74,6 +76,7 @@ async fn insights_work_without_javascript() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn insights_count_decided_requests_and_use_the_colours_of_the_inbox() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

@@ -20,10 +20,7 @@ mod sessions;
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
-    sync::{
-        Arc,
-        atomic::{AtomicU8, Ordering},
-    },
+    sync::Arc,
 };
 
 use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
@@ -44,10 +41,8 @@ const APPROVERS: &str = "\n[[bindings]]\nrole = \"approver\"\ngroups = [\"corp:a
 /// An address of this machine that no other test has, so that the page's URL is known before the
 /// server runs.
 pub fn address() -> SocketAddr {
-    static NEXT: AtomicU8 = AtomicU8::new(1);
-    let [.., high, low] = std::process::id().to_be_bytes();
-    let last = NEXT.fetch_add(1, Ordering::Relaxed);
-    (Ipv4Addr::new(127, high | 1, low, last), 8080).into()
+    let [high, low] = crate::port::free_port().to_be_bytes();
+    (Ipv4Addr::new(127, high, low, 1), 8080).into()
 }
 
 /// A server with the page, and the provider at which people log in.

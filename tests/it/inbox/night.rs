@@ -145,6 +145,7 @@ async fn assert_fits_screen(browser: &mut Browser, what: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn every_page_fits_its_screen() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(ACTIONS).await;
@@ -180,6 +181,7 @@ async fn every_page_fits_its_screen() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn request_page_shows_the_summary_before_the_details() {
     let site = Site::with_policy(ACTIONS).await;
     let pages = bad_night(&site).await;
@@ -241,6 +243,7 @@ async fn request_page_shows_the_summary_before_the_details() {
 
 /// From the message to the decision, and from the list.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_right_request_among_196_is_three_taps_away() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(ACTIONS).await;
@@ -258,6 +261,7 @@ async fn the_right_request_among_196_is_three_taps_away() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn refresh_does_not_move_tap_targets() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -284,6 +288,7 @@ async fn refresh_does_not_move_tap_targets() {
 
 /// Some pairs differ only by the direction of their parts, or by a space that looks like another.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn two_workspaces_never_look_the_same() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let site = Site::new().await;
@@ -303,6 +308,7 @@ async fn two_workspaces_never_look_the_same() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn stop_targets_the_requester_shown_in_the_form() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

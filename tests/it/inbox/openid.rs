@@ -22,6 +22,7 @@ const LOG_IN: &str = "
     await page.locator('[type=submit]').click()";
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     for claims_parameter in [false, true] {
@@ -33,7 +34,7 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
             json!({ "issuer": issuer, "client": client, "claimsParameter": claims_parameter });
         let mut node = Command::new("node");
         node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/inbox/browser/provider.mjs"));
-        node.args([tool("browser"), settings.to_string()]);
+        node.args([tool("node-tests"), settings.to_string()]);
         let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
         let database = Database::new().await;
         let policy = format!("{}{APPROVERS}[actions.wipe]\nconfirm = \"login\"\n", policy_text());

@@ -13,6 +13,7 @@ use super::{
 use crate::harness::{context, id, request};
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_approver_decides_on_a_phone() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -54,6 +55,7 @@ async fn an_approver_decides_on_a_phone() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn list_names_the_backends_that_are_only_observed() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy("[backends.shop]\nmode = \"observe\"\n").await;
@@ -62,6 +64,7 @@ async fn list_names_the_backends_that_are_only_observed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn several_are_decided_at_once_and_each_has_its_own_result() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let site = Site::new().await;
@@ -86,6 +89,7 @@ async fn several_are_decided_at_once_and_each_has_its_own_result() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn open_page_updates_live() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -116,6 +120,7 @@ async fn open_page_updates_live() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn everything_works_without_scripts_and_with_the_keyboard() {
     let settings = json!({ "javaScriptEnabled": false });
     let Some(mut browser) = Browser::with(DESKTOP, settings).await else { return };
@@ -159,6 +164,7 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_history_says_who_decided_what_when_and_why() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -182,6 +188,7 @@ async fn the_history_says_who_decided_what_when_and_why() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn approver_revokes_an_approval() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -200,6 +207,7 @@ async fn approver_revokes_an_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -237,6 +245,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn every_page_is_accessible() {
     for scheme in ["light", "dark"] {
         let settings = json!({ "colorScheme": scheme });
@@ -264,6 +273,7 @@ async fn every_page_is_accessible() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_person_downloads_the_receipt_of_an_approval() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let key = tempfile::tempdir().expect("a directory");
@@ -285,6 +295,7 @@ async fn a_person_downloads_the_receipt_of_an_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn approver_stops_and_resumes_everything() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -320,6 +331,7 @@ async fn approver_stops_and_resumes_everything() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn long_title_of_a_row_starts_on_the_line_of_its_first_words() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

@@ -66,6 +66,7 @@ const COLLAPSED_INDENTS: &str = "return await page.locator('.indent').evaluateAl
     all.filter((indent) => indent.checkVisibility() && indent.offsetWidth === 0).length)";
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn dangerous_line_is_visible_without_a_tap() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(&recipe(DIFFS)).await;
@@ -101,6 +102,7 @@ async fn dangerous_line_is_visible_without_a_tap() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(DIFFS), "REQUESTED").await;
     let held = id(&site.ask(migration()).await);
@@ -214,6 +216,7 @@ async fn gate_response_omits_highlights() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn hidden_value_is_neither_shown_in_a_diff_nor_counted() {
     const ROUTE: &str = r#"
 [actions.configure]
@@ -246,6 +249,7 @@ redact = ["body:/before/password", "body:/after/password"]
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn money_has_the_declared_scale_everywhere() {
     let (site, mut chat, _endpoint) = with_chat(&recipe("Money"), "REQUESTED").await;
     let refund = |amount: u32, currency: &str| {

@@ -124,6 +124,7 @@ async fn page_warns_of_grpc_content_that_it_cannot_show() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn long_list_is_sorted_by_expiry_and_a_truncated_selection_is_reported() {
     let site = Site::new().await;
     let oldest = site.request("oldest", "delete_workspace").await;
@@ -337,6 +338,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
 
 /// Two must approve, and one of the two approvers is the requester.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_request_that_cannot_be_approved_says_so_to_everybody() {
     const POLICY: &str = r#"
 [[bindings]]

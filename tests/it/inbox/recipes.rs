@@ -35,6 +35,7 @@ pub(super) async fn with_chat(policy: &str, event: &str) -> (Site, Receiver, End
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn page_says_first_that_a_request_is_stale_or_over_budget() {
     // Without scripts, a page stays as it was loaded.
     let Some(mut browser) = Browser::with(PHONE, json!({ "javaScriptEnabled": false })).await
@@ -64,6 +65,7 @@ async fn page_says_first_that_a_request_is_stale_or_over_budget() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with(&recipe(HEADING), "").await;
@@ -78,6 +80,7 @@ async fn page_that_refreshes_itself_does_not_confirm_a_run_for_the_approver() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
     let (site, mut chat, _endpoint) = with_chat(&recipe(HEADING), "REQUESTED").await;
     let alice = site.process.caller("alice").await;
@@ -97,6 +100,7 @@ async fn message_about_a_fresh_request_says_that_the_last_run_failed() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn break_glass_approval_is_visible_to_everybody() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let (site, mut chat, _endpoint) = with_chat(&recipe("Emergency deployments"), "APPROVED").await;

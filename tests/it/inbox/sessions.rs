@@ -27,6 +27,7 @@ async fn reload(site: &mut Site, policy: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn session_ends_when_a_reload_removes_its_roles() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let mut site = Site::new().await;
@@ -41,6 +42,7 @@ async fn session_ends_when_a_reload_removes_its_roles() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_person_without_a_role_sees_nothing() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -51,6 +53,7 @@ async fn a_person_without_a_role_sees_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn on_behalf_of_person_sees_only_the_state() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy(
@@ -91,6 +94,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn signing_out_ends_the_session() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -108,6 +112,7 @@ async fn signing_out_ends_the_session() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn an_action_can_need_a_fresh_login_for_each_decision() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let rule = "\n[actions.wipe]\nconfirm = \"login\"\n";
@@ -152,6 +157,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn login_with_invalid_id_token_claims_is_rejected() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -174,6 +180,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let mut site = Site::new().await;
@@ -186,6 +193,7 @@ async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_link_of_dev_signs_in_once() {
     let dev = Dev::start_fresh().await;
     let link = dev.output.lines().find_map(|line| line.strip_prefix("inbox ")).expect("a link");
@@ -202,6 +210,7 @@ async fn the_link_of_dev_signs_in_once() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn resuming_a_stop_can_need_a_fresh_login() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
@@ -220,6 +229,7 @@ async fn resuming_a_stop_can_need_a_fresh_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_silent_login_is_not_a_fresh_one() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::with_policy("\n[actions.wipe]\nconfirm = \"login\"\n").await;
@@ -232,6 +242,7 @@ async fn a_silent_login_is_not_a_fresh_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -263,6 +274,7 @@ async fn a_terminal_gets_a_token_only_after_the_person_has_agreed() {
 
 /// The database is away, and then the session has ended.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn failed_form_submission_keeps_the_typed_reason() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
@@ -296,6 +308,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn two_links_can_be_opened_before_the_login() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;

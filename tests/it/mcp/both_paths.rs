@@ -238,6 +238,7 @@ fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> St
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn typed_call_and_envoy_check_agree_on_random_steps() {
     let (mut outcomes, mut events) = (BTreeSet::new(), BTreeSet::<String>::new());
     for seed in 1..=2 {

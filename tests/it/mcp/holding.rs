@@ -47,6 +47,7 @@ async fn call_is_pending_after_the_wait_and_runs_once_when_it_is_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn approved_calls_take_turns_and_consume_only_in_their_turn() {
     let scene = Scene::new().await;
     let mut client = scene.around_cat(&[]);

@@ -15,7 +15,7 @@ use crate::{
 
 /// A client of the documented settings. `server` replaces `npx` and its arguments.
 fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer {
-    let modules = tool("node-mcp");
+    let modules = tool("node-tests");
     let page = read("docs/mcp.md");
     let settings = page.split("```").find_map(|block| block.strip_prefix("json")).expect("a block");
     let settings = settings
@@ -54,6 +54,7 @@ fn write(id: u32, file: &Path) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn held_call_returns_the_real_result_after_the_approval() {
     let scene = Scene::new().await;
     let (mut client, dir) = files(&scene).await;
@@ -84,6 +85,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn cancelled_call_never_runs() {
     let scene = Scene::new().await;
     let (mut client, dir) = files(&scene).await;
@@ -107,6 +109,7 @@ async fn cancelled_call_never_runs() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
     let scene = Scene::new().await;
     let (mut client, dir) = files(&scene).await;
@@ -130,6 +133,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn memory_server_keeps_all_writes_that_are_approved_together() {
     let scene = Scene::new().await;
     let dir = tempfile::tempdir().expect("a directory");

@@ -66,6 +66,7 @@ async fn wrapper_never_uses_the_login_of_a_person() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn calls_beyond_the_backlog_are_refused_until_others_end() {
     let scene = Scene::new().await;
     let mut client = scene.around_cat(&["--wait", "1h"]);
@@ -132,6 +133,7 @@ async fn wrapper_ends_with_its_server() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn large_result_is_not_held_in_memory() {
     const RESULT_KIB: usize = 16 * 1024;
     let script = format!(

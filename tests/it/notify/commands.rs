@@ -49,6 +49,7 @@ async fn a_test_message_shows_whether_an_endpoint_works() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_replay_sends_events_again_with_the_same_ids() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;

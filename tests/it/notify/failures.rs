@@ -21,6 +21,7 @@ async fn metric(server: std::net::SocketAddr, series: &str) -> i64 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_refused_event_is_sent_again_before_all_others() {
     let database = Database::new().await;
     let (mut receiver, mut elsewhere) = (Receiver::new().await, Receiver::new().await);
@@ -53,6 +54,7 @@ async fn a_refused_event_is_sent_again_before_all_others() {
 
 /// ntfy takes 4,095 bytes of text.
 #[tokio::test]
+#[ignore = "slow"]
 async fn long_reason_is_truncated_for_ntfy() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -71,6 +73,7 @@ async fn long_reason_is_truncated_for_ntfy() {
 
 /// The receiver refuses the words, then everything.
 #[tokio::test]
+#[ignore = "slow"]
 async fn refused_message_does_not_block_the_next() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -106,6 +109,7 @@ async fn refused_message_does_not_block_the_next() {
 
 /// The next message is about a stop, because a request would wait for the quiet time.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
@@ -131,6 +135,7 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
 
 /// 410 ends the attempts, until somebody asks for a replay.
 #[tokio::test]
+#[ignore = "slow"]
 async fn status_410_disables_an_endpoint_until_a_replay() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;

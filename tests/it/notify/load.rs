@@ -91,6 +91,7 @@ async fn busy(endpoint: &Endpoint, url: &str, name: &str) -> (Process, AbortOnDr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn crashes_neither_lose_nor_reorder_events() {
     let service = Arc::new(Service::new().await);
     let (database, began) = (&service.database, Instant::now());

@@ -28,7 +28,7 @@ impl MailServer {
     async fn new(dir: &std::path::Path, authority: &Authority) -> Self {
         let repository = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
         authority.certify(&["localhost"]).write(dir);
-        let mut command = Command::new(tool("python-smtp"));
+        let mut command = Command::new(tool("python-tests"));
         command.arg(repository.join("tests/it/notify/mail_server.py"));
         command.arg(dir.join("server.pem")).arg(dir.join("server.key"));
         let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("Python");
@@ -75,6 +75,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
     let mut site = Site::new(&["alice@example.com", "bob@example.com"]).await;
     let mut asked = request("w1", "delete_workspace");
@@ -97,6 +98,7 @@ async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
 }
 
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
     let mut site = Site::new(&["gone@example.com", "bob@example.com"]).await;
     site.server.caller("backend").await.require("w1", "delete_workspace").await;

@@ -11,12 +11,12 @@ use crate::{
     harness::{id, request},
     inbox::address,
     server::{ServerBuilder, policy_text},
-    tool::{listening, optional_tool},
+    tool::{listening, tool},
 };
 
 /// The message about a request of high severity, whose reason has 4 KB. A denial clears it.
-async fn message(options: &[&str]) -> Option<Value> {
-    let (mut ntfy, address) = (Command::new(optional_tool("ntfy")?), address());
+async fn message(options: &[&str]) -> Value {
+    let (mut ntfy, address) = (Command::new(tool("ntfy")), address());
     ntfy.args(["serve", "--listen-http", &address.to_string()]).args(options);
     let _ntfy = listening(ntfy.stderr(Stdio::null()), address).await;
     let (database, topic) = (Database::new().await, format!("http://{address}/on-call"));
@@ -45,22 +45,24 @@ async fn message(options: &[&str]) -> Option<Value> {
             }
             if let Some(clear) = events.find(|event| event["event"] == "message_clear") {
                 assert_eq!(clear["sequence_id"], message["sequence_id"]);
-                return Some(message);
+                return message;
             }
         }
     }
 }
 
 #[tokio::test]
+#[ignore = "needs ntfy"]
 async fn a_phone_gets_the_beginning_of_a_long_reason() {
-    let Some(message) = message(&[]).await else { return };
+    let message = message(&[]).await;
     assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
     let text = message["message"].as_str().expect("a text");
     assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
 }
 
 #[tokio::test]
+#[ignore = "needs ntfy"]
 async fn fallback_message_keeps_its_priority_if_ntfy_refuses_the_text() {
-    let Some(message) = message(&["--message-size-limit", "512"]).await else { return };
+    let message = message(&["--message-size-limit", "512"]).await;
     assert_eq!(message["message"], "1 request is waiting for a decision");
 }

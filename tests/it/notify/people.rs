@@ -25,6 +25,7 @@ const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
 /// The team is notified of requests below its workspace, with no second message for their first
 /// escalation. Channels of ancestors are notified of escalations to them.
 #[tokio::test]
+#[ignore = "slow"]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let database = Database::new().await;
     let (mut team, mut above) = (Receiver::new().await, Receiver::new().await);
@@ -88,6 +89,7 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
     let (database, mut chat) = (Database::new().await, Receiver::new().await);
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
@@ -110,6 +112,7 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn message_names_the_dangerous_command_and_what_it_does() {
     let (database, mut chat) = (Database::new().await, Receiver::new().await);
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
@@ -132,6 +135,7 @@ async fn message_names_the_dangerous_command_and_what_it_does() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn burst_is_one_message_without_decided_requests() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -180,6 +184,7 @@ async fn burst_is_one_message_without_decided_requests() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_after_a_withdrawal() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -213,6 +218,7 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn high_severity_request_has_the_highest_priority() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -236,6 +242,7 @@ async fn high_severity_request_has_the_highest_priority() {
 
 /// The quick start of docs/notifications.md, with a receiver in the place of ntfy.
 #[tokio::test]
+#[ignore = "slow"]
 async fn dev_sends_ntfy_notifications() {
     let mut phone = Receiver::new().await;
     let topic = format!("http://{}/approvals-1", phone.address);
@@ -256,6 +263,7 @@ async fn dev_sends_ntfy_notifications() {
 
 /// Without an inbox page, the message says how to look at the approval in a terminal.
 #[tokio::test]
+#[ignore = "slow"]
 async fn people_can_be_notified_of_decisions() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -272,6 +280,7 @@ async fn people_can_be_notified_of_decisions() {
 /// The request that comes between the two messages waits, so that the phone does not ring all the
 /// time.
 #[tokio::test]
+#[ignore = "slow"]
 async fn stop_is_notified_immediately() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;

@@ -17,6 +17,7 @@ use crate::{
 
 /// One recipient is unknown, and the subject is not ASCII.
 #[tokio::test]
+#[ignore = "needs Python"]
 async fn a_strict_postfix_delivers_the_mail() {
     let Some(package) = optional_tool("postfix") else { return };
     let (dir, address) = (tempfile::tempdir().expect("a directory"), address());

@@ -227,6 +227,7 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn next_server_resumes_delivery_where_the_last_one_stopped() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;

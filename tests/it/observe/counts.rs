@@ -87,6 +87,7 @@ async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() {
     let (database, first, proxy) = start(&observing()).await;
     let second = ServerBuilder::new(&database.url).policy(&observing()).start().await;
@@ -117,6 +118,7 @@ async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
     let (database, server, proxy) = start(&enforcing()).await;
     let (owner, mut viewer) = (database.connect().await, server.caller("viewer").await);

@@ -28,6 +28,7 @@ async fn set_clock(owner: &Client, now: Timestamp) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
     let database = Database::new().await;
     let (store, owner) = (database.store(), database.connect().await);

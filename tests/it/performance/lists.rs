@@ -216,6 +216,7 @@ async fn all_pending(caller: &Caller, request: proto::WatchApprovalsRequest) -> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_list_equals_a_simple_search() {
     let mut rng = Rng::drawn("lists");
     let held = StoredApprovals::drawn(&mut rng);
@@ -265,6 +266,7 @@ async fn every_list_equals_a_simple_search() {
 
 /// Regression: for a tree without recent approvals, one page queried each of its many workspaces.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn sparse_lists_read_a_bounded_number_of_rows() {
     /// Too many to query one by one.
     const WORKSPACES: usize = 10_100;
@@ -310,6 +312,7 @@ async fn sparse_lists_read_a_bounded_number_of_rows() {
 
 /// Regression: a page of fifty fetched five hundred of the largest contexts.
 #[tokio::test]
+#[ignore = "slow"]
 async fn only_approvals_that_fit_on_a_page_are_read() {
     const PENDING_APPROVALS: usize = 60;
     let service = Service::new().await;
@@ -346,6 +349,7 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn pending_request_is_listed_behind_11000_newer_closed_ones() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;

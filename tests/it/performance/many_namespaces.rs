@@ -44,6 +44,7 @@ async fn until_done(database: &Database, namespace: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
     let database = Database::new().await;
     let owner = database.connect().await;

@@ -73,6 +73,7 @@ async fn third(database: &Database, number: usize) -> Duration {
 /// The planner must not take the tables of a new schema for empty. Else it reads a whole namespace
 /// to find one row.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_planner_expects_rows_in_a_new_schema() {
     let database = Database::new().await;
     assert_eq!(database.count(TAKEN_FOR_EMPTY).await, 0);
@@ -82,6 +83,7 @@ async fn the_planner_expects_rows_in_a_new_schema() {
 /// comes at once in this cluster. If an operator runs VACUUM that early, PostgreSQL has to look
 /// again soon.
 #[tokio::test]
+#[ignore = "slow"]
 async fn stale_empty_table_statistics_are_refreshed_soon() {
     let dir = cluster_dir();
     let settings = &["autovacuum_naptime=1s"];
@@ -119,6 +121,7 @@ async fn stale_empty_table_statistics_are_refreshed_soon() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn appends_do_not_slow_down_under_an_old_snapshot() {
     let database = Database::new().await;
     let mut analyst = database.connect().await;

@@ -44,6 +44,7 @@ fn credential() -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn curl_asks_and_is_allowed_once() {
     let (_, server) = TestServer::new().await;
     let token = credential();
@@ -89,6 +90,7 @@ async fn disconnected_client_consumes_no_approval() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn only_calls_reach_the_services() {
     let (_, server) = TestServer::new().await;
     let token = credential();
@@ -142,6 +144,7 @@ async fn only_calls_reach_the_services() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js and Python"]
 async fn official_connect_clients_work() {
     let (_, server) = TestServer::new().await;
     let held = server.caller("backend").await.ask(request("w2", "delete_workspace")).await;
@@ -157,11 +160,11 @@ async fn official_connect_clients_work() {
     let one = ["OUTCOME_PENDING", "InvalidArgument", details, "Unimplemented"];
     for version in ["1.1", "2"] {
         let mut node = Command::new("node");
-        node.arg(format!("{dir}/node.mjs")).arg(tool("node-modules")).arg(&descriptors);
+        node.arg(format!("{dir}/node.mjs")).arg(tool("node-client")).arg(&descriptors);
         let outcomes = read(run(node.args([&url, TOKEN, version])).await);
         assert_eq!(outcomes, json!([one, one].concat()), "HTTP/{version}");
     }
-    let mut python = Command::new(tool("python-connect"));
+    let mut python = Command::new(tool("python-tests"));
     let outcomes = read(run(python.arg(format!("{dir}/python.py")).args([&url, TOKEN])).await);
     assert_eq!(outcomes, json!(["OUTCOME_PENDING", "unauthenticated"]));
 }

@@ -13,7 +13,7 @@ use crate::{
     cli::{CommandOutput, bare, run},
     gitea::Gitea,
     port::unused_address,
-    tool::{optional_tool, tool},
+    tool::tool,
 };
 
 async fn draft(arguments: &[&str]) -> CommandOutput {
@@ -73,6 +73,7 @@ fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
 }
 
 #[tokio::test]
+#[ignore = "needs real API descriptions"]
 async fn draft_of_github_holds_every_write_and_few_reads() {
     let file = tool("openapi-github");
     let policy = policy(&draft(&["--openapi", &file]).await);
@@ -85,8 +86,8 @@ async fn draft_of_github_holds_every_write_and_few_reads() {
 }
 
 #[tokio::test]
+#[ignore = "needs real API descriptions"]
 async fn draft_of_gitea_holds_every_write_and_no_read() {
-    let Some(_) = optional_tool("gitea") else { return };
     let gitea = Gitea::start(unused_address()).await;
     let url = format!("http://{}/swagger.v1.json", gitea.address);
     let drafted = draft(&["--openapi", &url]).await;
@@ -154,8 +155,9 @@ fn title_of_call(policy: &Policy, tool: &str) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs real API descriptions"]
 async fn draft_of_the_filesystem_server_holds_its_writes() {
-    let server = format!("{}/.bin/mcp-server-filesystem", tool("node-mcp"));
+    let server = format!("{}/.bin/mcp-server-filesystem", tool("node-tests"));
     let policy = policy(&draft(&["--mcp", "--", &server]).await);
     assert_eq!(title_of_call(&policy, "read_text_file"), None);
     assert_eq!(

@@ -389,6 +389,7 @@ async fn approval_from_before_a_reload_added_the_series_does_not_run_over_a_late
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn simultaneous_calls_of_one_series_all_get_an_answer_and_one_approval_runs() {
     const CALLS: usize = 128;
     let more = format!("max_pending = 1000\n{}", BUDGET.replace(">= 100", ">= 1000"));

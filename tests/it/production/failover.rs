@@ -28,6 +28,7 @@ fn either(pair: &Pair) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn without_a_primary_all_operations_are_held_until_the_standby_takes_over() {
     let pair = Pair::start().await;
     let url = either(&pair);

@@ -14,7 +14,7 @@ use crate::{
     production::deployment::free_address,
     server::{ServerBuilder, policy_text, program, start, tokens_text},
     telemetry::get,
-    tool::optional_tool,
+    tool::tool,
 };
 
 /// The objects that `helm template` renders.
@@ -109,8 +109,9 @@ impl<'a> Pod<'a> {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn the_chart_serves_callers_and_the_page() {
-    let Some(helm) = optional_tool("helm") else { return };
+    let helm = tool("helm");
     let database = Database::new().await;
     let certificate = tempfile::tempdir().expect("a directory");
     Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
@@ -164,8 +165,9 @@ async fn the_chart_serves_callers_and_the_page() {
 }
 
 #[tokio::test]
+#[ignore = "needs Helm"]
 async fn the_chart_migrates_as_the_owner() {
-    let Some(helm) = optional_tool("helm") else { return };
+    let helm = tool("helm");
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");

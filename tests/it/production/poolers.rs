@@ -63,6 +63,7 @@ async fn keeps_statements() -> bool {
 }
 
 #[tokio::test]
+#[ignore = "needs PgBouncer"]
 async fn server_refuses_a_pooler_that_loses_session_state() {
     let (database, is_new) = (Database::new().await, keeps_statements().await);
     let loses = if is_new { "max_prepared_statements = 0" } else { "" };
@@ -85,6 +86,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
 }
 
 #[tokio::test]
+#[ignore = "needs PgBouncer"]
 async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     const TRANSACTION_POOLING: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
     const LOST_SETTINGS_MESSAGE: &str = "the pooler does not keep session settings";
@@ -113,6 +115,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
 
 /// Its lock would not keep it from running beside a server.
 #[tokio::test]
+#[ignore = "needs PgBouncer"]
 async fn a_new_history_does_not_begin_behind_a_pooler() {
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;

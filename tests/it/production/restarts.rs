@@ -25,6 +25,7 @@ pub async fn start_again(server: &mut Process, url: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_rolling_restart_fails_no_operation() {
     let database = Database::new().await;
     let (one, two) = tokio::join!(

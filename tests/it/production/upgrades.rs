@@ -49,6 +49,7 @@ async fn migrate(owner_url: &str, flags: &[&str]) -> CommandOutput {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn servers_run_and_start_during_a_migration() {
     let database = Database::new().await;
     let mut servers = vec![ServerBuilder::new(&database.url).spawn().await];

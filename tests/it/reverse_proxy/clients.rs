@@ -4,7 +4,7 @@ use axum::{Router, routing::get};
 use serde_json::json;
 
 use super::*;
-use crate::tool::{optional_tool, tool};
+use crate::tool::tool;
 
 const POLICY: &str = r#"
 [actions.refund]
@@ -79,8 +79,9 @@ async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command
 }
 
 #[tokio::test]
+#[ignore = "needs third-party clients"]
 async fn stripe_sdk_rejects_a_held_refund() {
-    let sdk = tool("stripe");
+    let sdk = tool("node-tests") + "/stripe";
     prints_the_hold_and_then_passes(|proxy| {
         let mut node = Command::new("node");
         node.args(["-e", REFUND, &sdk, &proxy.port().to_string()]);
@@ -90,8 +91,9 @@ async fn stripe_sdk_rejects_a_held_refund() {
 }
 
 #[tokio::test]
+#[ignore = "needs third-party clients"]
 async fn kubectl_prints_why_a_deletion_is_held() {
-    let Some(kubectl) = optional_tool("kubectl") else { return };
+    let kubectl = tool("kubectl");
     prints_the_hold_and_then_passes(|proxy| {
         let mut command = Command::new(&kubectl);
         command.args(["delete", "namespace", "w1", "--wait=false"]);
@@ -102,8 +104,9 @@ async fn kubectl_prints_why_a_deletion_is_held() {
 }
 
 #[tokio::test]
+#[ignore = "needs third-party clients"]
 async fn vault_cli_prints_why_a_deletion_is_held() {
-    let Some(vault) = optional_tool("vault") else { return };
+    let vault = tool("vault");
     prints_the_hold_and_then_passes(|proxy| {
         let mut command = Command::new(&vault);
         command.args(["delete", "secret/w1"]);

@@ -193,6 +193,7 @@ async fn cleartext() -> (Scene, Echo, ReverseProxy, Client) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn allowed_streams_pass_on_their_headers_with_trailers() {
     let (_scene, backend, proxy, client) = cleartext().await;
     // These are more than the backend takes on one connection.

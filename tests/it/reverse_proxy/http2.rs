@@ -144,6 +144,7 @@ async fn body_of_a_reset_stream_is_never_complete() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
     let scene = Scene::new().await;
     let proxy = scene.proxy().await;

@@ -76,6 +76,7 @@ fn in_background(proxy: SocketAddr, line: &'static str) -> JoinHandle<Answer> {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
     for front in [Front::Envoy, Front::Builtin] {
         let (scene, admin) = scene().await;
@@ -98,6 +99,7 @@ async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn approval_is_not_consumed_for_a_client_that_has_gone() {
     for front in [Front::Envoy, Front::Builtin] {
         let (scene, admin) = scene().await;
@@ -191,6 +193,7 @@ async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy"]
 async fn request_is_held_when_its_wait_is_over_or_the_deadline_is_near() {
     let (scene, _) = scene().await;
     let short = [("timeout: 55s", "timeout: 3s")];

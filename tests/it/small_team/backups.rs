@@ -70,6 +70,7 @@ impl Installation {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn backup_of_a_stopped_server_moves_the_installation() {
     let (old, held) = Installation::backed_up().await;
     assert_eq!(mode(&old.dir.join(ARCHIVE)), 0o600);
@@ -98,6 +99,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn restore_notices_a_server_whose_database_was_set_aside() {
     let site = Installation::new(&[]).await;
     let (server, _) = site.serve().await;
@@ -111,6 +113,7 @@ async fn restore_notices_a_server_whose_database_was_set_aside() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn failed_backup_keeps_the_last_archive() {
     let (site, _) = Installation::backed_up().await;
     let (archive, backup) = (site.archive(), ["backup", ARCHIVE]);
@@ -146,6 +149,7 @@ async fn failed_backup_keeps_the_last_archive() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
     let (site, _) = Installation::backed_up().await;
     let policy = site.read("policy.toml") + "# newer\n";
@@ -173,6 +177,7 @@ async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_server_starts_before_a_restore_has_finished() {
     let (old, held) = Installation::backed_up().await;
     let site = Installation::empty();
@@ -199,6 +204,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let site = Installation::new(&[]).await;
     let config =
@@ -220,6 +226,7 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let site = Installation::new(&[]).await;
     let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";

@@ -13,7 +13,7 @@ use crate::{
     gitea::Gitea,
     harness::{Caller, id, request},
     port::unused_address,
-    tool::{optional_tool, tool},
+    tool::tool,
 };
 
 /// Stands for the parts of an output that vary or are left out.
@@ -94,8 +94,8 @@ async fn states(approver: &Caller) -> Vec<ApprovalState> {
 }
 
 #[tokio::test]
+#[ignore = "needs Gitea"]
 async fn gate_an_api_guide_works() {
-    let Some(_) = optional_tool("gitea") else { return };
     let [authority, inbox, proxy] = [(); 3].map(|()| unused_address());
     let (gitea, home) = (Gitea::start(proxy).await, private_home());
     let guide = read("docs/gate-an-api.md")
@@ -168,6 +168,7 @@ async fn gate_an_api_guide_works() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     let installation = super::Installation::new(&[]).await;
     let mut policy = installation.read("policy.toml");

@@ -21,7 +21,7 @@ use crate::{
         browser::{Browser, PHONE},
     },
     port::{free_port, unused_address},
-    tool::{listening, optional_tool, tool},
+    tool::{listening, tool},
 };
 
 const SERVE: &str = "approval-authority serve &";
@@ -111,8 +111,9 @@ fn installed_hook(home: &Path) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium, Caddy and ntfy"]
 async fn small_team_guide_works() {
-    let Some(ntfy) = optional_tool("ntfy") else { return };
+    let ntfy = tool("ntfy");
     let Some(mut phone) = Browser::with(PHONE, json!({"ignoreHTTPSErrors": true})).await else {
         return;
     };
@@ -241,6 +242,7 @@ async fn small_team_guide_works() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium, Caddy and ntfy"]
 async fn dev_with_a_public_url_prints_an_invitation() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     phone.add_authenticator().await;

@@ -76,6 +76,7 @@ async fn init_writes_nothing_if_an_argument_is_wrong() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
     let installation = Installation::new(&[]).await;
     let (_server, address) = installation.serve().await;
@@ -96,6 +97,7 @@ async fn no_token_can_approve_and_an_agent_asks_only_in_its_workspace() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn external_database_gets_a_restricted_login() {
     let cluster = Cluster::start(&installation(), &cluster_dir(), &[], Keep::Nothing).await;
     let cluster = cluster.expect("a cluster");

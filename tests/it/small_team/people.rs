@@ -56,6 +56,7 @@ fn request_for(person: &str, action: &str) -> RequireApprovalRequest {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn added_person_gets_their_own_notifications_until_they_are_removed() {
     let mut ntfy = Receiver::new().await;
     let installation = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
@@ -129,6 +130,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
     let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
     let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"passkeys:Bob\"");
@@ -150,6 +152,7 @@ async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     let mut ntfy = Receiver::new().await;
     let old = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
@@ -204,6 +207,7 @@ fn connect(home: &Path, server: SocketAddr) -> Terminal {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
     let (installation, home) = (Installation::new(&[]).await, private_home());
     let (_server, address) = installation.serve().await;

@@ -67,6 +67,7 @@ async fn serve_is_durable_restricted_and_exits_with_its_postgres() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn serve_ends_a_postgres_that_does_not_shut_down() {
     let installation = Installation::new(&[]).await;
     let (server, address) = installation.serve().await;

@@ -1,57 +1,21 @@
-//! The run's PostgreSQL cluster, and a database on it for each test.
+//! A database for each test.
 
 use std::{
-    cell::RefCell,
     path::PathBuf,
-    sync::{
-        OnceLock,
-        atomic::{AtomicU32, Ordering},
-    },
     time::{Duration, Instant},
 };
 
 use approval_store::{
     Store, StoreConfig,
-    postgres::{Cluster, Installation, Keep, postgres_search_paths},
+    postgres::{Cluster, Installation, postgres_search_paths},
     schema::role::ROLE,
 };
-use tokio::sync::mpsc;
 use tokio_postgres::{Client, NoTls, error::SqlState};
 
-/// The migrated database that the tests' are copied from.
-const TEMPLATE: &str = "migrated";
+use super::shared_cluster::{SharedCluster, TEMPLATE};
 
 /// The login that the service has in tests.
 const SERVICE: &str = "service";
-
-/// Many servers and clients share the cluster. Its files may be in memory, so its log is short.
-const SETTINGS: &[&str] = &["max_connections=600", "shared_buffers=256MB", "max_wal_size=256MB"];
-
-static SHARED: OnceLock<SharedCluster> = OnceLock::new();
-static DATABASES: AtomicU32 = AtomicU32::new(0);
-
-thread_local! {
-    /// Each test has a thread of its own, which ends with it.
-    static CREATED: RefCell<CreatedDatabases> = const { RefCell::new(CreatedDatabases(Vec::new())) };
-}
-
-/// The cluster of all tests.
-struct SharedCluster {
-    cluster: Cluster,
-    /// Takes the names of databases to drop. No test waits for that: it needs a checkpoint.
-    unused: mpsc::UnboundedSender<String>,
-}
-
-/// The databases of a test. They are dropped after it.
-struct CreatedDatabases(Vec<String>);
-
-impl Drop for CreatedDatabases {
-    fn drop(&mut self) {
-        for name in self.0.drain(..) {
-            let _ = shared().unused.send(name);
-        }
-    }
-}
 
 /// A database with the schema and nothing in it.
 pub struct Database {
@@ -73,8 +37,8 @@ impl Database {
     }
 
     async fn from(template: &str) -> Self {
-        let cluster = tokio::task::spawn_blocking(cluster).await.expect("a cluster");
-        let name = format!("test_{}", DATABASES.fetch_add(1, Ordering::Relaxed));
+        let cluster = tokio::task::spawn_blocking(SharedCluster::get).await.expect("a cluster");
+        let name = cluster.new_database_name();
         let client = connect(&cluster.url("postgres")).await;
         // A copy of the files is faster in memory. On a disk, it waits for two checkpoints.
         let is_in_memory = std::env::temp_dir().starts_with("/dev/shm");
@@ -86,8 +50,7 @@ impl Database {
             tries += 1;
             assert!(error.code() == Some(&SqlState::OBJECT_IN_USE) && tries < 10, "{error:?}");
         }
-        CREATED.with_borrow_mut(|created| created.0.push(name.clone()));
-        Self::of(cluster, &name)
+        Self { url: cluster.url_as(SERVICE, &name), owner_url: cluster.url(&name), name }
     }
 
     /// An existing database on the test's own cluster.
@@ -98,13 +61,13 @@ impl Database {
 
     /// Drops it before the test ends, for tests that make many.
     pub fn remove(self) {
-        let _ = shared().unused.send(self.name);
+        SharedCluster::get().drop_database(self.name);
     }
 
     /// As it is now, under another name. Everybody is disconnected from it.
     pub async fn copy(&self) -> Self {
         let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1";
-        let admin = connect(&cluster().url("postgres")).await;
+        let admin = connect(&SharedCluster::get().url("postgres")).await;
         let allow = |is_open| format!("ALTER DATABASE {} ALLOW_CONNECTIONS {is_open}", self.name);
         // Servers connect again at once.
         admin.batch_execute(&allow(false)).await.expect("closed");
@@ -116,7 +79,7 @@ impl Database {
 
     /// Puts a copy in its place. Everybody is disconnected from both.
     pub async fn replace_by(&self, copy: Self) {
-        let admin = connect(&cluster().url("postgres")).await;
+        let admin = connect(&SharedCluster::get().url("postgres")).await;
         for (from, to) in
             [(&self.name, format!("{}_replaced", self.name)), (&copy.name, self.name.clone())]
         {
@@ -237,32 +200,4 @@ pub fn installation() -> Installation {
 pub fn cluster_dir() -> PathBuf {
     let dir = tempfile::Builder::new().prefix("aa-test-").tempdir().expect("a directory");
     dir.keep()
-}
-
-fn cluster() -> &'static Cluster {
-    &shared().cluster
-}
-
-/// The first test that needs the cluster starts it, on a thread outside all tests. It is never
-/// dropped: it stops and removes its directory when this process ends.
-fn shared() -> &'static SharedCluster {
-    SHARED.get_or_init(|| {
-        let (started, shared) = std::sync::mpsc::channel();
-        let run = async move {
-            let dir = cluster_dir();
-            let cluster = Cluster::start(&installation(), &dir, SETTINGS, Keep::Nothing).await;
-            let cluster = cluster.expect("a cluster");
-            deploy(&cluster, TEMPLATE).await;
-            let admin = connect(&cluster.url("postgres")).await;
-            let (unused, mut names) = mpsc::unbounded_channel();
-            started.send(SharedCluster { cluster, unused }).expect("a test waits");
-            while let Some(name) = names.recv().await {
-                let remove = format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)");
-                // If it fails, the database stays until the end of the run.
-                let _ = admin.batch_execute(&remove).await;
-            }
-        };
-        std::thread::spawn(|| tokio::runtime::Runtime::new().expect("a runtime").block_on(run));
-        shared.recv().expect("a cluster")
-    })
 }

@@ -12,5 +12,6 @@ pub mod relay;
 pub mod rng;
 pub mod server;
 pub mod service;
+mod shared_cluster;
 pub mod snapshot;
 pub mod tool;

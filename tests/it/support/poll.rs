@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// Shorter than the deadline in `scripts/run-tests`, which cannot say where a test is stuck.
+/// Shorter than the deadline in `.config/nextest.toml`, which cannot say where a test is stuck.
 const POLL_TIMEOUT: Duration = Duration::from_secs(180);
 
 thread_local! {

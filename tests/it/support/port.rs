@@ -1,23 +1,29 @@
 //! Ports for programs that cannot listen on port 0.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    sync::atomic::{AtomicU32, Ordering},
-};
+use std::net::{SocketAddr, TcpListener};
 
-/// A port that no other test gets. It is below 32768, where the system gives none away. A port that
-/// the system has chosen may be chosen again as soon as it is closed.
+const FIRST_PORT: u16 = 12_000;
+const BLOCKS: usize = 6_000;
+
+/// A block has the port that a test gets, the next one, on which Vault also listens, and one that
+/// reserves the block.
+const BLOCK_SIZE: usize = 3;
+
+/// A port that no other test gets, in any process. It is below 32768, where the system assigns
+/// none. A port that the system has chosen may be chosen again as soon as it is closed.
 pub fn free_port() -> u16 {
-    static PORTS_TAKEN: AtomicU32 = AtomicU32::new(0);
-    loop {
-        // Two runs on one machine begin at different ports. Every other port stays unused, because
-        // Vault also listens on the one after its own.
-        let number = std::process::id() % 100 * 200 + PORTS_TAKEN.fetch_add(2, Ordering::Relaxed);
-        let port = 12_000 + (number % 20_000) as u16;
-        if TcpListener::bind(("0.0.0.0", port)).is_ok() {
+    let bind = |port: u16| TcpListener::bind(("0.0.0.0", port));
+    let blocks = (FIRST_PORT..).step_by(BLOCK_SIZE).take(BLOCKS);
+    // Processes start at different blocks, so that a test does not get the port of the one before.
+    for port in blocks.cycle().skip(std::process::id() as usize % BLOCKS).take(BLOCKS) {
+        if let Ok(reservation) = bind(port + 2)
+            && bind(port).is_ok()
+        {
+            std::mem::forget(reservation);
             return port;
         }
     }
+    panic!("all ports are in use");
 }
 
 /// An address without a listener. No other test gets it.

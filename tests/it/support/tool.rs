@@ -1,32 +1,28 @@
 //! Third-party binaries that the tests run.
 
-use std::{
-    net::SocketAddr,
-    path::Path,
-    process::Command,
-    sync::{Mutex, PoisonError},
-};
+use std::{fs::File, net::SocketAddr, path::Path, process::Command};
 
 use tokio::{net::TcpStream, process::Child};
 
-/// The path of a tool from `scripts/tool`, which downloads it on first use. `make test-all`
-/// fetches all tools up front and passes their paths in variables: `PYTHON_MCP` for `python-mcp`.
+/// The path of a tool from `scripts/tool`, which downloads it on first use, but never with `sudo`.
 ///
 /// # Panics
 ///
-/// In `make test`: a test that needs a tool must be listed in `tests/extended.txt`.
+/// In `make test`, which needs only PostgreSQL.
 pub fn tool(name: &str) -> String {
+    assert!(
+        std::env::var_os("ONLY_POSTGRES").is_none(),
+        "mark this test with #[ignore = \"needs {name}\"], so that only `make test-all` runs it"
+    );
     // Parallel tests would otherwise download the same tool several times.
-    static FETCH_LOCK: Mutex<()> = Mutex::new(());
-    let variable = name.to_uppercase().replace('-', "_");
-    std::env::var(variable).unwrap_or_else(|_| {
-        let _guard = FETCH_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
-        let found = script.arg(name).env_remove("RUSTC_BOOTSTRAP").output().expect("the script");
-        let errors = String::from_utf8_lossy(&found.stderr);
-        assert!(found.status.success(), "`scripts/tool {name}` failed: {errors}");
-        String::from_utf8(found.stdout).expect("a path").trim().to_owned()
-    })
+    let lock = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.lock"));
+    let lock = File::create(lock).unwrap();
+    lock.lock().unwrap();
+    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
+    let found = script.arg(name).env("NO_SUDO", "1").output().unwrap();
+    let errors = String::from_utf8_lossy(&found.stderr);
+    assert!(found.status.success(), "`scripts/tool {name}` failed: {errors}");
+    String::from_utf8(found.stdout).unwrap().trim().to_owned()
 }
 
 /// A tool that some machines cannot have. `None`: the test is skipped. CI must have all tools.

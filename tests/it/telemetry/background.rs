@@ -46,6 +46,7 @@ async fn pending_approvals_are_counted_up_to_a_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn pending_approvals_count_until_they_are_settled() {
     let database = Database::new().await;
     let began = Instant::now();
@@ -66,6 +67,7 @@ async fn pending_approvals_count_until_they_are_settled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_failed_round_does_not_count_as_a_run() {
     let database = Database::new().await;
     let owner = database.connect().await;
@@ -109,6 +111,7 @@ async fn a_failed_round_does_not_count_as_a_run() {
 
 /// A transaction that locks an approval is the usual reason.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_round_does_not_count_if_an_approval_is_still_due() {
     let service = Service::new().await;
     let held = service.pending().await;
@@ -126,6 +129,7 @@ async fn a_round_does_not_count_if_an_approval_is_still_due() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_round_does_not_count_if_one_log_failed() {
     let service = Service::new().await;
     service.pending().await;

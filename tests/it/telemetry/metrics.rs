@@ -235,6 +235,7 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_feed_lags_while_a_log_that_somebody_follows_cannot_be_read() {
     let database = Database::new().await;
     let owner = database.connect().await;

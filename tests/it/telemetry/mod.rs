@@ -77,6 +77,7 @@ fn series(name: &str, method: &str, kind: &str, code: &str) -> String {
 const SERVICE: &str = "approvals.v1.ApprovalService";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_server_is_ready_from_its_first_connection_to_the_database_until_it_drains() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");

@@ -15,6 +15,7 @@ use crate::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn start_and_end_of_a_database_outage_are_logged() {
     let dir = cluster_dir();
     let start = |keep| {

@@ -346,6 +346,7 @@ fn verdict_cannot_be_backdated_by_leaving_out_the_first_events() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_bit_of_a_receipt_can_be_flipped() {
     let log = log();
     let receipt = log.receipt().text().expect("text");

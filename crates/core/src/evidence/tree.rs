@@ -232,6 +232,7 @@ mod tests {
     const SIZES: [u64; 12] = [1, 2, 3, 7, 8, 255, 256, 257, 511, 700, 65_536, 66_000];
 
     #[test]
+    #[ignore = "slow"]
     fn inclusion_proof_verifies_only_at_its_index() {
         for size in SIZES {
             let leaves = leaves(size);
@@ -259,6 +260,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn incremental_appends_give_the_same_root() {
         let leaves = leaves(66_000);
         let mut stored = Tiles::default();

@@ -1,5 +1,6 @@
 //! Connections: how they are opened, leased and discarded.
 
+use futures_util::future::BoxFuture;
 use std::{
     ops::Deref,
     sync::{
@@ -106,16 +107,17 @@ impl Lease {
     }
 
     /// The rows of a statement, which is planned once for each connection.
-    pub(crate) async fn rows(
-        &self,
-        statement: &str,
-        parameters: &[&(dyn ToSql + Sync)],
-    ) -> Result<Vec<Row>, StoreError> {
-        self.with_timeout(async {
+    pub(crate) fn rows<'a>(
+        &'a self,
+        statement: &'a str,
+        parameters: &'a [&(dyn ToSql + Sync)],
+    ) -> BoxFuture<'a, Result<Vec<Row>, StoreError>> {
+        let query = async {
             let statement = self.prepare_cached(statement).await?;
             self.query(&statement, parameters).await
-        })
-        .await
+        };
+        // Boxed for the same reason as `Store::checkout`.
+        Box::pin(async { self.with_timeout(query).await })
     }
 
     /// Waits for one statement on this connection, no longer than `STATEMENT_TIMEOUT`.

@@ -5,7 +5,7 @@ use std::{
     io,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
-    process::{Child, Stdio},
+    process::{Child, ChildStdin, Stdio},
     time::{Duration, Instant},
 };
 
@@ -184,6 +184,14 @@ impl Cluster {
     /// Stops the server and waits for it to exit, for at most 30 s.
     pub fn stop(self) {
         drop(self);
+    }
+
+    /// Leaves the server running until the returned pipe is closed. A process that inherits the
+    /// pipe keeps the server alive after this one has exited.
+    pub fn detach(mut self) -> Option<ChildStdin> {
+        let pipe = self.supervisor.stdin.take();
+        std::mem::forget(self);
+        pipe
     }
 
     async fn wait_until_ready(&self) -> Result<()> {

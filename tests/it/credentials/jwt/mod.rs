@@ -294,6 +294,7 @@ async fn calls_with_the_same_new_key_share_one_fetch() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_watch_ends_when_its_token_expires() {
     let key = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;

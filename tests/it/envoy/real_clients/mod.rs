@@ -52,7 +52,7 @@ impl Shell {
         });
         let variables = [
             ("PATH", format!("{tea}:{rclone}:{}", std::env::var("PATH").expect("a PATH"))),
-            ("PYTHON", tool("python-boto3")),
+            ("PYTHON", tool("python-tests")),
             ("GITEA_URL", format!("http://{gitea}")),
             ("GITEA_TOKEN", token.to_owned()),
             ("S3_URL", format!("http://{s3}")),
@@ -80,7 +80,6 @@ async fn approvals(approver: &Caller) -> Vec<Approval> {
 }
 
 async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Front) {
-    let Some(_) = crate::tool::optional_tool("gitea") else { return };
     let session = read("tests/it/envoy/real_clients/session.toml");
     let Session { prelude, ordinary, gated } = toml::from_str(&session).expect("a session");
     let [gitea_proxy, s3_proxy] = [unused_address(), unused_address()];
@@ -161,4 +160,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
     }
 }
 
-with_each_front!(ordinary_calls_pass_and_gated_ones_run_once_after_an_approval);
+with_each_front!(
+    #[ignore = "needs real servers and their clients"]
+    ordinary_calls_pass_and_gated_ones_run_once_after_an_approval
+);

@@ -143,6 +143,7 @@ async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_
 
 /// Regression: a row that another session had locked failed every command in the batch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_locked_approval_delays_only_its_own_commands() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -178,6 +179,7 @@ async fn a_locked_approval_delays_only_its_own_commands() {
 
 /// Regression: an unresponsive first host kept the other hosts from being tried.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_silent_database_host_is_skipped() {
     let database = crate::database::Database::new().await;
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -220,6 +222,7 @@ async fn a_database_host_is_used_again_when_it_returns() {
 
 /// The backend of a closed connection keeps waiting for its lock, so each retry would add another.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
     let service = Service::new().await;
     service.pending().await;
@@ -240,6 +243,7 @@ async fn a_statement_that_timed_out_is_cancelled_in_the_database() {
 /// Regression: a batch whose log was locked was split, and its commands took all connections to
 /// wait for the lock, which starved other namespaces.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_locked_log_occupies_one_connection() {
     let service = Service::new().await;
     service.pending().await;
@@ -272,6 +276,7 @@ async fn a_locked_log_occupies_one_connection() {
 /// Regression: the statements of a list shared one timeout, so slow statements closed every
 /// connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn each_statement_of_a_list_has_its_own_timeout() {
     const LOCK_DURATION: Duration = Duration::from_millis(3500);
     let service = Service::new().await;

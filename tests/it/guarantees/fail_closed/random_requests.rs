@@ -128,6 +128,7 @@ async fn status(channel: &mut Channel, path: &str, body: Vec<u8>) -> Status {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_request_body_gets_a_status() {
     let (_database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);

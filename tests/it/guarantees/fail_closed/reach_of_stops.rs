@@ -275,6 +275,7 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
 
 /// Here, a person with psql holds the lock. PostgreSQL does not end that session.
 #[tokio::test]
+#[ignore = "slow"]
 async fn stop_reports_that_it_is_waiting_and_continues() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);

@@ -298,6 +298,7 @@ async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
 
 /// A server that cannot read the stops soon refuses everything, including ungated operations.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ungated_calls_end_without_the_database() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");

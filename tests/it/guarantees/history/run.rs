@@ -96,6 +96,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
 /// Set `HISTORY_SEED` to repeat a run. A seed repeats the choices, not the order in which they take
 /// effect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn random_histories_satisfy_all_invariants() {
     let mut missing = REQUIRED_COVERAGE.to_vec();
     // On a busy machine, approvals expire before much happens to them. Then it takes more runs.

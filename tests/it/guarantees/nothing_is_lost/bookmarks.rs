@@ -59,6 +59,7 @@ async fn up_to_the_event(
 /// The events come while bookmarks are due, some before the bookmark of their stream and some after
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark() {
     let database = Database::new().await;
     let (one, two) = (

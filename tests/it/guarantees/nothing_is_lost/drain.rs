@@ -21,6 +21,7 @@ const CONNECTIONS: usize = 10;
 const STREAMS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_stream_ends_after_its_last_event_while_one_is_not_read() {
     let database = Database::new().await;
     let settings = [("SERVER__DRAIN_GRACE", "5m"), ("LIMITS__CALLS_PER_PRINCIPAL", "2000")];

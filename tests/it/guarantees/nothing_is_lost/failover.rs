@@ -200,6 +200,7 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     let pair = Pair::start().await;
     let mut server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).spawn().await;
@@ -238,6 +239,7 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
 /// Regression: a repeated verdict was acknowledged without waiting for the standby. The denial was
 /// lost with the primary, and the operation was allowed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_repeated_verdict_waits_for_the_standby_too() {
     let pair = Pair::start().await;
     let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
@@ -269,6 +271,7 @@ async fn a_repeated_verdict_waits_for_the_standby_too() {
 /// Regression: a call joined a request whose COMMIT had been cancelled, and the next failover lost
 /// it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_call_joins_only_what_survives_a_failover() {
     let pair = Pair::start().await;
     let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
@@ -300,6 +303,7 @@ async fn a_call_joins_only_what_survives_a_failover() {
 /// Regression: subscribers received a verdict whose COMMIT had been cancelled, and the next
 /// failover lost it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn subscribers_get_only_events_that_survive_a_failover() {
     let pair = Pair::start().await;
     let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
@@ -333,6 +337,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
 
 /// Regression: a frozen primary that was replaced refused newer cursors for ever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_replaced_primary_reports_newer_cursors_as_unavailable() {
     let pair = Pair::start().await;
     let database = Database::of(&pair.primary, "approvals");

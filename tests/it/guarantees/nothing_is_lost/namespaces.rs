@@ -34,6 +34,7 @@ const COUNT_TRANSACTIONS: &str =
     "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = current_database()";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_hundred_namespaces_are_polled_with_one_statement() {
     let database = Database::new().await;
     let fill = format!(

@@ -162,6 +162,7 @@ async fn bookmark(
 
 /// Through the wire, with the server's own retention job.
 #[tokio::test]
+#[ignore = "slow"]
 async fn server_prunes_old_events_and_their_cursors_expire() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);

@@ -50,6 +50,7 @@ async fn read_to_the_end(
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stalled_subscriber_is_disconnected_and_can_resume() {
     const EVENTS: i64 = 200;
     let database = Database::new().await;
@@ -96,6 +97,7 @@ async fn next(
 
 /// More than one page, while approvers decide requests on later pages.
 #[tokio::test]
+#[ignore = "slow"]
 async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     const PENDING: usize = 120;
     let (_, server) = TestServer::new().await;

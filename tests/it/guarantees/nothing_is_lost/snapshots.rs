@@ -167,6 +167,7 @@ async fn write(backend: Caller, alice: Caller, mut rng: Rng, done: watch::Sender
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let database = Database::new().await;
     let (one, two) = tokio::join!(

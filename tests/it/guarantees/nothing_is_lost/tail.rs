@@ -68,6 +68,7 @@ async fn lock_log(service: &Service) -> tokio_postgres::Client {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_slow_subscription_reads_the_table_until_it_reaches_the_tail() {
     let service = Service::new().await;
     let [mut slow, mut quick] = [(); 2].map(|()| subscribe(&service));
@@ -83,6 +84,7 @@ async fn a_slow_subscription_reads_the_table_until_it_reaches_the_tail() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn events_read_ahead_are_not_delivered_twice() {
     let service = Service::new().await;
     let read = SMALL_PAGES_TOTAL + PAGE_SIZE;

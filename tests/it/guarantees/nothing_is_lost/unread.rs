@@ -88,6 +88,7 @@ async fn read_and_resume(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let database = Database::new().await;
     let settings = [("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
@@ -146,6 +147,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
 /// Regression: a context of many small lists is thirty times larger as proto messages, and an
 /// unread stream buffered dozens of them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn unread_messages_are_not_expanded_in_memory() {
     const PENDING: usize = 40;
     const STREAMS: usize = 12;

@@ -87,6 +87,7 @@ impl Scene {
 
 /// The connection looks healthy until the server uses it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn events_arrive_when_the_listening_connection_is_blackholed() {
     let mut scene = Scene::new().await;
     scene.until_listening(2).await;
@@ -98,6 +99,7 @@ async fn events_arrive_when_the_listening_connection_is_blackholed() {
 /// The connection works but delivers no notifications. A server that starts in this state prints
 /// the remedy and exits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn events_arrive_when_the_session_does_not_listen() {
     let mut scene = Scene::new().await;
     scene.until_listening(2).await;

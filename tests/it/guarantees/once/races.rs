@@ -78,6 +78,7 @@ async fn concurrent_calls_create_one_request_and_consume_it_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn only_one_of_two_concurrent_verdicts_counts() {
     const RUNS: usize = 100;
     let two = TwoServers::new().await;

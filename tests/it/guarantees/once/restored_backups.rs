@@ -41,6 +41,7 @@ async fn new_history(database: &Database) -> String {
 /// Without a new history, approvals consumed after the backup could be used again, as the first
 /// half shows.
 #[tokio::test]
+#[ignore = "slow"]
 async fn approvals_consumed_after_the_backup_are_not_restored() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
@@ -89,6 +90,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
 /// Regression: if it was killed after the first namespace, the others kept their open approvals,
 /// and servers still started.
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let (database, server) = TestServer::new().await;
     let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);

@@ -150,6 +150,7 @@ async fn a_withdrawal_ends_the_wait_and_creates_no_new_request() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn wait_ends_at_its_timeout_or_before_the_callers_deadline() {
     let (_, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
@@ -192,6 +193,7 @@ async fn a_draining_server_ends_waiting_calls() {
 /// While they wait, only background jobs and the feed use the database. The server is a process of
 /// its own, so that the test can measure its memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn ten_thousand_waiting_calls_do_not_use_the_database() {
     const WAITERS: usize = 10_000;
     const OPERATIONS: usize = 50;

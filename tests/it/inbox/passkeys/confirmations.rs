@@ -8,6 +8,7 @@ use super::{Fields, Site, answer, session_cookie};
 use crate::database::connect;
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn one_tap_confirms_and_decides() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
@@ -51,6 +52,7 @@ async fn one_tap_confirms_and_decides() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn signature_confirms_only_its_own_decision() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
@@ -103,6 +105,7 @@ async fn signature_confirms_only_its_own_decision() {
 
 /// The service's login must be able to start sessions, so a thief of its password can, too.
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn forged_session_confirms_nothing() {
     let site = Site::new().await;
     let Some(_phone) = site.phone_of("maria").await else { return };
@@ -128,6 +131,7 @@ async fn forged_session_confirms_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn one_prompt_denies_a_group() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };

@@ -19,6 +19,7 @@ fn fields_of(link: &str) -> Fields {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn invitation_registers_one_passkey() {
     let mut site = Site::new().await;
     let Some(mut phone) = new_phone().await else { return };
@@ -63,6 +64,7 @@ async fn invitation_registers_one_passkey() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn forged_cancelled_and_expired_invitations_register_nothing() {
     let mut site = Site::new().await;
     let Some(mut phone) = new_phone().await else { return };
@@ -130,6 +132,7 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn new_passkey_is_announced_to_every_endpoint() {
     let (mut people, mut webhook) = (Receiver::new().await, Receiver::new().await);
     let topic = format!("http://{}/topic", people.address);
@@ -157,6 +160,7 @@ async fn new_passkey_is_announced_to_every_endpoint() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn new_history_ends_sessions_and_invitations() {
     let site = Site::new().await;
     let Some(_phone) = site.phone_of("maria").await else { return };

@@ -34,6 +34,7 @@ impl Site {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     let (site, _dir, _) = site_with_evidence().await;
     let Some(mut stolen) = site.phone_of("maria").await else { return };

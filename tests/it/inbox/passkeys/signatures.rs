@@ -85,6 +85,7 @@ fn forge(receipt: &str, key: &PrivateKey, (from, to): (&str, &str)) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn receipt_proves_a_quorum_without_trusting_the_server() {
     let (site, dir, key) = site_with_evidence().await;
     let Some(mut maria) = site.phone_of("maria").await else { return };
@@ -157,6 +158,7 @@ async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn audit_reports_verdicts_forged_with_the_database_password() {
     let (site, dir, _) = site_with_evidence().await;
     let Some(mut maria) = site.phone_of("maria").await else { return };

@@ -21,6 +21,7 @@ async fn set_counter(phone: &mut Browser, count: i64) {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn link_prompt_and_tap_approve_a_request() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
@@ -44,6 +45,7 @@ async fn link_prompt_and_tap_approve_a_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn challenge_works_once_on_any_server_and_for_one_origin() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
@@ -71,6 +73,7 @@ async fn challenge_works_once_on_any_server_and_for_one_origin() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn invalid_responses_do_not_sign_in_and_write_nothing() {
     let site = Site::new().await;
     let Some(mut phone) = site.phone_of("maria").await else { return };
@@ -104,6 +107,7 @@ async fn invalid_responses_do_not_sign_in_and_write_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn removing_a_passkey_ends_only_its_sessions() {
     let site = Site::new().await;
     let Some(mut lost) = site.phone_of("maria").await else { return };
@@ -137,6 +141,7 @@ async fn removing_a_passkey_ends_only_its_sessions() {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn page_can_be_installed_on_a_home_screen() {
     let site = Site::new().await;
     let Some(mut phone) = Browser::new(PHONE).await else { return };

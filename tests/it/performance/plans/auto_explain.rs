@@ -1,9 +1,8 @@
 //! Reads query plans from PostgreSQL's log (auto_explain).
 
-use std::path::PathBuf;
+use std::{fs::File, path::PathBuf};
 
 use serde_json::Value;
-use tokio::sync::{Mutex, MutexGuard};
 
 use crate::database::Database;
 
@@ -46,12 +45,10 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "uses_to_check",
 ];
 
-/// All test databases share a log, which doesn't name the database of a statement.
-static LOG_LOCK: Mutex<()> = Mutex::const_new(());
-
 /// The log file with the statements' plans, and the offset to read from.
 pub struct PlanLog {
-    _alone: MutexGuard<'static, ()>,
+    /// All test databases share a log, which doesn't name the database of a statement.
+    _lock: File,
     log: PathBuf,
     from: usize,
 }
@@ -67,7 +64,9 @@ impl PlanLog {
 
 /// Makes sessions log their plans from now on.
 pub async fn explain(database: &Database) -> PlanLog {
-    let alone = LOG_LOCK.lock().await;
+    let log = database.server_log().await;
+    let file = File::open(&log).unwrap();
+    let lock = tokio::task::spawn_blocking(|| file.lock().map(|()| file)).await.unwrap().unwrap();
     let client = database.connect().await;
     let explain = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET session_preload_libraries = auto_explain',
             current_database());
@@ -80,9 +79,8 @@ pub async fn explain(database: &Database) -> PlanLog {
         EXECUTE format('ALTER DATABASE %I SET jit_above_cost = 0', current_database()); END $$";
     client.batch_execute("LOAD 'auto_explain'").await.expect("PostgreSQL's auto_explain");
     client.batch_execute(explain).await.expect("sessions tell from now on");
-    let log = database.server_log().await;
     let from = std::fs::metadata(&log).expect("a log").len();
-    PlanLog { _alone: alone, log, from: usize::try_from(from).expect("fits") }
+    PlanLog { _lock: lock, log, from: usize::try_from(from).expect("fits") }
 }
 
 /// The plans in the log after a position, by label.

@@ -149,6 +149,7 @@ fn collect_excessive_reads(node: &Value, max_rows: f64, found: &mut Vec<String>)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
     let database = Database::new().await;
     let client = database.connect().await;
@@ -174,6 +175,7 @@ async fn no_statement_reads_too_much_of_a_namespace_without_statistics() {
 
 /// A dump has no statistics. `migrate --new-history` makes them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_statement_reads_too_much_after_a_restore() {
     let filled = Database::new().await;
     let client = filled.connect().await;
@@ -189,6 +191,7 @@ async fn no_statement_reads_too_much_after_a_restore() {
 /// Somebody may vacuum a new database before it is used. The planner then takes its tables for
 /// empty until the next ANALYZE.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_statement_reads_too_much_after_an_early_vacuum() {
     let database = Database::new().await;
     let client = database.connect().await;
@@ -201,7 +204,8 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
 
 /// The same with ten million closed approvals, fifty million events and a million open approvals:
 /// `BENCH_DATABASE=dir make bench ARGS="-- full 10000000"`, and then with the same directory
-/// `cargo test --test it plans -- --ignored`. Once for each filling: it cuts all that may be cut.
+/// `make test ARGS=no_statement_reads_too_much_of_millions`. Fill the database again before each
+/// run, because the test deletes all that retention may delete.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "takes a database that benches/full.rs has filled"]
 async fn no_statement_reads_too_much_of_millions() {
@@ -236,6 +240,7 @@ async fn filled_and(cut: &str) -> Database {
 
 /// Until VACUUM runs, index scans visit all deleted rows.
 #[tokio::test]
+#[ignore = "slow"]
 async fn retention_does_not_read_deleted_rows() {
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 20000;
         UPDATE approval_authority.logs SET floor_revision = 20000";
@@ -259,6 +264,7 @@ async fn retention_does_not_read_deleted_rows() {
 /// Regression: an old snapshot keeps the dead rows of once pending approvals, and every call
 /// scanned them.
 #[tokio::test]
+#[ignore = "slow"]
 async fn pending_approvals_are_counted_once_for_a_batch() {
     const PENDING: u32 = 90;
     let service = Service::new().await;

@@ -5,12 +5,7 @@ use std::{fs, net::SocketAddr, path::Path};
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
 
 use super::{private_home, shell::Shell};
-use crate::{
-    database::installation,
-    harness::Caller,
-    port::unused_address,
-    tool::{optional_tool, tool},
-};
+use crate::{database::installation, harness::Caller, port::unused_address, tool::tool};
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/small_team/sessions");
 
@@ -116,8 +111,9 @@ impl Session<'_> {
 }
 
 #[tokio::test]
+#[ignore = "needs third-party servers"]
 async fn vault_is_gated_after_one_round_of_observing() {
-    let Some(vault) = optional_tool("vault") else { return };
+    let vault = tool("vault");
     let session = Session {
         binary: &vault,
         start: "export VAULT_TOKEN=root VAULT_ADDR=http://127.0.0.1:$PROXY_PORT
@@ -139,9 +135,10 @@ async fn vault_is_gated_after_one_round_of_observing() {
 }
 
 #[tokio::test]
+#[ignore = "needs third-party servers"]
 async fn chroma_is_gated_after_one_round_of_observing() {
     let session = Session {
-        binary: &tool("python-chroma"),
+        binary: &tool("python-tests"),
         start: "export ANONYMIZED_TELEMETRY=False
                 chroma run --path chroma --host 127.0.0.1 --port $DIRECT_PORT > chroma.log 2>&1 &",
         is_ready: "(: < /dev/tcp/127.0.0.1/$DIRECT_PORT) 2> /dev/null",

@@ -187,6 +187,7 @@ impl Model for Refunds {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_path_allows_more_than_the_budget() {
     let checker = Refunds.checker().finish_when(HasDiscoveries::AnyFailures);
     let explored = checker.target_max_depth(MAX_STEPS - 1).spawn_bfs().join();
@@ -266,6 +267,7 @@ impl Model for IdenticalCalls {
 }
 
 #[test]
+#[ignore = "slow"]
 fn identical_calls_in_one_batch_act_as_if_one_after_another() {
     let checker = IdenticalCalls.checker().finish_when(HasDiscoveries::AnyFailures);
     let explored = checker.target_max_depth(6).spawn_bfs().join();

@@ -371,6 +371,7 @@ fn has_rolled_back(system: &System) -> bool {
 const OVER_BUDGET: [BatchStep; 2] = [Commit(Deploy(0, Backend)); 2];
 
 #[test]
+#[ignore = "slow"]
 fn no_path_hands_a_refused_operation_to_a_budget() {
     explore(1, &[&OVER_BUDGET[..], &[Tick]].concat(), |system| {
         let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
@@ -379,6 +380,7 @@ fn no_path_hands_a_refused_operation_to_a_budget() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_path_overtakes_the_sweep_of_a_stop() {
     explore(1, &[&OVER_BUDGET[..], &[Tick, StopOrResume]].concat(), |system| {
         let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
@@ -387,6 +389,7 @@ fn no_path_overtakes_the_sweep_of_a_stop() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_block_outlasts_the_cooldown_and_ends_after_a_window() {
     explore(1, &[&OVER_BUDGET[..], &[Commit(Deny(0)), Tick]].concat(), |system| {
         system.world.uses[1..].iter().any(|event| version_of(&event.used.request_hash) == 0)
@@ -394,6 +397,7 @@ fn a_block_outlasts_the_cooldown_and_ends_after_a_window() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn retry_after_a_denial_goes_to_approvers_and_never_to_a_budget() {
     explore(1, &[&OVER_BUDGET[..], &[Tick, Commit(DenyAndAllowRetry(0))]].concat(), |system| {
         let is_used = |retry: &Approval| retry.state() == State::Consumed;
@@ -413,6 +417,7 @@ fn earlier_denial_outlasts_one_that_allows_a_retry() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_path_rolls_back_without_an_informed_approver() {
     let both_approved = [Commit(Deploy(1, Backend)), approve(0, "alice"), approve(1, "alice")];
     explore(1, &[&OVER_BUDGET[..], &both_approved].concat(), |system| {
@@ -423,6 +428,7 @@ fn no_path_rolls_back_without_an_informed_approver() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_path_rolls_back_with_half_an_informed_quorum() {
     let other_approved = [Commit(Deploy(1, Backend)), approve(1, "alice"), approve(1, "bob")];
     explore(
@@ -433,6 +439,7 @@ fn no_path_rolls_back_with_half_an_informed_quorum() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn runs_on_a_budget_do_not_prevent_a_quorum() {
     let half_approved = [Commit(Deploy(1, OtherBackend)), approve(0, "alice"), Tick];
     explore(2, &[&OVER_BUDGET[..], &half_approved].concat(), |system| {

@@ -87,6 +87,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn name_is_found_as_in_a_scan(people in people(), other in text()) {
         for name in names_near(&people, &other) {
             let folded = fold(name.as_str());

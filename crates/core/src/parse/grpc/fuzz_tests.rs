@@ -5,7 +5,7 @@ use super::{
     Encoding, only_message,
     tests::{ORDER, decoded, delimited, frame, gzip, order, varint},
 };
-use crate::test_util::fuzz::{few_mutations, mutate, run};
+use approval_fuzz::{few_mutations, mutate, run};
 
 /// Messages whose fields can repeat, nest, be unknown and have the wrong type.
 fn messages() -> impl Strategy<Value = Vec<u8>> {

@@ -411,6 +411,7 @@ fn assert_is_harmless(draft: &Draft) {
 
 proptest! {
     #[test]
+    #[ignore = "slow"]
     fn no_description_injects_anything_or_breaks_the_policy(
         operations in vec(
             (path(), select(&["get", "post"][..]), select(&["Purge", "List"][..]), hostile_text()),

@@ -1,6 +1,7 @@
 //! Random spellings of requests, interpreted by many simulated backends. None may delete a
 //! workspace for a request that was allowed, or a different workspace from the approved one.
 
+use approval_fuzz as fuzz;
 use percent_encoding::percent_decode_str;
 use proptest::{
     collection::vec,
@@ -13,10 +14,7 @@ use super::{
     form_fields::{is_field, pairs},
     *,
 };
-use crate::{
-    policy::{Policy, file},
-    test_util::fuzz,
-};
+use crate::policy::{Policy, file};
 
 const POLICY: &str = r#"
 [[routes]]
@@ -219,11 +217,13 @@ fn treatment(policy: &Policy, request: &HttpRequest<'_>) -> Treatment {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_backend_deletes_an_unapproved_workspace() {
     check_deletions(POLICY);
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_observed_backend_deletes_an_unapproved_workspace() {
     check_deletions(OBSERVED_POLICY);
 }
@@ -378,6 +378,7 @@ fn escaped_paths() -> impl Strategy<Value = String> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_reading_of_an_escaped_path_runs_another_operation() {
     let policy = file::parse(ESCAPES_POLICY).expect("a policy");
     let outcomes = ["allowed", "allowed with escapes", "held", "held with two readings", "refused"];

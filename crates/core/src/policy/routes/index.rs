@@ -267,6 +267,7 @@ mod fuzz_tests {
 
     proptest! {
         #[test]
+        #[ignore = "slow"]
         fn index_changes_no_decision(
             [scanned, indexed] in policies(),
             requests in vec((select(&METHODS[..]), path(), option::weighted(0.3, path()), 0..5), 40),

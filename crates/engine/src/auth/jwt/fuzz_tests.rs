@@ -1,8 +1,6 @@
 use std::sync::LazyLock;
 
-use approval_core::test_util::fuzz::{
-    few_mutations, json, mutate, mutate_text, mutations, run, texts,
-};
+use approval_fuzz::{few_mutations, json, mutate, mutate_text, mutations, run, texts};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair},

@@ -1,4 +1,4 @@
-use approval_core::test_util::fuzz::{few_mutations, mutate, mutate_text, mutations, run};
+use approval_fuzz::{few_mutations, mutate, mutate_text, mutations, run};
 use proptest::{collection::vec, prelude::*, sample::select};
 
 use super::*;

@@ -1,0 +1,48 @@
+# The test targets that are too slow for every change. The release workflow runs `make dist-test` every week.
+name: weekly
+on:
+  schedule:
+    - cron: "41 4 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suite:
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - make agent-test
+          - make failover
+          - make bench
+          # The query plans, on ten million approvals.
+          - export BENCH_DATABASE=/tmp/full && make bench ARGS="-- full 10000000" && make test ARGS=no_statement_reads_too_much_of_millions
+          # The memory limits, with the allocator of releases.
+          - PG_BIN=$(scripts/tool postgres) cargo test --locked --features jemalloc --test it -- --ignored abuse unread ten_thousand
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95.0-bookworm
+      options: --privileged           # the Codex sandbox and `make failover` create namespaces
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: ${{ matrix.command }}
+
+  # These start containers, so they run on the host.
+  deployments:
+    runs-on: ubuntu-24.04
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: docker build --build-arg CARGO_PROFILE_RELEASE_LTO=off --tag approval-authority .
+      - run: make compose-test
+      # `make systemd-test` would link the server with this host's glibc, which is newer than that of the Debian it boots.
+      - run: docker cp "$(docker create approval-authority):/usr/local/bin/approval-authority" "$RUNNER_TEMP"
+      - run: scripts/apt-install debian-archive-keyring debootstrap systemd-container
+      - run: sudo env "PATH=$PATH" scripts/test-systemd "$RUNNER_TEMP/approval-authority"
