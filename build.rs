@@ -7,11 +7,12 @@ use prost::Message;
 use tonic_prost_build::{Config, configure};
 
 /// These import the other files of the API.
-const CONTRACT: [&str; 4] = [
+const CONTRACT: [&str; 5] = [
     "approvals/v1/approval_service.proto",
     "approvals/v1/errors.proto",
-    "approvals/v1/tool_calls.proto",
     "approvals/v1/workspaces.proto",
+    "approvals/v1alpha/reports.proto",
+    "approvals/v1alpha/tool_calls.proto",
 ];
 
 /// The part of Envoy's API that the server implements.
@@ -28,6 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     fs::write(out.join("approvals.bin"), &descriptors)?;
     let mut config = Config::new();
     config.extern_path(".approvals.v1", "::approval_api::proto");
+    config.extern_path(".approvals.v1alpha", "::approval_api::proto::v1alpha");
     config.extern_path(".envoy.service.auth.v3", "::approval_api::proto::envoy");
     configure().compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())

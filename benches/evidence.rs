@@ -29,7 +29,8 @@ async fn main() {
     let (key, text) = PrivateKey::new("bench", &[7; 32]).expect("a key");
     bench.add_server_with_evidence(&text).await;
     let mut shares = Vec::new();
-    let (mut delays, mut logs) = (Vec::new(), Vec::new());
+    let mut delays = Vec::new();
+    let mut logs = Vec::new();
     println!("{}", head());
     for round in 0..ROUNDS {
         let name = format!("without {round}");
@@ -49,7 +50,8 @@ async fn main() {
 
     let config = StoreConfig { url: bench.url.clone(), notify_url: None, ca: None, pool_size: 2 };
     let store = Store::new(&config).expect("a store");
-    let (mut events, began) = (0, Instant::now());
+    let mut events = 0;
+    let began = Instant::now();
     for log in &logs {
         let trees = store.trees(Some(log)).await.expect("trees");
         let signed = &trees[0].signed.as_ref().expect("a head").1;
@@ -88,7 +90,8 @@ impl Log {
     /// Records each checkpoint's size and time, until the size stops changing.
     async fn follow(bench: &Bench, namespace: &str) -> Self {
         let namespace = Namespace::parse(namespace).expect("a name");
-        let (client, name) = (bench.connect().await, namespace.clone());
+        let client = bench.connect().await;
+        let name = namespace.clone();
         let heads = tokio::spawn(async move {
             let size = "SELECT clock_timestamp(), coalesce(max(signed_size), 0) FROM approval_authority.trees WHERE namespace = $1";
             let size = client.prepare(size).await.expect("prepared");
@@ -114,7 +117,8 @@ impl Log {
         let events = "SELECT e.revision, e.event_time FROM approval_authority.events AS e WHERE e.namespace = $1";
         let events = bench.connect().await.query(events, &[&self.namespace.as_str()]).await;
         let delay = |row: &tokio_postgres::Row| {
-            let (revision, time): (i64, Timestamp) = (row.get(0), row.get(1));
+            let revision: i64 = row.get(0);
+            let time: Timestamp = row.get(1);
             let signed = heads.iter().find(|(_, size)| *size >= revision).expect("it is signed");
             Duration::try_from(signed.0.duration_since(time)).unwrap_or_default()
         };

@@ -80,8 +80,8 @@ async fn delay(bench: &Bench, subscribers: usize) {
     let ready = Arc::new(Barrier::new(subscribers + 1));
     let watching: Vec<JoinHandle<(Vec<Duration>, Instant)>> = (0..subscribers)
         .map(|number| {
-            let (caller, namespace) =
-                (callers[number / STREAMS_PER_CONNECTION].clone(), namespace.clone());
+            let caller = callers[number / STREAMS_PER_CONNECTION].clone();
+            let namespace = namespace.clone();
             tokio::spawn(follow(caller, namespace, ready.clone()))
         })
         .collect();
@@ -124,7 +124,8 @@ async fn follow(
     let mut stream = caller.watch(&namespace, WatchStart::Unspecified).await;
     stream.message().await.expect("a message").expect("a bookmark");
     ready.wait().await;
-    let (mut delays, mut seen) = (Vec::with_capacity(EVENTS), 0);
+    let mut delays = Vec::with_capacity(EVENTS);
+    let mut seen = 0;
     while seen < EVENTS + FLOOD_EVENTS {
         let response = stream.message().await.expect("a message").expect("no end");
         let Some(Message::Event(event)) = response.message else { continue };

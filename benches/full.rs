@@ -119,16 +119,19 @@ async fn main() {
     }
     println!();
     for (before, after) in scans.iter().zip(self::scans(&bench).await) {
-        let (statements, read) = (after.1 - before.1, after.2 - before.2);
+        let statements = after.1 - before.1;
+        let read = after.2 - before.2;
         println!("{}: {statements} sequential scans, which read {read} rows", after.0);
     }
 }
 
 /// A list is to be as long in the empty namespace as in the full one.
 async fn consume_a_page(bench: &Bench, namespace: &str) {
-    let (backend, alice) = (bench.caller("backend").await, bench.caller("alice").await);
+    let backend = bench.caller("backend").await;
+    let alice = bench.caller("alice").await;
     for number in 0..PAGE_SIZE {
-        let (namespace, workspace) = (namespace.to_owned(), LISTED_WORKSPACE.to_owned());
+        let namespace = namespace.to_owned();
+        let workspace = LISTED_WORKSPACE.to_owned();
         let operation = Operation { namespace, workspace, context: String::new(), number };
         alice.approve(&backend.ask_about(&operation).await).await;
         backend.ask_about(&operation).await;

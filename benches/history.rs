@@ -72,7 +72,8 @@ async fn main() {
     // All of it is within the default retention.
     let now = Timestamp::now();
     let days_ago = |days: i64| now - SignedDuration::from_hours(24 * days);
-    let (since, until) = (days_ago(47), days_ago(40));
+    let since = days_ago(47);
+    let until = days_ago(40);
     let hour = SignedDuration::from_hours(1);
     // The first approvals of the week were requested before it, and ran in it.
     let week = (since - SignedDuration::from_mins(10), until, APPROVALS_IN_WEEK);
@@ -83,7 +84,8 @@ async fn main() {
 
     println!("{approvals} closed approvals. Processor time for a week, median of {ROUNDS} rounds");
     println!("{:24} {:>12} {:>12} {:>6}", "", "alone ms", "among all ms", "ratio");
-    let (since, until) = (since.to_string(), until.to_string());
+    let since = since.to_string();
+    let until = until.to_string();
     let period = ["--since", &since, "--until", &until];
     let subtree = ["--workspace", "root", "--descendants"];
     let export = ["list", "--output", "csv"];
@@ -108,7 +110,8 @@ async fn main() {
     for from_page in [false, true] {
         // A new process, whose peak is not that of an earlier export.
         long.bench.restart_server().await;
-        let (idle_kib, started) = (long.bench.server_kib(), Instant::now());
+        let idle_kib = long.bench.server_kib();
+        let started = Instant::now();
         let run = if from_page { long.download().await } else { long.run(&export).await };
         assert!(run.lines > approvals);
         let server = long.bench.server_pid().as_raw().cast_unsigned();
@@ -117,7 +120,8 @@ async fn main() {
             true => "from the page".to_owned(),
             false => format!("the whole client peaks at {} MiB", run.client_peak_kib / 1024),
         };
-        let (rows, seconds) = (run.lines - 1, started.elapsed().as_secs_f64());
+        let rows = run.lines - 1;
+        let seconds = started.elapsed().as_secs_f64();
         println!("{rows} rows in {seconds:.0} s: the server grows by {added} MiB; {client}");
     }
 }
@@ -135,7 +139,8 @@ impl Site {
         );
         let bench = Bench::deploy(Path::new(CURRENT_BINARY), &deployment).await;
         Place::begin(&bench, &["default".to_owned()], WORKSPACES).await;
-        let (owner, mut revision) = (bench.connect().await, 0);
+        let owner = bench.connect().await;
+        let mut revision = 0;
         for (start, end, rows) in parts {
             let fill = format!(
                 include_str!("bench/history.sql"),
@@ -160,7 +165,8 @@ impl Site {
             let clients = Duration::from_micros(micros.cast_unsigned());
             clients + self.bench.server_cpu() + self.bench.database_cpu()
         };
-        let (before, mut run) = (cpu(), Run::default());
+        let before = cpu();
+        let mut run = Run::default();
         let mut client = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)))
             .arg("history")
             .args(arguments)
@@ -170,7 +176,8 @@ impl Site {
             .spawn()
             .expect("the binary");
         let pid = client.id().expect("running");
-        let (mut output, mut buffer) = (client.stdout.take().expect("piped"), vec![0; 1 << 16]);
+        let mut output = client.stdout.take().expect("piped");
+        let mut buffer = vec![0; 1 << 16];
         while let count @ 1.. = output.read(&mut buffer).await.expect("output") {
             run.lines += count_lines(&buffer[..count]);
             run.client_peak_kib = peak_kib(pid).unwrap_or(run.client_peak_kib);
@@ -184,7 +191,8 @@ impl Site {
         let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
         let request = browser.get(format!("{}/history.csv", self.inbox_url));
         let response = request.header("cookie", "session=bench").send().await;
-        let (mut response, mut run) = (response.expect("a response"), Run::default());
+        let mut response = response.expect("a response");
+        let mut run = Run::default();
         while let Some(chunk) = response.chunk().await.expect("a complete file") {
             run.lines += count_lines(&chunk);
         }

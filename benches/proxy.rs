@@ -105,7 +105,8 @@ async fn main() {
     for callers in CALLERS {
         let mut ratios = Vec::new();
         for _ in 0..ROUNDS {
-            let (empty, known) = (rpc(&bench, callers).await, policy(&bench, callers).await);
+            let empty = rpc(&bench, callers).await;
+            let known = policy(&bench, callers).await;
             let check = check(&bench, callers).await;
             println!("{}\n{}\n{}", empty.line(), known.line(), check.line());
             ratios.push([&empty, &known].map(|other| check.per_second / other.per_second));
@@ -219,7 +220,11 @@ async fn check(bench: &Bench, count: usize) -> Figures {
         ..Default::default()
     };
     let request = Some(Request { http: Some(http) });
-    let attributes = Some(AttributeContext { request, ..Default::default() });
+    let attributes = Some(AttributeContext {
+        request,
+        context_extensions: [("backend".into(), "api".into())].into(),
+        ..Default::default()
+    });
     // A message that consists of these bytes.
     let asked = Struct::from_encoded(CheckRequest { attributes }.encode_to_vec());
     let token: MetadataValue<_> = "Bearer backend-token-for-benches".parse().expect("ASCII");
@@ -227,7 +232,8 @@ async fn check(bench: &Bench, count: usize) -> Figures {
     measure("check", callers.collect(), usize::MAX, move |mut caller, _| {
         let mut request = tonic::Request::new(asked.clone());
         request.metadata_mut().insert("authorization", token.clone());
-        let (path, codec) = (path.clone(), ProstCodec::<Struct, CheckResponse>::default());
+        let path = path.clone();
+        let codec = ProstCodec::<Struct, CheckResponse>::default();
         async move {
             caller.ready().await.expect("a connection");
             let answer = caller.unary(request, path, codec).await.expect("an answer").into_inner();
@@ -317,7 +323,9 @@ async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Fig
 /// `approvalctl proxy`, with its token in a file as in a deployment.
 async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) -> (Child, String) {
     let mut command = Command::new(ctl_binary());
-    command.args(["proxy", "--user", "agent", "--listen", "127.0.0.1:0"]).args(options);
+    command
+        .args(["proxy", "--backend", "api", "--user", "agent", "--listen", "127.0.0.1:0"])
+        .args(options);
     command.args(["--to", &format!("http://127.0.0.1:{backend}")]);
     command.args(["--server", &bench.servers[0].address, "--token-file"]).arg(token);
     let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("a proxy");
@@ -328,7 +336,8 @@ async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) ->
 
 /// Gives both proxies the same work by turns. Each has one thread for requests.
 async fn beside_envoy(bench: &Bench) {
-    let (backend, token) = (backend().await, tempfile::NamedTempFile::new().expect("a file"));
+    let backend = backend().await;
+    let token = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&token, "backend-token-for-benches").expect("written");
     // New processes for each row, because a peak never falls.
     let start = async |options: &[&str]| {
@@ -349,7 +358,8 @@ async fn beside_envoy(bench: &Bench) {
         let what = format!("{kind}, {callers} callers");
         by_turns(&what, &start(options).await, ROUNDS, target, load).await;
     }
-    let (proxies, mut seconds) = (start(&[]).await, [0.0; 2]);
+    let proxies = start(&[]).await;
+    let mut seconds = [0.0; 2];
     for (seconds, (child, address)) in seconds.iter_mut().zip(&proxies) {
         *seconds = with_cpu(child, upload(address)).await.1.as_secs_f64();
     }
@@ -359,7 +369,8 @@ async fn beside_envoy(bench: &Bench) {
 
 /// The same for allowed unary calls, with HTTP/2 on both sides.
 async fn grpc_beside_envoy(bench: &Bench) {
-    let (backend, token) = (grpc_backend(), tempfile::NamedTempFile::new().expect("a file"));
+    let backend = grpc_backend();
+    let token = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&token, "backend-token-for-benches").expect("written");
     for callers in GRPC_CALLERS {
         let proxies = [

@@ -283,7 +283,7 @@ def check(receipt, keys, passkeys):
         must(event["format"] == 1, "an event has a newer format", 2)
         must(private is None or sha256(private.encode()).hexdigest() == event["private"], "a private part was changed")
         # The use of a budget has one event.
-        place = (event["id"], 1, index) if event["type"] == "ALLOWED" else (event["approval_id"], event["version"], index)
+        place = (event["id"], 1, index) if event["type"] == "BUDGET_USED" else (event["approval_id"], event["version"], index)
         follows = before is None or (place[0] == before[0] and place[2] > before[2])
         must(follows and place[1] == (before[1] if before else 0) + 1, "an event is missing")
         before = place
@@ -299,7 +299,7 @@ def check(receipt, keys, passkeys):
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
         if event["type"] == "CANCELLED":
             details["cause"] = f"the stop {event['stop_id']}" if "stop_id" in event else "a restore"
-        if event["type"] == "ALLOWED":
+        if event["type"] == "BUDGET_USED":
             details = {name: {**event, **private}.get(name) for name in USE_FIELDS}
         verdicts = [f"{v['approver']}: {v['decision']} {v['reason']}" for v in private.get("verdicts", [])]
         for name, value in {**details, "verdicts": verdicts, "note": private.get("note")}.items():

@@ -366,9 +366,9 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_type_check CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
          'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
-         'VERDICT_VOIDED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED')),
+         'VERDICT_VOIDED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'BUDGET_USED')),
     CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
-        CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'ALLOWED') THEN 0 ELSE 5 END)
+        CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0 ELSE 5 END)
 );
 COMMENT ON TABLE approval_authority.events IS
     'The event logs, in commit order. Each event holds the changeable part of its approval after the change';
@@ -382,7 +382,7 @@ COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it ha
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins, ends or cancels the approval; null in a CANCELLED event: a restore';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
-COMMENT ON COLUMN approval_authority.events.budget_use IS 'For ALLOWED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
+COMMENT ON COLUMN approval_authority.events.budget_use IS 'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
 COMMENT ON COLUMN approval_authority.events.stale_time IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.approval_id IS 'The approval; null in events about workspaces, stops and budgets';
 COMMENT ON COLUMN approval_authority.events.version IS 'The approval''s version after the change';
@@ -667,7 +667,6 @@ CREATE INDEX request_groups_last_time_idx ON approval_authority.request_groups (
 COMMENT ON TABLE approval_authority.request_groups IS
     'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. No decision depends on them';
 COMMENT ON COLUMN approval_authority.request_groups.namespace IS 'The namespace of the backend';
-COMMENT ON COLUMN approval_authority.request_groups.backend IS 'Its name; empty for the top-level routes and tools';
 COMMENT ON COLUMN approval_authority.request_groups.key IS 'SHA-256 of the next six columns, which can be too long for an index';
 COMMENT ON COLUMN approval_authority.request_groups.outcome IS 'Such as allowed, held or would_refuse';
 COMMENT ON COLUMN approval_authority.request_groups.rule IS 'The rule that refuses the requests, if one does';
@@ -869,8 +868,8 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.record_budget_use() IS 'Adds the use of a budget to budget_uses, with its running totals';
-CREATE TRIGGER events_allowed AFTER INSERT ON approval_authority.events
-    FOR EACH ROW WHEN (NEW.type = 'ALLOWED') EXECUTE FUNCTION approval_authority.record_budget_use();
+CREATE TRIGGER events_budget_used AFTER INSERT ON approval_authority.events
+    FOR EACH ROW WHEN (NEW.type = 'BUDGET_USED') EXECUTE FUNCTION approval_authority.record_budget_use();
 
 -- Retention usually deletes the oldest uses, which leaves the totals valid. But after a window was
 -- shortened, an older use can outlast newer ones. Raising its totals closes the gap, and does not

@@ -2,8 +2,8 @@
 //!
 //! This crate is the service. Its API is not for external use: it exists for the binary, its tests
 //! and its benchmarks. It builds on [`approval_engine`], [`approval_store`] and
-//! [`approval_runtime`]. The rules are in [`approval_core`], and the names and messages in
-//! [`approval_api`]. Backends use the crate `approval-client`.
+//! [`approval_runtime`]. The rules are in [`approval_core`] and [`approval_policy`], and the names
+//! and messages in [`approval_api`]. Backends use the crate `approval-client`.
 //!
 //! | module | content |
 //! |---|---|

@@ -19,7 +19,9 @@ use jiff::SignedDuration;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::service::Routes;
-use tonic_health::pb::health_server::{self, HealthServer};
+use tonic_health::pb::health_server::{
+    HealthServer, {self},
+};
 use tonic_reflection::pb;
 
 use crate::{
@@ -27,9 +29,13 @@ use crate::{
     inbox,
     notify::{EndpointGroup, Notifier},
     proto::{
-        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
+        DESCRIPTORS,
+        approval_service_server::ApprovalServiceServer,
         envoy::authorization_server::AuthorizationServer,
-        tool_call_service_server::ToolCallServiceServer,
+        v1alpha::{
+            report_service_server::ReportServiceServer,
+            tool_call_service_server::ToolCallServiceServer,
+        },
         workspace_service_server::WorkspaceServiceServer,
     },
     rpc::{ApprovalService, workspaces::WorkspaceService},
@@ -41,7 +47,9 @@ use crate::{
         health::Health,
         limits::{CallLimits, Limits},
         metrics::MetricsService,
-        unauthenticated::{self, UnauthenticatedService},
+        unauthenticated::{
+            UnauthenticatedService, {self},
+        },
     },
 };
 
@@ -204,6 +212,8 @@ fn services(
 ) -> MetricsService<Routes> {
     let call_limits = &auth_layer.call_limits;
     let workspaces = WorkspaceService { store: approvals.store.clone() };
+    let reports =
+        ReportServiceServer::new(approvals.clone()).max_decoding_message_size(MAX_REQUEST_BYTES);
     let approvals =
         ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES);
     let workspaces =
@@ -215,6 +225,7 @@ fn services(
     let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
     let mut routes = Routes::new(auth_layer.protect(approvals))
         .add_service(auth_layer.protect(workspaces))
+        .add_service(auth_layer.protect(reports))
         .add_service(auth_layer.protect(tool_calls))
         .add_service(auth_layer.protect(authorization))
         .add_service(UnauthenticatedService::new(

@@ -41,7 +41,8 @@ pub async fn consume(
     callers: Vec<Caller>,
     prepared: usize,
 ) -> Figures {
-    let (backend, alice) = (bench.caller("backend").await, bench.caller("alice").await);
+    let backend = bench.caller("backend").await;
+    let alice = bench.caller("alice").await;
     let operations = stream::iter((0..prepared).map(|number| place.operation(number)));
     let preparing =
         operations.map(async |operation| alice.approve(&backend.ask_about(&operation).await).await);

@@ -54,7 +54,8 @@ where
     let count = callers.len();
     let began = Instant::now();
     let calling = callers.into_iter().map(|caller| {
-        let (next, call) = (next.clone(), call.clone());
+        let next = next.clone();
+        let call = call.clone();
         tokio::spawn(async move {
             let mut took = Vec::new();
             while began.elapsed() < WARM_UP + MEASURE_DURATION {

@@ -14,8 +14,8 @@ use approval_client::proto::{
     RequireApprovalResponse, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     approval_service_client::ApprovalServiceClient,
 };
-use approval_core::policy::file::BUILT_IN;
 use approval_engine::auth::tokens;
+use approval_policy::file::BUILT_IN;
 use approval_store::{
     postgres::{Cluster, Installation, Keep, postgres_search_paths},
     schema::role::ROLE,
@@ -70,19 +70,19 @@ workspaces = ["*"]
 
 /// For the service that proxies ask.
 const ROUTES: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 
-[[routes]]
+[[backends.api.routes]]
 request = "PUT /uploads/{name}"
 allow = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /grpc.health.v1.Health/Check"
 allow = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 "#;

@@ -49,7 +49,8 @@ impl Bench {
             let row = client.query_one(written, &[]).await.expect("a position");
             row.get::<_, i64>(0).cast_unsigned()
         };
-        let (cpu, written) = (self.database_cpu(), wal().await);
+        let cpu = self.database_cpu();
+        let written = wal().await;
         let server_cpu = self.server_cpu();
         let figures = measuring.await;
         let calls = u32::try_from(figures.calls).expect("fits");

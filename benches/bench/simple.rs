@@ -55,8 +55,10 @@ impl Connection {
     async fn new(bench: &Bench) -> Self {
         let client = bench.connect().await;
         let prepare = async |statement| client.prepare(statement).await.expect("prepared");
-        let (consume, request) = (prepare(CONSUME).await, prepare(REQUEST).await);
-        let (event, parent) = (prepare(EVENT).await, prepare(PARENT).await);
+        let consume = prepare(CONSUME).await;
+        let request = prepare(REQUEST).await;
+        let event = prepare(EVENT).await;
+        let parent = prepare(PARENT).await;
         let approve = prepare(APPROVE).await;
         Self { client, consume, request, event, parent, approve }
     }

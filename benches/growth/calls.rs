@@ -34,7 +34,11 @@ pub async fn check(channel: &Channel, token: &str, user: &str, request: &str, bo
         ..Default::default()
     };
     let request = Some(Request { http: Some(http) });
-    let attributes = Some(AttributeContext { request, ..Default::default() });
+    let attributes = Some(AttributeContext {
+        request,
+        context_extensions: [("backend".into(), "api".into())].into(),
+        ..Default::default()
+    });
     let mut request = tonic::Request::new(CheckRequest { attributes });
     let bearer = format!("Bearer {token}").parse().expect("ASCII");
     request.metadata_mut().insert("authorization", bearer);

@@ -131,7 +131,7 @@ fn routes(count: usize) -> String {
         };
         let resource = n / 4;
         format!(
-            "[[routes]]\nrequest = \"{method} /workspaces/{{workspace_id}}/resource-{resource}/{{id}}\"\n{rule}\n"
+            "[[backends.api.routes]]\nrequest = \"{method} /workspaces/{{workspace_id}}/resource-{resource}/{{id}}\"\n{rule}\n"
         )
     })
 }
@@ -139,10 +139,11 @@ fn routes(count: usize) -> String {
 fn tools(count: usize) -> String {
     let gated = repeat(count - 1, |n| {
         format!(
-            "[[tools]]\ntool = \"delete_{n}\"\naction = \"delete_workspace\"\nworkspace_id = \"arguments:/id\"\n"
+            "[[backends.api.tools]]\ntool = \"delete_{n}\"\naction = \"delete_workspace\"\nworkspace_id = \"arguments:/id\"\n"
         )
     });
-    gated + "[mcp]\npath = \"/mcp\"\n[[tools]]\ntool = \"read_file\"\nallow = true\n"
+    gated
+        + "[backends.api.mcp]\npath = \"/mcp\"\n[[backends.api.tools]]\ntool = \"read_file\"\nallow = true\n"
 }
 
 /// Each round has a budget of its own, so that all begin with the same number of uses.

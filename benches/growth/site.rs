@@ -94,7 +94,8 @@ impl Site {
 
     async fn prepare(&self) {
         let stop = async |workspace_id: String, requester: &str| {
-            let (requester, reason) = (requester.to_owned(), "an incident".to_owned());
+            let requester = requester.to_owned();
+            let reason = "an incident".to_owned();
             let stop = StopRequest { workspace_id, requester, reason, ..Default::default() };
             self.approver.0.clone().stop(stop).await.expect("stopped");
         };
@@ -157,7 +158,8 @@ impl Site {
                 self.bench.server_kib() as f64 / 1024.0
             }
             Work::Budget => {
-                let (before, action) = (cpu(), format!("refund-{round}"));
+                let before = cpu();
+                let action = format!("refund-{round}");
                 for number in 0..BUDGET_CALLS_PER_ROUND {
                     let response = require(&self.backend, "", &action, number).await;
                     assert_eq!(response.outcome(), Outcome::NotRequired);
@@ -165,7 +167,9 @@ impl Site {
                 (cpu() - before) / BUDGET_CALLS_PER_ROUND as f64
             }
             _ => {
-                let (before, earlier_calls, start) = (cpu(), self.calls.get(), Instant::now());
+                let before = cpu();
+                let earlier_calls = self.calls.get();
+                let start = Instant::now();
                 let caller = async |_| {
                     while start.elapsed() < ROUND_DURATION {
                         self.call(self.calls.replace(self.calls.get() + 1)).await;
@@ -251,7 +255,7 @@ fn fill(work: Work, size: usize) -> Option<String> {
         VALUES (sha256('bench'), 'tokens:alice', '[]', true, now(), now())";
     let uses = format!(
         "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
-        SELECT 'default', n, 'ALLOWED', 'w1', 'tokens:backend', jsonb_build_object('id', gen_random_uuid(), 'context', '{{}}'::text, 'policy_digest', '',
+        SELECT 'default', n, 'BUDGET_USED', 'w1', 'tokens:backend', jsonb_build_object('id', gen_random_uuid(), 'context', '{{}}'::text, 'policy_digest', '',
             'budget', 'refund-' || n % {budgets},
             'amount', '14.99', 'action', 'refund', 'end_time', now() + interval '1 day', 'request_hash', repeat('0f', 32)),
             now() - interval '30 minutes' + n * interval '1 millisecond', gen_random_uuid()

@@ -233,7 +233,7 @@ func TestGateWaitsForTheDecisionAndSubscriptionResumesFromItsCursor(t *testing.T
 
 func TestResumedCallConsumesOnlyItsApproval(t *testing.T) {
 	gate, approver := backend(t), newApprover(t)
-	asked, err := gate.RequestApproval(ctx, operation("go-6"))
+	asked, err := gate.PrepareApproval(ctx, operation("go-6"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -252,7 +252,7 @@ func TestResumedCallConsumesOnlyItsApproval(t *testing.T) {
 		t.Error(err)
 	}
 	ungated := approvals.Operation{WorkspaceID: "go-6", Action: "unlisted", OnBehalfOf: approvals.Nobody}
-	if asked, err := gate.RequestApproval(ctx, ungated); err != nil || asked.GetApproval() != nil {
+	if asked, err := gate.PrepareApproval(ctx, ungated); err != nil || asked.GetApproval() != nil {
 		t.Error(asked, err)
 	}
 }

@@ -44,19 +44,19 @@ func (g *Gate) Require(ctx context.Context, operation Operation) (*Permit, error
 	return g.RequireApproval(ctx, operation, "")
 }
 
-// RequestApproval requests approval for an operation that you want to execute later. This alone
+// PrepareApproval requests approval for an operation that you want to execute later. This alone
 // never permits the operation: call RequireApproval with the approval's ID first. The response has
 // no approval if none is needed.
-func (g *Gate) RequestApproval(ctx context.Context, operation Operation) (*pb.RequestApprovalResponse, error) {
+func (g *Gate) PrepareApproval(ctx context.Context, operation Operation) (*pb.PrepareApprovalResponse, error) {
 	validated, hash, err := requestFor(operation)
 	if err != nil {
 		return nil, err
 	}
-	request := &pb.RequestApprovalRequest{
+	request := &pb.PrepareApprovalRequest{
 		Namespace: validated.Namespace, WorkspaceId: validated.WorkspaceId, Action: validated.Action, Reason: validated.Reason,
 		Context: validated.Context, OnBehalfOf: validated.OnBehalfOf,
 	}
-	response := &pb.RequestApprovalResponse{}
+	response := &pb.PrepareApprovalResponse{}
 	if err := g.Call(ctx, request, response); err != nil {
 		return nil, err
 	}

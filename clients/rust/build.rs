@@ -2,9 +2,8 @@
 
 use tonic_prost_build::{Config, configure};
 
-const SERVICES: [&str; 4] = [
+const SERVICES: [&str; 3] = [
     "approvals/v1/approval_service.proto",
-    "approvals/v1/tool_calls.proto",
     "approvals/v1/workspaces.proto",
     "envoy/service/auth/v3/external_auth.proto",
 ];

@@ -2,7 +2,7 @@
 version: v2
 inputs:
   - directory: proto
-    paths: [proto/approvals]
+    paths: [proto/approvals/v1]
   - directory: errors
 plugins:
   - local: node_modules/.bin/protoc-gen-es

@@ -12,11 +12,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     use prost::Message;
 
     /// These import the other files of the API.
-    const PROTO_FILES: [&str; 4] = [
+    const PROTO_FILES: [&str; 5] = [
         "approvals/v1/approval_service.proto",
         "approvals/v1/errors.proto",
-        "approvals/v1/tool_calls.proto",
         "approvals/v1/workspaces.proto",
+        "approvals/v1alpha/reports.proto",
+        "approvals/v1alpha/tool_calls.proto",
     ];
     const ENVOY: &str = "envoy/service/auth/v3/external_auth.proto";
 
@@ -25,7 +26,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let descriptors = protox::compile(PROTO_FILES, ["proto"])?;
     let out = PathBuf::from(env::var("OUT_DIR")?);
     fs::write(out.join("approvals.bin"), descriptors.encode_to_vec())?;
-    let requests = descriptors.file.iter().flat_map(|file| &file.message_type).filter(|message| {
+    let stable = descriptors.file.iter().filter(|file| file.package() == "approvals.v1");
+    let requests = stable.flat_map(|file| &file.message_type).filter(|message| {
         message.name().ends_with("Request")
             && message.field.iter().any(|field| field.name() == "namespace")
     });

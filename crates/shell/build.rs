@@ -1,9 +1,6 @@
 //! Compiles `rules.toml` into static tables, so that the hook parses nothing when it starts.
 
-use std::collections::BTreeSet;
-use std::fmt::Write;
-use std::path::Path;
-use std::{env, fs};
+use std::{collections::BTreeSet, env, fmt::Write, fs, path::Path};
 
 use toml::{Table, Value};
 
@@ -17,14 +14,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut out = String::new();
 
     for (name, patterns) in table(&file["programs"]) {
-        let (name, patterns) = (name.to_uppercase(), compiler.patterns(Some(patterns)));
+        let name = name.to_uppercase();
+        let patterns = compiler.patterns(Some(patterns));
         // It is enough that these programs are known.
         if name != "TEXT" {
             writeln!(out, "pub(crate) static {name}: &[Pattern] = {patterns};")?;
         }
     }
     for (name, globs) in table(&file["disposable"]) {
-        let (name, globs) = (name.to_uppercase(), compiler.alternatives(&one_line(globs)));
+        let name = name.to_uppercase();
+        let globs = compiler.alternatives(&one_line(globs));
         writeln!(out, "pub(crate) static {name}: &[&str] = &{globs:?};")?;
     }
     writeln!(out, "pub(crate) static RULES: &[Rule] = &[")?;

@@ -51,6 +51,10 @@ static_resources:
                 # No retries: the filter would not be asked about them.
                 # No timeout: after Envoy's default of 15 s, the client gets 504 while an approved call still runs.
                 route: { cluster: backend, timeout: 0s }
+                typed_per_filter_config:
+                  envoy.filters.http.ext_authz:
+                    "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
+                    check_settings: { context_extensions: { backend: api } }
   clusters:
   - name: backend
     load_assignment:

@@ -1,8 +1,12 @@
 //! `dev`: `init` and `serve` in one step, with sample data, to try the service on this machine.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, IsTerminal},
+    fs::{
+        File, OpenOptions, {self},
+    },
+    io::{
+        IsTerminal, {self},
+    },
     net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -13,8 +17,8 @@ use std::{
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::names::Principal;
 use approval_command::{Program, files::write_private, shell};
-use approval_core::policy::file::BUILT_IN;
 use approval_engine::auth::PASSKEYS;
+use approval_policy::file::BUILT_IN;
 use approval_runtime::process::stop_signal;
 use approval_store::postgres::IfMissing;
 use nix::unistd::geteuid;
@@ -27,8 +31,8 @@ use super::{
     init::{
         names::{Approver, passkey_url},
         templates::{
-            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
-            POLICY_FILE, Settings, TOKENS_FILE,
+            CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
+            POLICY_FILE, Settings, TOKENS_FILE, {self},
         },
     },
     open_store::OwnerStore,
@@ -36,10 +40,12 @@ use super::{
     serve::{serve, start_database, with_database},
 };
 use crate::{
-    config::{self, Config, PublicUrl, default_data_dir},
+    config::{
+        Config, PublicUrl, default_data_dir, {self},
+    },
     inbox::{
-        self,
         auth::login::{LoginMethod, OneTimeLink},
+        {self},
     },
 };
 
@@ -87,7 +93,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
             bail!("dev only listens on loopback addresses, and {address} is not one");
         }
     }
-    let (stop, terminal) = (stop_signal()?, closed_terminal()?);
+    let stop = stop_signal()?;
+    let terminal = closed_terminal()?;
     let stop = async {
         tokio::select! {
             () = stop => {}
@@ -169,7 +176,8 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
 /// Waits until the terminal is closed. Without a terminal, SIGHUP only reloads the policy and the
 /// tokens.
 fn closed_terminal() -> Result<impl Future<Output = ()>> {
-    let (mut hangup, has_terminal) = (signal(SignalKind::hangup())?, io::stdout().is_terminal());
+    let mut hangup = signal(SignalKind::hangup())?;
+    let has_terminal = io::stdout().is_terminal();
     Ok(async move {
         while hangup.recv().await.is_some() {
             if has_terminal && !io::stdout().is_terminal() {
@@ -299,7 +307,8 @@ fn quoted(path: &Path) -> String {
 /// Writes a shell environment file with the directory of both programs, the server's address and
 /// the credentials.
 fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
-    let (backend, person) = (read_token(dir, BACKEND)?, read_token(dir, FIRST_APPROVER)?);
+    let backend = read_token(dir, BACKEND)?;
+    let person = read_token(dir, FIRST_APPROVER)?;
     let executable_path = config::executable_path();
     let bin_dir = executable_path.parent().unwrap_or(Path::new("."));
     let text = format!(

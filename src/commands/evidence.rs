@@ -2,18 +2,21 @@
 
 use std::{
     fs,
-    io::{self, IsTerminal},
+    io::{
+        IsTerminal, {self},
+    },
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{
-    display::record::parse_time,
     escape::Sentence,
     names::{Action, Namespace},
 };
-use approval_command::files::{self, write_private};
+use approval_command::files::{
+    write_private, {self},
+};
 use approval_core::evidence::{
     VerifyError,
     checkpoint::Checkpoint,
@@ -22,6 +25,7 @@ use approval_core::evidence::{
     passkey::{PasskeyList, Requirements},
     receipt::Receipt,
 };
+use approval_display::record::parse_time;
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -77,8 +81,11 @@ pub(super) struct AuditArgs {
 
 fn parse_since(text: &str) -> Result<(Option<Action>, Timestamp), String> {
     match text.split_once('=') {
-        Some((action, date)) => Ok((Some(Action::parse(action)?), parse_time(date)?)),
-        None => Ok((None, parse_time(text)?)),
+        Some((action, date)) => Ok((
+            Some(Action::parse(action).map_err(|error| error.to_string())?),
+            parse_time(date).map_err(|error| error.to_string())?,
+        )),
+        None => Ok((None, parse_time(text).map_err(|error| error.to_string())?)),
     }
 }
 

@@ -9,10 +9,6 @@ use std::{
 use anyhow::Result;
 use approval_api::digest::sha256_hex;
 use approval_command::files::{FileErrors, named_by, read};
-use approval_core::policy::{
-    Policy, UnlistedActions,
-    file::{self, BUILT_IN},
-};
 use approval_engine::auth::{
     Access,
     commit_rights::Commits,
@@ -20,6 +16,12 @@ use approval_engine::auth::{
     jwt::Issuer,
     mtls,
     tokens::Tokens,
+};
+use approval_policy::{
+    Policy, UnlistedActions,
+    file::{
+        BUILT_IN, {self},
+    },
 };
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
@@ -180,7 +182,7 @@ fn key_set(file: &Path, key_digests: &mut String) -> Result<KeySet, FileErrors> 
     let json =
         std::fs::read(file).map_err(|error| file_error(format!("cannot be read: {error}")))?;
     key_digests.push_str(&sha256_hex(&json));
-    let keys = KeySet::parse(&json).map_err(file_error)?;
+    let keys = KeySet::parse(&json).map_err(|error| file_error(error.to_string()))?;
     if keys.is_empty() {
         return Err(file_error("contains no usable key".to_owned()));
     }
@@ -281,7 +283,7 @@ fn announce(policy: &Policy) {
     }
     METRICS.backend_observed.reset();
     for backend in policy.backends().observed() {
-        METRICS.backend_observed.with_label_values(&[backend.label()]).set(1);
+        METRICS.backend_observed.with_label_values(&[backend.name.as_str()]).set(1);
         tracing::warn!("{}", backend.observed_warning());
     }
 }
@@ -303,10 +305,12 @@ mod tests {
 
     #[test]
     fn fingerprint_changes_with_a_key_file() {
-        let (policy, dir) = (file::parse(BUILT_IN), tempfile::tempdir().expect("a directory"));
-        let (policy, path) = (policy.expect("valid"), dir.path().join("keys.json"));
+        let policy = file::parse(BUILT_IN);
+        let dir = tempfile::tempdir().expect("a directory");
+        let policy = policy.expect("valid");
+        let path = dir.path().join("keys.json");
         let fingerprint_with = |keys: &str| {
-            std::fs::write(&path, keys).expect("written");
+            std::fs::write(&path, keys).unwrap();
             let mut key_digests = String::new();
             drop(key_set(&path, &mut key_digests));
             fingerprint(&policy, &key_digests, "")

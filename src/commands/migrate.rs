@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::{Error, Result, anyhow, bail};
-use approval_api::names::Namespace;
+use approval_api::{names::Namespace, selector::Selector};
 use approval_command::files;
-use approval_core::policy::{Selector, file};
 use approval_engine::{background::checkpoint_file, executor::Executor};
+use approval_policy::file;
 use approval_store::{Store, StoreError, client::pooler::SessionMode, schema::MigrationState};
 
 use super::owner_stops;

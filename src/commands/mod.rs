@@ -3,7 +3,9 @@
 
 use std::{
     ffi::OsString,
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
     path::PathBuf,
     process::ExitCode,
 };
@@ -15,12 +17,14 @@ use approval_command::{
     generate::{Completions, Man},
     help, hook,
 };
-use approval_runtime::logs::{self, LogFormat};
+use approval_runtime::logs::{
+    LogFormat, {self},
+};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
-use crate::config;
+use crate::{config, config::warn_of_ignored_variables};
 
 /// Prints a line. It is not an error if the pipe is closed, as in `audit | true`.
 macro_rules! print_line {
@@ -247,6 +251,7 @@ pub fn main() -> ExitCode {
     // For `serve`, the configuration sets the log's format.
     if !matches!(command, Command::Serve { .. }) {
         logs::init(LogFormat::Human);
+        warn_of_ignored_variables();
     }
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),

@@ -4,12 +4,12 @@ use std::path::PathBuf;
 
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::{
-    display,
-    display::short_id,
     escape::{Visible, quoted},
-    names::{Namespace, Principal, Text},
+    names::{Namespace, Principal, Text, WorkspaceId},
 };
-use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop, everywhere};
+use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop};
+use approval_display as display;
+use approval_display::short_id;
 use approval_store::{Store, schema::role::LogPrivileges};
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -30,7 +30,7 @@ pub(super) struct ForceResume {
 }
 
 fn reason(text: &str) -> Result<Text, String> {
-    let reason = Text::parse(text)?;
+    let reason = Text::parse(text).map_err(|error| error.to_string())?;
     if reason.is_blank() { Err("must not be blank".to_owned()) } else { Ok(reason) }
 }
 
@@ -58,7 +58,7 @@ pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> R
     let stop = Stop {
         id: Uuid::new_v4(),
         namespace,
-        workspace_id: everywhere().map_err(Error::msg)?,
+        workspace_id: WorkspaceId::wildcard(),
         requester: None,
         users: Vec::new(),
         reason: Text::parse("the database was restored from a backup").map_err(Error::msg)?,
@@ -82,7 +82,8 @@ pub(super) fn list(stops: &[Stop]) -> String {
 fn describe(stop: &Stop) -> String {
     let stop = convert::stop(stop);
     let what = display::stopped(&stop.workspace_id, &stop.requester);
-    let (by, reason) = (quoted(&stop.stopped_by), Visible(&stop.reason));
+    let by = quoted(&stop.stopped_by);
+    let reason = Visible(&stop.reason);
     format!("{}: {what}, stopped by {by}: {reason}", stop.namespace)
 }
 

@@ -9,18 +9,16 @@ use std::{
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{
-    display,
     escape::{Sentence, quoted},
     names::{OnBehalfOf, Principal},
 };
-use approval_core::{
-    approval::{EntryKind, EventKind, stop::is_everywhere},
-    policy::Policy,
-};
+use approval_core::approval::{EntryKind, EventKind, stop::is_everywhere};
+use approval_display as display;
 use approval_engine::{
     auth::{PASSKEYS, commit_rights::CommitRights},
     executor::Executor,
 };
+use approval_policy::Policy;
 use approval_store::{
     Store, StoreError,
     passkeys::{PasskeyRecord, PasskeyState},
@@ -144,7 +142,8 @@ async fn list(store: &Store) -> Result<()> {
 }
 
 async fn remove(owner: &Store, config: &Config, target: &str) -> Result<()> {
-    let (id, person) = (Uuid::try_parse(target).ok(), principal(target).ok());
+    let id = Uuid::try_parse(target).ok();
+    let person = principal(target).ok();
     let mut records = owner.passkeys(None).await?;
     // Keys that are already removed count, too, so that an interrupted command can be repeated.
     records.retain(|record| {

@@ -9,8 +9,8 @@
 use std::{path::PathBuf, time::Duration};
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_core::policy::{Policy, backend::Mode};
 use approval_engine::auth::http_client;
+use approval_policy::{Policy, backend::Mode};
 use approval_runtime::http_server::LocalClient;
 use axum::{
     Router,
@@ -22,7 +22,9 @@ use reqwest::{StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    files::{self, ReloadRequest},
+    files::{
+        ReloadRequest, {self},
+    },
     health::reachable,
     init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
 };
@@ -88,7 +90,7 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
 /// A line for each backend. Each begins with a line feed.
 fn modes(policy: &Policy) -> String {
     let lines = policy.backends().iter().map(|backend| {
-        let name = backend.name.as_ref().map_or("top-level routes and tools", |name| name.as_str());
+        let name = &backend.name;
         match (backend.mode, backend.routes.enforced_count()) {
             (Mode::Enforce, _) => format!("\n{name}: enforced"),
             (Mode::Observe, 0) => format!("\n{name}: only observed"),
@@ -127,7 +129,8 @@ mod tests {
 
     #[test]
     fn other_machines_and_browsers_cannot_reload() {
-        let (mut extensions, mut headers) = (Extensions::new(), HeaderMap::new());
+        let mut extensions = Extensions::new();
+        let mut headers = HeaderMap::new();
         assert!(!is_from_a_local_program(&extensions, &headers));
         extensions.insert(LocalClient);
         assert!(is_from_a_local_program(&extensions, &headers));

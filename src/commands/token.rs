@@ -1,6 +1,8 @@
 //! `token new`: creates a token and prints it once.
 
-use std::io::{self, IsTerminal};
+use std::io::{
+    IsTerminal, {self},
+};
 
 use anyhow::{Result, anyhow, bail};
 use approval_engine::auth::tokens;

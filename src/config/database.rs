@@ -11,6 +11,8 @@ use approval_store::postgres::{
 use serde::Deserialize;
 use toml::{Table, Value};
 
+use super::ConfigError;
+
 /// `[database]`
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -118,10 +120,14 @@ impl DatabaseConfig {
 
     /// The URL for the owner's commands: that of the private PostgreSQL, the one in
     /// `owner_url_file`, or else `url`.
-    pub fn owner_url(&self) -> Result<String, String> {
+    ///
+    /// # Errors
+    ///
+    /// If `owner_url_file` cannot be read.
+    pub fn owner_url(&self) -> Result<String, ConfigError> {
         match (&self.data_dir, &self.owner_url_file) {
             (Some(dir), _) => Ok(socket_url(dir, PRIVATE_OWNER, PRIVATE_DATABASE)),
-            (None, Some(file)) => read_url("owner_url", file),
+            (None, Some(file)) => read_url("owner_url", file).map_err(ConfigError),
             (None, None) => Ok(self.url.clone()),
         }
     }
@@ -144,10 +150,10 @@ mod tests {
 
     fn read(database: &str) -> Result<Config, String> {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").expect("written");
-        std::fs::write(dir.path().join("empty"), "\n").expect("written");
+        std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").unwrap();
+        std::fs::write(dir.path().join("empty"), "\n").unwrap();
         let file = dir.path().join("a.toml");
-        std::fs::write(&file, format!("[database]\n{database}\n{TOKENS}")).expect("written");
+        std::fs::write(&file, format!("[database]\n{database}\n{TOKENS}")).unwrap();
         Config::read(&file, Vec::new())
     }
 
@@ -161,7 +167,7 @@ mod tests {
     #[test]
     fn environment_overrides_both_url_and_url_file() {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("url"), "postgres://in-the-file").expect("written");
+        std::fs::write(dir.path().join("url"), "postgres://in-the-file").unwrap();
         let given = |key: &str, value: &str| vec![(format!("DATABASE__{key}"), value.to_owned())];
         for (written, overrides, expected) in [
             ("url = \"x\"", given("URL_FILE", "url"), ["postgres://in-the-file", ""]),
@@ -177,7 +183,7 @@ mod tests {
             ("url = \"x\"\nnotify_url_file = \"nowhere\"", given("NOTIFY_URL", "y"), ["x", "y"]),
         ] {
             let file = dir.path().join("a.toml");
-            std::fs::write(&file, format!("[database]\n{written}\n{TOKENS}")).expect("written");
+            std::fs::write(&file, format!("[database]\n{written}\n{TOKENS}")).unwrap();
             let database = Config::read(&file, overrides).expect(written).database;
             assert_eq!(database.owner_url().as_deref(), Ok(expected[0]), "{written}");
             assert_eq!([database.url, database.notify_url], expected, "{written}");

@@ -8,6 +8,8 @@ use std::{
 use approval_core::evidence::note::PrivateKey;
 use serde::Deserialize;
 
+use super::ConfigError;
+
 /// `[evidence]`
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,11 +28,15 @@ impl EvidenceConfig {
         Self { key_file: dir.join(self.key_file), checkpoint_file }
     }
 
-    pub fn private_key(&self) -> Result<PrivateKey, String> {
+    /// # Errors
+    ///
+    /// If the file cannot be read, or holds no private key.
+    pub fn private_key(&self) -> Result<PrivateKey, ConfigError> {
         let name = self.key_file.display();
         let text = fs::read_to_string(&self.key_file)
-            .map_err(|error| format!("{name} cannot be read: {error}"))?;
-        PrivateKey::parse(&text).map_err(|why| format!("{name} {why}"))
+            .map_err(|error| format!("{name} cannot be read: {error}"))
+            .map_err(ConfigError)?;
+        PrivateKey::parse(&text).map_err(|why| format!("{name} {why}")).map_err(ConfigError)
     }
 
     pub fn checkpoint_file(&self) -> PathBuf {

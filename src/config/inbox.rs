@@ -56,7 +56,7 @@ impl PublicUrl {
     }
 
     /// The host name to which passkeys are bound. The error says why the URL cannot have passkeys.
-    pub fn passkey_host(&self) -> Result<&str, &'static str> {
+    pub(crate) fn passkey_host(&self) -> Result<&str, &'static str> {
         self.0.domain().ok_or(
             "must have a host name, because browsers do not create passkeys for an IP address; \
              on this machine, use http://localhost",

@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_core::parse::duration;
+use approval_policy::parse::duration;
 use jiff::SignedDuration;
 use reqwest::Url;
 use serde::Deserialize;

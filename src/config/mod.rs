@@ -9,14 +9,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use approval_policy::parse::{document, duration};
+pub use approval_policy::proxy_config::{PendingStatus, ProxyConfig, UserSource};
 use approval_runtime::{logs::LogFormat, tls::TlsConfig};
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer, de::Error};
 use toml::{Table, Value};
 
 pub use self::jwt::{JwksSource, JwtConfig, is_loopback};
-use approval_core::parse::{document, duration};
-pub use approval_core::policy::proxy_config::{PendingStatus, ProxyConfig, UserSource};
 
 mod database;
 mod evidence;
@@ -42,6 +42,12 @@ const MIN_RETENTION: SignedDuration = SignedDuration::from_hours(24);
 /// Variables with the same prefix that are not configuration keys. The client commands read them.
 const CLIENT_ENV_VARS: [&str; 6] =
     ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA", "DEV_CONFIG"];
+
+/// Why the configuration, or a file that it names, is unusable. The message names the file or the
+/// key, but no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(String);
 
 /// The configuration of a server. It needs a database and an authenticator; other keys have
 /// defaults.
@@ -209,6 +215,8 @@ impl Default for StopConfig {
 impl StopConfig {
     const MIN_STALENESS: std::time::Duration = std::time::Duration::from_secs(2);
 
+    /// # Errors
+    ///
     /// Fails if it is below 2 s: it must be well above the 250 ms between two reads of the stops.
     pub fn max_staleness(&self) -> anyhow::Result<std::time::Duration> {
         let max_staleness = self.max_staleness.try_into().unwrap_or_default();
@@ -273,18 +281,26 @@ impl Default for RetentionConfig {
 impl Config {
     /// Reads the file. Environment variables override its keys: `APPROVAL_AUTHORITY_DATABASE__URL`
     /// sets `database.url`.
-    pub fn load(file: &Path) -> Result<Self, String> {
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or a setting is unknown or invalid.
+    pub fn load(file: &Path) -> Result<Self, ConfigError> {
         let mut overrides = Vec::new();
         for (name, value) in env::vars_os() {
-            overrides.extend(override_of(&name, &value)?);
+            overrides.extend(override_of(&name, &value).map_err(ConfigError)?);
         }
-        Self::read(file, overrides)
+        Self::read(file, overrides).map_err(ConfigError)
     }
 
     /// Reads only the file. A variable that is meant for a real server must not connect `dev` to
     /// its database, or open it to the network.
-    pub fn load_without_environment(file: &Path) -> Result<Self, String> {
-        Self::read(file, Vec::new())
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or a setting is unknown or invalid.
+    pub fn load_without_environment(file: &Path) -> Result<Self, ConfigError> {
+        Self::read(file, Vec::new()).map_err(ConfigError)
     }
 
     fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
@@ -296,7 +312,8 @@ impl Config {
         for (key, value) in overrides {
             set(&mut table, &key.to_lowercase(), value);
         }
-        let mut read: Self = document::convert(table).map_err(with_path)?;
+        let mut read: Self =
+            document::convert(table).map_err(|error| with_path(error.to_string()))?;
         let dir = file.parent().unwrap_or(Path::new("."));
         if let Some(tokens) = &mut read.auth.tokens {
             tokens.file = dir.join(&tokens.file);
@@ -377,20 +394,29 @@ impl Config {
     }
 }
 
-/// The key and value of an environment variable that overrides the file. Misspelt variables are
-/// refused, because the operator expects them to have an effect.
+/// Warns of the variables that have our prefix but no effect. They are not errors, because
+/// Kubernetes sets `APPROVAL_AUTHORITY_SERVICE_HOST` and others for a Service of our name.
+pub fn warn_of_ignored_variables() {
+    let is_ignored = |key: &str| !key.contains("__") && !CLIENT_ENV_VARS.contains(&key);
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let ignored: Vec<String> =
+        names.filter(|name| name.strip_prefix(ENV_PREFIX).is_some_and(is_ignored)).collect();
+    if !ignored.is_empty() {
+        tracing::warn!(
+            "ignoring {}: to set a configuration key, separate its table and its name with \"__\"",
+            ignored.join(", ")
+        );
+    }
+}
+
+/// The key and value of an environment variable that overrides the file. A misspelt key is refused
+/// later, like one in the file.
 fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, String> {
     let Some(key) = name.to_str().and_then(|name| name.strip_prefix(ENV_PREFIX)) else {
         return Ok(None);
     };
-    if CLIENT_ENV_VARS.contains(&key) {
-        return Ok(None);
-    }
     if !key.contains("__") {
-        return Err(format!(
-            "{ENV_PREFIX}{key} is not a configuration key; separate the table and the key with \
-             \"__\""
-        ));
+        return Ok(None);
     }
     match value.to_str() {
         Some(value) => Ok(Some((key.to_owned(), value.to_owned()))),

@@ -5,15 +5,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::{
-    approval::{EntryKind, EventKind},
-    policy::Selector,
+use approval_api::{
+    names::{Namespace, WorkspaceId},
+    selector::Selector,
 };
+use approval_core::approval::{EntryKind, EventKind};
 use lettre::message::Mailbox;
 use serde::Deserialize;
 
 const MAX_NAME_CHARS: usize = 63;
+
+fn all<T>() -> Selector<T> {
+    Selector::All
+}
 
 /// `[[notify]]`: an endpoint.
 #[derive(Clone, Debug, Deserialize)]
@@ -43,7 +47,7 @@ pub struct NotifyConfig {
     #[serde(default = "default_namespace")]
     pub namespaces: Selector<Namespace>,
     /// The workspaces, including their descendants.
-    #[serde(default = "Selector::all")]
+    #[serde(default = "all")]
     pub workspaces: Selector<WorkspaceId>,
 }
 
@@ -164,7 +168,7 @@ mod tests {
         assert_eq!(usual.events, default_events());
         assert!(usual.namespaces.selects(&Namespace::default_namespace()));
         assert!(!usual.namespaces.selects(&Namespace::parse("acme").expect("a name")));
-        assert_eq!(usual.workspaces, Selector::all());
+        assert_eq!(usual.workspaces, Selector::All);
         let all = endpoint(&format!("{WEBHOOK}events = [\"*\"]")).expect("well-formed");
         assert!(EventKind::ALL.iter().all(|kind| all.events.selects(&EntryKind::Approval(*kind))));
         assert!(endpoint(&format!("{WEBHOOK}events = [\"ASKED\"]")).is_err());
@@ -180,7 +184,7 @@ mod tests {
             (MAIL.replace("to = [\"alice@example.com\"]\n", ""), "needs from and to"),
             (format!("{MAIL}headers_file = \"headers\""), "has headers_file"),
             (format!("{MAIL}topics_file = \"topics\""), "has topics_file"),
-            (format!("{MAIL}events = [\"ALLOWED\"]"), "only webhooks can select"),
+            (format!("{MAIL}events = [\"BUDGET_USED\"]"), "only webhooks can select"),
             (MAIL.replace("email", "ntfy"), "has from or to"),
             (format!("{WEBHOOK}allow_plaintext = true"), "has allow_plaintext"),
             (MAIL.replace("alice@example.com", "alice"), "invalid"),

@@ -2,14 +2,20 @@
 
 use std::path::PathBuf;
 
-use approval_core::policy::{proxy_config::ProxyConfig, routes::Settings};
+use approval_policy::{proxy_config::ProxyConfig, routes::Settings};
 use aws_lc_rs::hmac;
+
+use super::ConfigError;
 
 /// The minimum length of the key that hides values.
 const MIN_REDACTION_KEY_BYTES: usize = 32;
 
 /// Reads the redaction key, and returns the settings for matching requests against the policy.
-pub fn route_settings(proxy: &ProxyConfig) -> Result<Settings, String> {
+///
+/// # Errors
+///
+/// If the file cannot be read, or the key is too short.
+pub fn route_settings(proxy: &ProxyConfig) -> Result<Settings, ConfigError> {
     let read = |file: &PathBuf| {
         let with_path =
             |why: String| format!("proxy.redaction_key_file: {}: {why}", file.display());
@@ -21,5 +27,6 @@ pub fn route_settings(proxy: &ProxyConfig) -> Result<Settings, String> {
             key => Ok(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())),
         }
     };
-    Ok(proxy.settings(proxy.redaction_key_file.as_ref().map(read).transpose()?))
+    Ok(proxy
+        .settings(proxy.redaction_key_file.as_ref().map(read).transpose().map_err(ConfigError)?))
 }

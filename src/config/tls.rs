@@ -24,15 +24,15 @@ mod tests {
     fn read(parts: &[&str]) -> Result<Config, String> {
         let dir = tempfile::tempdir().expect("a directory");
         let file = dir.path().join("a.toml");
-        std::fs::write(&file, parts.concat()).expect("written");
+        std::fs::write(&file, parts.concat()).unwrap();
         Config::read(&file, Vec::new())
     }
 
     #[test]
     fn cert_and_key_are_both_required_and_relative_to_the_config() {
         let config = read(&[DATABASE, TOKENS, TLS, CLIENTS]).expect("well-formed");
-        let tls = config.server.tls.expect("it");
-        let client_ca = tls.client_ca.expect("it");
+        let tls = config.server.tls.unwrap();
+        let client_ca = tls.client_ca.unwrap();
         assert!([tls.cert, tls.key, client_ca].iter().all(|path| path.is_absolute()));
         for alone in ["[server.tls]\ncert = \"c.pem\"\n", "[server.tls]\nkey = \"k.pem\"\n"] {
             assert!(read(&[DATABASE, TOKENS, alone]).is_err(), "{alone}");

@@ -6,16 +6,20 @@ use approval_api::{ext_authz::Flag, names::Namespace, proto::Outcome};
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
-    policy::routes::Wait,
 };
 use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_policy::routes::Wait;
 
 use super::{
     AuthorizationService,
     observe::{CountOnDrop, gate_outcome},
     other_headers::other_headers,
-    response::{self, Hints, Pass, Rejection},
-    wait::{self, Waiting},
+    response::{
+        Hints, Pass, Rejection, {self},
+    },
+    wait::{
+        Waiting, {self},
+    },
 };
 use crate::{rpc::require::ParsedRequire, transport::limits::CallSlot};
 
@@ -119,7 +123,8 @@ impl AuthorizationService {
     async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
         let names = other_headers(&self.approvals.store, namespace, held).await;
         if !names.is_empty() {
-            let (workspace, headers) = (&held.workspace_id, names.join(", "));
+            let workspace = &held.workspace_id;
+            let headers = names.join(", ");
             tracing::info!(%workspace, %headers, "a held request differs from an open approval only in its headers");
         }
         names

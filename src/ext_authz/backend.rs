@@ -1,10 +1,10 @@
 //! Which backend a proxy may use.
 
-use approval_core::policy::{
+use approval_engine::auth::Caller;
+use approval_policy::{
     backend::{Backend, extensions::Extensions},
     routes::Refusal,
 };
-use approval_engine::auth::Caller;
 
 use super::user::NO_USER_SOURCE;
 use crate::config::UserSource;
@@ -16,23 +16,18 @@ pub(super) fn named_backend<'a>(
     caller: &'a Caller,
     users: &UserSource,
 ) -> Result<&'a Backend, Refusal> {
-    let name = extensions.backend.as_deref();
-    let backend = caller.policy.backends().get(name).map_err(Refusal::Unlisted)?;
-    // Otherwise its ungated requests would evade every stop.
-    let is_requester = |namespace| caller.scope(namespace).is_some();
-    let why = match name {
-        None if !backend.namespaces().any(is_requester) => {
-            "the proxy is not a requester in a namespace of the top-level routes and tools"
-                .to_owned()
-        }
-        Some(name) if !backend.principals.selects(&caller.principal) => {
-            format!("the proxy is not among the principals of the backend {name}")
-        }
-        Some(name) if !is_requester(&backend.namespace) => {
-            format!("the proxy is not a requester in the namespace of the backend {name}")
-        }
-        _ if extensions.user.is_none() && *users == UserSource::Unset => NO_USER_SOURCE.to_owned(),
-        None | Some(_) => return Ok(backend),
+    let backend = caller.policy.backends().get(extensions.backend.as_deref());
+    let backend = backend.map_err(|error| Refusal::Unlisted(error.to_string()))?;
+    let name = &backend.name;
+    let why = if !backend.principals.selects(&caller.principal) {
+        format!("the proxy is not among the principals of the backend {name}")
+    } else if caller.scope(&backend.namespace).is_none() {
+        // Its ungated requests would evade every stop.
+        format!("the proxy is not a requester in the namespace of the backend {name}")
+    } else if extensions.user.is_none() && *users == UserSource::Unset {
+        NO_USER_SOURCE.to_owned()
+    } else {
+        return Ok(backend);
     };
     Err(Refusal::Unlisted(why))
 }

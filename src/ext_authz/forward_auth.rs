@@ -1,4 +1,4 @@
-//! `/check` and `/check/BACKEND`: nginx, Caddy and Traefik ask with a plain HTTP request that has
+//! `/check/BACKEND`: nginx, Caddy and Traefik ask with a plain HTTP request that has
 //! the client's headers.
 //!
 //! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies treat
@@ -6,11 +6,9 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use approval_core::{
-    error::Error,
-    policy::{backend::extensions::Extensions, routes::BodySent},
-};
+use approval_core::error::Error;
 use approval_engine::auth::permissions::Rpc;
+use approval_policy::{backend::extensions::Extensions, routes::BodySent};
 use approval_runtime::listener::Peer;
 use futures_util::future::Either;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};
@@ -26,7 +24,11 @@ use crate::{
     config::PendingStatus,
     proto::{
         DESCRIPTORS,
-        envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
+        envoy::{
+            AttributeContext, CheckResponse,
+            check_response::HttpResponse,
+            {self},
+        },
         grpc_status::to_status,
     },
     transport::{auth_layer::AuthLayer, metrics::MetricsService},

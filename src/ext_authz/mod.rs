@@ -18,16 +18,17 @@ use approval_api::{digest::sha256_hex, names::IdempotencyKey};
 use approval_core::{
     approval::{gate::Consumes, stop::Stop},
     error::Error,
-    policy::{
-        backend::{Backend, extensions::Extensions},
-        routes::{
-            BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
-            Treatment, Wait,
-            observe::{Decision, Outcome as Counted},
-        },
-    },
+    traffic::Outcome as Counted,
 };
 use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_policy::{
+    backend::{Backend, extensions::Extensions},
+    observe::Decision,
+    routes::{
+        BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
+        Treatment, Wait,
+    },
+};
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
 use self::{
@@ -43,13 +44,16 @@ use crate::{
     config::{PendingStatus, ProxyConfig, UserSource},
     proto::{
         envoy::{
-            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
+            AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
+            {self},
         },
         grpc_status::to_status,
     },
     rpc::{ApprovalService, require::ParsedRequire},
     transport::{
-        auth_layer::{self, AuthenticatedCall},
+        auth_layer::{
+            AuthenticatedCall, {self},
+        },
         limits::Limits,
         timeout_header,
     },
@@ -159,7 +163,8 @@ impl authorization_server::Authorization for AuthorizationService {
         let (metadata, _, request) = call.into_parts();
         let attributes = request.attributes.unwrap_or_default();
         let extensions = Extensions::parse(&attributes.context_extensions).map_err(to_status)?;
-        let (sent, removes_headers) = (BodySent::Body, true);
+        let sent = BodySent::Body;
+        let removes_headers = true;
         let check = ProxyCheck {
             attributes,
             stdio: None,
@@ -184,7 +189,8 @@ impl AuthorizationService {
         authenticated: AuthenticatedCall,
         check: ProxyCheck,
     ) -> Result<Decided, Error> {
-        let (AuthenticatedCall { caller, slot }, deadline) = (authenticated, check.deadline);
+        let AuthenticatedCall { caller, slot } = authenticated;
+        let deadline = check.deadline;
         self.approvals.store.use_aliases(&caller.actor());
         let stops = self.approvals.stops.active().await;
         let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
@@ -291,7 +297,8 @@ impl AuthorizationService {
             Treatment::Refused(refusal) => Step::Respond(Err(refusal.into())),
             Treatment::Gated(gated) => {
                 auth_layer::check_namespace(metadata, gated.namespace.as_str())?;
-                let (idempotent, mut has_proxy_key) = (gated.idempotent, false);
+                let idempotent = gated.idempotent;
+                let mut has_proxy_key = false;
                 let unnamed = gated.unnamed.clone();
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
                 let is_tool_call = matches!(format, ResponseFormat::JsonRpc(_));
@@ -380,7 +387,7 @@ impl AuthorizationService {
         };
         // Users choose their keys independently, and for each backend.
         let user = on_behalf_of.as_ref().map_or("", |user| user.as_str());
-        let owner = format!("{}\0{user}", backend.label());
+        let owner = format!("{}\0{user}", backend.name.as_str());
         let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);

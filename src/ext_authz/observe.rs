@@ -5,28 +5,26 @@ use std::time::Duration;
 
 use approval_api::{
     names::WorkspaceId,
-    proto::{self, RequireApprovalResponse},
+    proto::{
+        RequireApprovalResponse, {self},
+    },
 };
 use approval_core::{
     approval::{State, gate::Consumes, stop::Stop},
     error::Error,
-    policy::{
-        Requirement,
-        backend::Backend,
-        routes::{
-            Treatment,
-            observe::{Outcome, RefusalRule},
-        },
-    },
+    traffic::{Outcome, RefusalRule},
 };
 use approval_engine::{
     auth::Caller,
     background::traffic::{CheckedRequest, Traffic},
 };
+use approval_policy::{Requirement, backend::Backend, routes::Treatment};
 
 use super::{
     AuthorizationService,
-    response::{self, Pass, Rejection},
+    response::{
+        Pass, Rejection, {self},
+    },
 };
 use crate::rpc::require::{ParsedRequire, requirement};
 

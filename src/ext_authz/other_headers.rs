@@ -2,10 +2,8 @@
 //! its sender could not tell why an approval does not match.
 
 use approval_api::names::Namespace;
-use approval_core::{
-    approval::{Operation, State},
-    policy::routes::REQUEST_FIELD,
-};
+use approval_core::approval::{Operation, State};
+use approval_policy::routes::REQUEST_FIELD;
 use approval_store::{
     Store,
     approvals::listing::{Filter, Selection},

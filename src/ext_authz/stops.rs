@@ -1,11 +1,9 @@
 //! The stops for requests that pass without the gate.
 
 use approval_api::names::OnBehalfOf;
-use approval_core::{
-    approval::stop::Stop,
-    policy::{backend::Backend, routes::HttpRequest},
-};
+use approval_core::approval::stop::Stop;
 use approval_engine::{auth::Caller, background::stops::StopSubject};
+use approval_policy::{backend::Backend, routes::HttpRequest};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
 
@@ -37,7 +35,8 @@ impl AuthorizationService {
             return stops;
         };
         let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
-            let (requester, people) = (caller.actor(), caller.policy.people());
+            let requester = caller.actor();
+            let people = caller.policy.people();
             StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
         };
         stops.retain(|stop| match names.is_empty() {

@@ -5,13 +5,10 @@ use std::time::Duration;
 use approval_api::{
     ext_authz::MAX_WARNING_CHARS,
     names::{OnBehalfOf, Text},
-    proto::{CheckToolCallRequest, CheckToolCallResponse},
+    proto::v1alpha::{CheckToolCallRequest, CheckToolCallResponse},
 };
-use approval_core::{
-    approval::gate::Consumes,
-    error::Error,
-    policy::{backend::extensions::Extensions, routes::BodySent},
-};
+use approval_core::{approval::gate::Consumes, error::Error};
+use approval_policy::{backend::extensions::Extensions, routes::BodySent};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 
@@ -19,7 +16,7 @@ use super::{AuthorizationService, ProxyCheck, response::tool_call};
 use crate::{
     proto::{
         envoy::AttributeContext, fields::FieldParser, grpc_status::to_status,
-        tool_call_service_server::ToolCallService,
+        v1alpha::tool_call_service_server::ToolCallService,
     },
     transport::{auth_layer, timeout_header},
 };
@@ -78,7 +75,7 @@ fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Erro
         if text.chars().count() > MAX_WARNING_CHARS {
             return Err(format!("must have at most {MAX_WARNING_CHARS} characters"));
         }
-        Text::parse(text)
+        Text::parse(text).map_err(|error| error.to_string())
     });
     let (Some(user), Some(named), Some(wait), Some(warning)) = (user, named, wait, warning) else {
         return Err(fields.into_error());

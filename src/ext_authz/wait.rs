@@ -9,16 +9,18 @@ use approval_api::{
 use approval_core::{
     approval::{State, gate::Consumes},
     error::Error,
-    policy::routes::Wait,
 };
 use approval_engine::auth::Caller;
+use approval_policy::routes::Wait;
 use approval_runtime::telemetry::metrics::METRICS;
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     time::Instant,
 };
 
-use super::response::{self, Rejection};
+use super::response::{
+    Rejection, {self},
+};
 use crate::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::limits::{CallSlot, Limits},

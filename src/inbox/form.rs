@@ -44,7 +44,7 @@ impl FormFields {
     pub(super) fn namespace(&self) -> Result<Namespace, String> {
         match self.get(NAMESPACE) {
             "" => Ok(Namespace::default_namespace()),
-            name => Namespace::parse(name),
+            name => Namespace::parse(name).map_err(|error| error.to_string()),
         }
     }
 }

@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
-use approval_api::{display, names::WorkspaceId};
+use approval_api::names::WorkspaceId;
 use approval_core::{
     approval::{Approval, State},
     error::Error,
 };
+use approval_display as display;
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_store::approvals::listing::Page;
 use uuid::Uuid;
@@ -19,7 +20,9 @@ use super::{
         buttons::Buttons,
         card::{Card, OperationDetails, summary},
         difference::distinguish,
-        queue::{self, Queue},
+        queue::{
+            Queue, {self},
+        },
         quorum, text,
     },
 };
@@ -55,7 +58,8 @@ fn stop_links(
     approval: &Approval,
     path: &[WorkspaceId],
 ) -> Vec<(text::Html, String)> {
-    let (namespace, operation) = (&approval.request.namespace, &approval.request.operation);
+    let namespace = &approval.request.namespace;
+    let operation = &approval.request.operation;
     let scope = caller.calling(Rpc::Stop).scope(namespace);
     let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
     let principal = (operation.requested_by.subject(), operation.requested_by.as_str());
@@ -153,7 +157,8 @@ impl Inbox {
         if card.is_pending && card.summary.recent_denials > 0 {
             card.previous_denial = self.previous_denial(user, &approval).await?;
         }
-        let (shown, policy) = (approval.clone(), caller.policy.clone());
+        let shown = approval.clone();
+        let policy = caller.policy.clone();
         // A requester can make each diff run until its timeout, and the gate shares these threads.
         let details = tokio::task::spawn_blocking(move || {
             OperationDetails::new(&shown, earlier.as_ref(), breadcrumbs, has_receipt, &policy)

@@ -1,10 +1,9 @@
 //! The text search of the inbox and the history.
 
-use approval_api::{display::groups::fields, escape::exact, names::Text};
-use approval_core::{
-    approval::{Approval, Operation, budget::BudgetUseEvent},
-    policy::{Policy, routes::without_hidden_values},
-};
+use approval_api::{escape::exact, names::Text};
+use approval_core::approval::{Approval, Operation, budget::BudgetUseEvent};
+use approval_display::groups::fields;
+use approval_policy::{Policy, routes::without_hidden_values};
 
 use crate::proto::convert;
 

@@ -120,7 +120,8 @@ impl EndpointWorker {
         channel: &Channel,
         decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
-        let (mut digest, mut backoff) = (Digest::default(), Backoff::default());
+        let mut digest = Digest::default();
+        let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest, decided).await?;
@@ -245,7 +246,7 @@ impl EndpointWorker {
                 }
                 return Ok(());
             }
-            Entry::Workspace(_) | Entry::Allowed(_) => return Ok(()),
+            Entry::Workspace(_) | Entry::BudgetUsed(_) => return Ok(()),
         };
         let approval = &event.approval;
         if approval.state() != State::Pending {

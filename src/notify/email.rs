@@ -11,7 +11,10 @@ use lettre::{
         Mailbox,
         header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0},
     },
-    transport::smtp::{self, extension::ClientId},
+    transport::smtp::{
+        extension::ClientId,
+        {self},
+    },
 };
 use reqwest::Url;
 use tokio::time::timeout;

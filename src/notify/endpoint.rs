@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context, Result, anyhow};
-use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::{
-    approval::{
-        Entry, EntryKind, Event, EventKind,
-        stop::{StopEvent, is_everywhere},
-    },
-    policy::Selector,
+use approval_api::{
+    names::{Namespace, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::approval::{
+    Entry, EntryKind, Event, EventKind,
+    stop::{StopEvent, is_everywhere},
 };
 use approval_store::log::events::LoggedEvent;
 use reqwest::header::HeaderMap;
@@ -90,7 +90,7 @@ impl Endpoint {
             return false;
         }
         let is_addressed = match (&self.workspaces, &self.receiver) {
-            (Selector::All(_), _) => true,
+            (Selector::All, _) => true,
             (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
                 named.contains(&event.workspace_id)
             }
@@ -111,7 +111,7 @@ impl Endpoint {
             Entry::Workspace(event) if event.parent_id.is_some() => {
                 logged.origin.iter().any(|workspace| self.workspaces.selects(workspace))
             }
-            Entry::Allowed(_) | Entry::Workspace(_) => {
+            Entry::BudgetUsed(_) | Entry::Workspace(_) => {
                 let mut above = logged.path.iter().chain(logged.origin.iter());
                 above.any(|workspace| self.workspaces.selects(workspace))
             }
@@ -122,7 +122,7 @@ impl Endpoint {
     /// A stop event as the endpoint may see it.
     pub(super) fn visible_stop(&self, event: &StopEvent) -> StopEvent {
         match self.workspaces {
-            Selector::All(_) => event.clone(),
+            Selector::All => event.clone(),
             Selector::Some(_) => event.redacted(),
         }
     }
@@ -130,7 +130,7 @@ impl Endpoint {
     /// Whether a stop is in the endpoint's workspaces.
     pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
         match &self.workspaces {
-            Selector::All(_) => true,
+            Selector::All => true,
             Selector::Some(named) => {
                 is_everywhere(logged.entry.workspace_id())
                     || logged.path.iter().any(|workspace| named.contains(workspace))
@@ -191,7 +191,8 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
         EndpointKind::Ntfy => address().and_then(Topic::new).map(Channel::Ntfy),
         EndpointKind::Email => {
             let from = config.from.clone().context("needs from")?;
-            let (url, to) = (url.trim(), config.to.clone());
+            let url = url.trim();
+            let to = config.to.clone();
             Mailer::new(url, from, to, config.allow_plaintext).map(Channel::Email)
         }
     };
@@ -218,8 +219,8 @@ mod tests {
         let webhook = Webhook::new(address, &key, HeaderMap::new()).expect("a key");
         let endpoint = Endpoint {
             name: "team".to_owned(),
-            namespaces: Selector::all(),
-            events: Selector::all(),
+            namespaces: Selector::All,
+            events: Selector::All,
             workspaces: Selector::Some(vec![id("team")]),
             receiver: Receiver::Webhook(webhook),
             recipient: None,

@@ -3,15 +3,18 @@
 
 use approval_api::{
     digest::Context,
-    display::{self, groups},
     escape::quoted,
     names::{Namespace, Principal, Text},
     proto::{Approval, ApprovalState},
 };
-use approval_core::{
-    approval::{self, Event, EventKind, stop::StopEvent},
-    policy::Policy,
+use approval_core::approval::{
+    Event, EventKind,
+    stop::StopEvent,
+    {self},
 };
+use approval_display as display;
+use approval_display::groups;
+use approval_policy::Policy;
 use approval_store::passkeys::PasskeyRecord;
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use uuid::Uuid;

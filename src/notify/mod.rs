@@ -91,7 +91,8 @@ impl Notifier {
     async fn run_group(&self, mut group: EndpointGroup) {
         let mut reloads = self.access.clone();
         loop {
-            let (running, stop) = (group.names(), self.draining.child_token());
+            let running = group.names();
+            let stop = self.draining.child_token();
             let endpoints = mem::take(&mut group.endpoints).into_iter();
             let workers: Vec<_> = endpoints.map(|one| self.worker(one, stop.clone())).collect();
             let delivering =

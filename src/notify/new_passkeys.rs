@@ -16,7 +16,9 @@ use super::{
     message::Message,
     worker::EndpointWorker,
 };
-use crate::proto::{self, convert};
+use crate::proto::{
+    convert, {self},
+};
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

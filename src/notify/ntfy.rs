@@ -8,7 +8,9 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
+    delivery::{
+        ReceiverUrl, SendError, {self},
+    },
     escape::escape_and_truncate,
     message::{Message, Style},
 };
@@ -71,7 +73,8 @@ impl Topic {
     }
 
     fn body(&self, message: &Message, now: Timestamp) -> serde_json::Value {
-        let (subject, text) = (STYLE.line(&message.subject), message.text(now, &STYLE));
+        let subject = STYLE.line(&message.subject);
+        let text = message.text(now, &STYLE);
         let mut body = match text.trim_end() {
             // With an empty message, ntfy would insert a default text.
             "" => json!({"topic": self.name, "message": subject}),

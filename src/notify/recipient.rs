@@ -3,10 +3,8 @@
 use std::sync::Arc;
 
 use approval_api::names::{OnBehalfOf, WorkspaceId};
-use approval_core::{
-    approval::{Event, EventKind},
-    policy::Policy,
-};
+use approval_core::approval::{Event, EventKind};
+use approval_policy::Policy;
 
 /// The person behind a topic.
 #[derive(Debug)]

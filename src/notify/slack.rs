@@ -4,7 +4,9 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
+    delivery::{
+        ReceiverUrl, SendError, {self},
+    },
     escape::escape_and_truncate,
     message::{Message, Style},
 };

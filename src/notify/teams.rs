@@ -7,7 +7,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::{
-    delivery::{self, ReceiverUrl, SendError},
+    delivery::{
+        ReceiverUrl, SendError, {self},
+    },
     escape::escape_and_truncate,
     message::{Message, Style},
 };
@@ -100,7 +102,9 @@ fn runs(text: &str, style: &Value) -> Vec<Value> {
 
 /// Keeps indentation, which would collapse, and lets long words wrap.
 fn with_layout(text: &str) -> String {
-    let (mut output, mut word_chars, mut follows_space) = (String::new(), 0, true);
+    let mut output = String::new();
+    let mut word_chars = 0;
+    let mut follows_space = true;
     for c in text.chars() {
         if c == ' ' && !follows_space {
             output.push(c);

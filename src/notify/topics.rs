@@ -8,8 +8,8 @@ use std::{future::pending, sync::Arc};
 use anyhow::{Context, Result, ensure};
 use approval_api::{digest::sha256_hex, names::OnBehalfOf};
 use approval_command::files;
-use approval_core::parse::document;
 use approval_engine::auth::Access;
+use approval_policy::parse::document;
 use serde::Deserialize;
 use tokio::sync::watch;
 
@@ -112,9 +112,9 @@ mod tests {
     use approval_api::names::{Text, WorkspaceId};
     use approval_core::{
         approval::{Approval, Entry, Event, EventKind, stop::StopEvent},
-        policy::file,
         test_util::example_principal,
     };
+    use approval_policy::file;
     use approval_store::log::events::LoggedEvent;
     use jiff::Timestamp;
     use uuid::Uuid;
@@ -134,7 +134,7 @@ mod tests {
         let text = "name = \"phone\"\nkind = \"ntfy\"\nurl_file = \"url\"";
         let mut config: NotifyConfig = toml::from_str(text).expect("well-formed");
         config.url_file = dir.path().join("url");
-        fs::write(&config.url_file, server).expect("written");
+        fs::write(&config.url_file, server).unwrap();
         let entry = |name, topic: &str| TopicEntry { person: person(name), topic: topic.into() };
         personal_endpoints(&config, &[entry("alice", topics[0]), entry("bob", topics[1])])
     }
@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn request_reaches_every_topic_unless_its_owner_has_one() {
-        let (policy, endpoints) = (file::parse(POLICY).expect("valid"), endpoints());
+        let policy = file::parse(POLICY).expect("valid");
+        let endpoints = endpoints();
         for (owner, expected) in
             [(None, [true, true]), (Some("carol"), [true, true]), (Some("alice"), [true, false])]
         {

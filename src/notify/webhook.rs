@@ -6,7 +6,9 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use super::delivery::{self, ReceiverUrl, SendError};
+use super::delivery::{
+    ReceiverUrl, SendError, {self},
+};
 
 const KEY_PREFIX: &str = "whsec_";
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use approval_api::names::Namespace;
-use approval_core::{approval::Entry, error::Error, policy::Policy};
+use approval_core::{approval::Entry, error::Error};
+use approval_policy::Policy;
 use approval_store::{
     endpoints::EndpointLease,
     log::{Position, events::LoggedEvent},
@@ -16,7 +17,9 @@ use super::{
     webhook::Webhook,
     worker::{EndpointWorker, POLL_INTERVAL},
 };
-use crate::proto::{self, convert};
+use crate::proto::{
+    convert, {self},
+};
 
 /// How often the cursor is saved while events are sent. After a crash, the events of one interval
 /// are sent again, with the same ids.
@@ -105,7 +108,7 @@ fn body(
     let convert = |entry: &Entry| convert::event(namespace, logged.revision, entry, policy);
     let event = match &logged.entry {
         Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
-        Entry::Approval(_) | Entry::Allowed(_) | Entry::Workspace(_) => convert(&logged.entry),
+        Entry::Approval(_) | Entry::BudgetUsed(_) | Entry::Workspace(_) => convert(&logged.entry),
     };
     proto::line(&event?).map_err(Error::internal)
 }

@@ -3,10 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::names::Namespace;
-use approval_core::{error::Error, policy::Selector};
-use approval_engine::auth::Access;
-use approval_runtime::telemetry::{log_retry, metrics::METRICS, outage::Outage};
+use approval_api::{names::Namespace, selector::Selector};
+use approval_core::error::Error;
+use approval_engine::{auth::Access, retry::log_retry};
+use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
 use approval_store::{
     Store,
     endpoints::{EndpointLease, LEASE},
@@ -78,7 +78,8 @@ impl EndpointWorker {
 
     /// Delivers for as long as this server has the lease.
     async fn run_with_lease(&self) -> Result<(), Error> {
-        let (store, endpoint) = (&self.store, &self.endpoint);
+        let store = &self.store;
+        let endpoint = &self.endpoint;
         let Some(lease) = store.take_endpoint(&endpoint.name, false).await? else {
             return Ok(());
         };
@@ -125,7 +126,7 @@ impl EndpointWorker {
     ) -> Result<Vec<(Namespace, Position)>, Error> {
         let subscribed = &self.endpoint.namespaces;
         let logs = match self.changed.take(&self.store).await? {
-            Selector::All(_) => subscribed.clone(),
+            Selector::All => subscribed.clone(),
             Selector::Some(mut logs) => {
                 logs.retain(|log| subscribed.selects(log));
                 if logs.is_empty() {
@@ -172,14 +173,14 @@ impl EndpointWorker {
         let Err(failure) = sending.await else {
             *backoff = Backoff::default();
             self.metrics.delivered.inc();
-            self.outage.works();
+            self.outage.record_success();
             return Ok(());
         };
         self.metrics.failed.inc();
         let delay = backoff.next_delay(&failure);
         match failure {
-            SendError::Gone | SendError::Refused(_) => self.outage.refuses(&failure),
-            SendError::Retryable { .. } => self.outage.fails(&failure),
+            SendError::Gone | SendError::Refused(_) => self.outage.record_refusal(&failure),
+            SendError::Retryable { .. } => self.outage.record_failure(&failure),
         }
         Err(delay)
     }

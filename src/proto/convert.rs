@@ -1,25 +1,27 @@
 //! Converts domain values to protobuf messages.
 
 use approval_api::{
-    display::{notices::balance, parameters::Highlights},
     money::Unit,
     names::{Action, Namespace, Principal},
-    proto::{self, event::Subject},
+    proto::{
+        event::Subject,
+        {self},
+    },
 };
 use approval_core::{
     approval::{
         Approval, Decision, Entry, EntryKind, EventKind, Operation, OperationResult, State,
         Verdict,
-        budget::{BudgetUseEvent, Excess, Limit},
+        budget::{BudgetUseEvent, Excess, ExcessCause},
         gate::{Allowance, Permission},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
     },
     error::Error,
-    policy::{
-        Case, CaseTerms, Confirmation, Policy, Rule, UnlistedActions, severity::Severity,
-        title::Title,
-    },
+};
+use approval_display::{notices::balance, parameters::Highlights};
+use approval_policy::{
+    Confirmation, Policy, Rule, UnlistedActions, severity::Severity, title::Title,
 };
 use approval_store::workspaces::Workspace;
 use jiff::{SignedDuration, Timestamp};
@@ -27,7 +29,11 @@ use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
 use crate::{config::PublicUrl, proto::links::page_of};
 
-/// Converts an approval. Fails if its stored context is not JSON, which would be a bug.
+/// Converts an approval.
+///
+/// # Errors
+///
+/// Fails if its stored context is not JSON, which would be a bug.
 pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval, Error> {
     with_context(summary(approval, policy), approval)
 }
@@ -62,7 +68,8 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
 fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
-    let (request, status) = (&approval.request, &approval.status);
+    let request = &approval.request;
+    let status = &approval.status;
     let operation = &request.operation;
     let closing = approval.closing();
     proto::Approval {
@@ -119,7 +126,8 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
 }
 
 fn series_status(approval: &Approval, policy: &Policy) -> Option<proto::SeriesStatus> {
-    let (request, operation) = (&approval.request, &approval.request.operation);
+    let request = &approval.request;
+    let operation = &approval.request.operation;
     let series = proto::SeriesStatus {
         key_fields: request
             .series
@@ -168,11 +176,12 @@ pub fn permission(
     policy: &Policy,
     inbox: Option<&PublicUrl>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    let (mut obstacle, mut url) = (None, None);
+    let mut obstacle = None;
+    let mut url = None;
     let (outcome, about, retry_after, replayed) = match permission {
         Permission::Allowed(allowance) => {
-            let (outcome, replayed) =
-                (proto::Outcome::NotRequired.into(), *allowance == Allowance::Replayed);
+            let outcome = proto::Outcome::NotRequired.into();
+            let replayed = *allowance == Allowance::Replayed;
             return Ok(proto::RequireApprovalResponse { outcome, replayed, ..Default::default() });
         }
         Permission::Approved { approval, replayed } => {
@@ -198,7 +207,11 @@ pub fn permission(
     })
 }
 
-/// Converts an entry of a log. Fails if its stored context is not JSON, which would be a bug.
+/// Converts an entry of a log.
+///
+/// # Errors
+///
+/// Fails if its stored context is not JSON, which would be a bug.
 pub fn event(
     namespace: &Namespace,
     revision: i64,
@@ -211,7 +224,7 @@ pub fn event(
             let subject = Subject::Approval(approval(&event.approval, policy)?);
             (name(event.actor.as_ref()), name(event.reason()), subject)
         }
-        Entry::Allowed(event) => {
+        Entry::BudgetUsed(event) => {
             (event.actor.to_string(), String::new(), Subject::BudgetUse(budget_use(event, policy)?))
         }
         Entry::Stop(event) => {
@@ -266,9 +279,14 @@ pub fn stop_of_event(namespace: &Namespace, event: &StopEvent) -> proto::Stop {
     }
 }
 
-/// Converts the use of a budget. Fails if its stored context is not JSON, which would be a bug.
+/// Converts the use of a budget.
+///
+/// # Errors
+///
+/// Fails if its stored context is not JSON, which would be a bug.
 pub fn budget_use(event: &BudgetUseEvent, policy: &Policy) -> Result<proto::BudgetUse, Error> {
-    let (used, amount) = (&event.used, event.used.amount.to_string());
+    let used = &event.used;
+    let amount = event.used.amount.to_string();
     let unit = policy.budget_unit(&used.action, &used.context, &used.budget);
     Ok(proto::BudgetUse {
         id: used.id.to_string(),
@@ -290,22 +308,23 @@ pub fn budget_use(event: &BudgetUseEvent, policy: &Policy) -> Result<proto::Budg
 
 /// Converts the reason why an operation exceeded its budget. `unit`: see [`Policy::budget_unit`].
 pub fn excess(excess: &Excess, unit: Option<&Unit>) -> proto::BudgetExcess {
-    let limit = match excess.limit {
-        Limit::Sum => proto::BudgetLimit::Sum,
-        Limit::Calls => proto::BudgetLimit::Calls,
-        Limit::Restore => proto::BudgetLimit::Restore,
-        Limit::Blocked => proto::BudgetLimit::Blocked,
-        Limit::OpenRequest => proto::BudgetLimit::OpenRequest,
-        Limit::Stale => proto::BudgetLimit::Stale,
+    let cause = match excess.cause {
+        ExcessCause::Sum => proto::BudgetExcessCause::Sum,
+        ExcessCause::Calls => proto::BudgetExcessCause::Calls,
+        ExcessCause::Restore => proto::BudgetExcessCause::Restore,
+        ExcessCause::Blocked => proto::BudgetExcessCause::Blocked,
+        ExcessCause::OpenRequest => proto::BudgetExcessCause::OpenRequest,
+        ExcessCause::Stale => proto::BudgetExcessCause::Stale,
     };
     let [amount, left, max_total] =
         [&excess.amount, &excess.max_total.saturating_sub(&excess.used), &excess.max_total]
             .map(ToString::to_string);
-    let balance = (excess.limit == Limit::Sum).then(|| balance(unit, &amount, &left, &max_total));
+    let balance =
+        (excess.cause == ExcessCause::Sum).then(|| balance(unit, &amount, &left, &max_total));
     proto::BudgetExcess {
         balance: balance.unwrap_or_default(),
         budget: excess.budget.clone(),
-        limit: limit.into(),
+        cause: cause.into(),
         used: excess.used.to_string(),
         max_total,
         amount,
@@ -323,6 +342,7 @@ pub fn policy(policy: &Policy) -> proto::GetPolicyResponse {
         digest: policy.digest().to_owned(),
         actions: policy.actions().iter().map(|(name, rule)| action(name, rule)).collect(),
         unlisted_actions: unlisted_actions.into(),
+        text: String::new(),
     }
 }
 
@@ -338,7 +358,7 @@ pub fn workspace(workspace: &Workspace) -> proto::Workspace {
 pub fn entry_type(kind: EntryKind) -> proto::EventType {
     match kind {
         EntryKind::Approval(kind) => event_type(kind),
-        EntryKind::Allowed => proto::EventType::Allowed,
+        EntryKind::BudgetUsed => proto::EventType::BudgetUsed,
         EntryKind::Stopped => proto::EventType::Stopped,
         EntryKind::Resumed => proto::EventType::Resumed,
         EntryKind::WorkspaceMoved => proto::EventType::WorkspaceMoved,
@@ -422,20 +442,10 @@ fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
         action: name.to_string(),
         title: title.as_str().to_owned(),
         description: rule.description.clone(),
-        approvals_required: rule.approvals_required.cast_signed(),
-        pending_ttl: Some(duration(rule.pending_ttl)),
-        approved_ttl: Some(duration(rule.approved_ttl)),
-        deny_cooldown: Some(duration(rule.deny_cooldown)),
-        escalate_after: rule.escalate_after.iter().copied().map(duration).collect(),
-        max_pending: rule.max_pending.cast_signed(),
         require_reason: rule.require_reason,
-        series_key: rule.series_key.clone().unwrap_or_default(),
         series: self::name(rule.series_key.as_ref().and(rule.series.as_ref().or(Some(name)))),
         require_known_person: rule.require_known_person,
-        self_approval: rule.self_approval,
         confirm: confirm.into(),
-        approvers_from: names(&rule.approvers_from),
-        cases: rule.cases.iter().map(case).collect(),
         ..presentation(rule)
     }
 }
@@ -454,21 +464,6 @@ pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
         money: money.collect(),
         fields: fields.collect(),
         ..Default::default()
-    }
-}
-
-fn case(case: &Case) -> proto::ActionCase {
-    let when = case.when.text().to_string();
-    let budget = name(case.budget.as_ref().map(|case| &case.budget.name));
-    match &case.terms {
-        CaseTerms::Allow => proto::ActionCase { when, allow: true, budget, ..Default::default() },
-        CaseTerms::Approvals { required, from } => proto::ActionCase {
-            when,
-            allow: false,
-            budget,
-            approvals_required: required.cast_signed(),
-            approvers_from: names(from),
-        },
     }
 }
 

@@ -1,5 +1,7 @@
 //! Parses requests: every field is checked, and one error lists all invalid ones.
 
+use std::fmt::Display;
+
 use approval_api::{
     digest::{Context, RequestHash},
     names::{Namespace, Text},
@@ -38,16 +40,16 @@ impl FieldParser {
     }
 
     /// Returns the value, or records a violation.
-    pub fn check<T>(&mut self, field: &str, parsed: Result<T, String>) -> Option<T> {
-        parsed.map_err(|description| self.refuse(field, description)).ok()
+    pub fn check<T, E: Display>(&mut self, field: &str, parsed: Result<T, E>) -> Option<T> {
+        parsed.map_err(|error| self.refuse(field, error.to_string())).ok()
     }
 
     /// As `check`, where an empty string means that the field is unset.
-    pub fn optional<T>(
+    pub fn optional<T, E: Display>(
         &mut self,
         field: &str,
         text: &str,
-        parse: impl FnOnce(&str) -> Result<T, String>,
+        parse: impl FnOnce(&str) -> Result<T, E>,
     ) -> Option<Option<T>> {
         if text.is_empty() {
             return Some(None);
@@ -205,36 +207,37 @@ impl FieldParser {
     }
 
     /// Names in a list; at most 1,000. Only the first few invalid ones are reported.
-    pub fn names<T>(
+    pub fn names<T, E: Display>(
         &mut self,
         field: &str,
         texts: &[String],
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, E>,
     ) -> Option<Vec<T>> {
         self.names_up_to(1_000, field, texts, parse)
     }
 
     /// As `names`, with at most `limit` names.
-    pub fn names_up_to<T>(
+    pub fn names_up_to<T, E: Display>(
         &mut self,
         limit: usize,
         field: &str,
         texts: &[String],
-        parse: impl Fn(&str) -> Result<T, String>,
+        parse: impl Fn(&str) -> Result<T, E>,
     ) -> Option<Vec<T>> {
         if texts.len() > limit {
             let limit = if limit == 1_000 { "1,000".to_owned() } else { limit.to_string() };
             self.refuse(field, format!("must not have more than {limit} names"));
             return None;
         }
-        let (mut names, mut invalid) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut invalid = 0;
         for (index, text) in texts.iter().enumerate() {
             match parse(text) {
                 Ok(name) => names.push(name),
                 Err(_) if invalid == MAX_VIOLATIONS_PER_LIST => break,
                 Err(why) => {
                     invalid += 1;
-                    self.refuse(&format!("{field}[{index}]"), why);
+                    self.refuse(&format!("{field}[{index}]"), why.to_string());
                 }
             }
         }

@@ -9,7 +9,10 @@ use std::{
 
 use approval_api::{
     digest::Context,
-    proto::{self, Struct},
+    json,
+    proto::{
+        Struct, {self},
+    },
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::{Message, Name};
@@ -19,8 +22,6 @@ use prost_types::{
 };
 use serde_json::Value;
 pub use services::*;
-
-use approval_api::json;
 
 pub mod convert;
 pub mod fields;
@@ -55,7 +56,7 @@ static OPAQUE_CONTEXT_POOL: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| 
 /// The API calls, by path.
 static METHODS: LazyLock<HashMap<String, MethodDescriptor>> = LazyLock::new(|| {
     let services = OPAQUE_CONTEXT_POOL.iter().flat_map(DescriptorPool::services);
-    let services = services.filter(|service| service.package_name() == "approvals.v1");
+    let services = services.filter(|service| service.package_name().starts_with("approvals."));
     let methods = services.flat_map(|service| service.methods().collect::<Vec<_>>());
     let path = |method: &MethodDescriptor| {
         format!("/{}/{}", method.parent_service().full_name(), method.name())
@@ -69,7 +70,7 @@ pub fn method(path: &str) -> Option<&'static MethodDescriptor> {
 }
 
 /// Converts a JSON request to encoded protobuf. The error describes the problem.
-pub fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
+pub(crate) fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
     let mut value = json::parse(json).map_err(|why| format!("is not valid JSON: {why}"))?;
     if let Some(name) = duplicate_field(&value, &request) {
         return Err(format!("has the field {name:?} twice, in two spellings"));
@@ -133,6 +134,12 @@ pub fn line<M: Message + Name>(message: &M) -> io::Result<String> {
 #[allow(clippy::all, clippy::unwrap_used)]
 mod services {
     tonic::include_proto!("approvals.v1");
+}
+
+/// The experimental services.
+#[allow(clippy::all, clippy::unwrap_used)]
+pub mod v1alpha {
+    tonic::include_proto!("approvals.v1alpha");
 }
 
 /// The part of Envoy's API that the server implements:

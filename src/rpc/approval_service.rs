@@ -2,7 +2,7 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use approval_api::proto;
+use approval_api::{proto, proto::v1alpha};
 use approval_core::error::Error;
 use approval_engine::call_state::CallState;
 use futures_util::Stream;
@@ -10,7 +10,10 @@ use tonic::{Request, Response, Status};
 
 use super::{ApprovalService, read, require, watch};
 use crate::{
-    proto::{approval_service_server, grpc_status::to_status},
+    proto::{
+        approval_service_server, grpc_status::to_status,
+        v1alpha::report_service_server::ReportService,
+    },
     transport::deadline::{OnTimeout, run_unary, run_unary_with},
 };
 
@@ -31,11 +34,11 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         Ok(Response::new(require::require_approval(self, request).await.map_err(to_status)?))
     }
 
-    async fn request_approval(
+    async fn prepare_approval(
         &self,
-        request: Request<proto::RequestApprovalRequest>,
-    ) -> Result<Response<proto::RequestApprovalResponse>, Status> {
-        Ok(Response::new(require::request_approval(self, request).await.map_err(to_status)?))
+        request: Request<proto::PrepareApprovalRequest>,
+    ) -> Result<Response<proto::PrepareApprovalResponse>, Status> {
+        Ok(Response::new(require::prepare_approval(self, request).await.map_err(to_status)?))
     }
 
     async fn decide(
@@ -66,13 +69,6 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         request: Request<proto::ListApprovalsRequest>,
     ) -> Result<Response<proto::ListApprovalsResponse>, Status> {
         run_unary(self, request, ApprovalService::list).await
-    }
-
-    async fn get_stats(
-        &self,
-        request: Request<proto::GetStatsRequest>,
-    ) -> Result<Response<proto::GetStatsResponse>, Status> {
-        run_unary(self, request, ApprovalService::stats).await
     }
 
     async fn withdraw_approval(
@@ -131,17 +127,27 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         run_unary(self, request, ApprovalService::status).await
     }
 
-    async fn get_traffic(
-        &self,
-        request: Request<proto::GetTrafficRequest>,
-    ) -> Result<Response<proto::GetTrafficResponse>, Status> {
-        run_unary(self, request, ApprovalService::traffic_report).await
-    }
-
     async fn get_policy(
         &self,
         request: Request<proto::GetPolicyRequest>,
     ) -> Result<Response<proto::GetPolicyResponse>, Status> {
         Ok(Response::new(read::get_policy(request).map_err(to_status)?))
+    }
+}
+
+#[tonic::async_trait]
+impl ReportService for Arc<ApprovalService> {
+    async fn get_stats(
+        &self,
+        request: Request<v1alpha::GetStatsRequest>,
+    ) -> Result<Response<v1alpha::GetStatsResponse>, Status> {
+        run_unary(self, request, ApprovalService::stats).await
+    }
+
+    async fn get_traffic(
+        &self,
+        request: Request<v1alpha::GetTrafficRequest>,
+    ) -> Result<Response<v1alpha::GetTrafficResponse>, Status> {
+        run_unary(self, request, ApprovalService::traffic_report).await
     }
 }

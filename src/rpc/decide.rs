@@ -116,7 +116,8 @@ impl ApprovalService {
         let NewVerdict { decision, allow_retry, reason, request_hash, last_run, signature } =
             verdict;
         let command = |caller: &Caller| {
-            let (reason, signature) = (reason.clone(), signature.clone());
+            let reason = reason.clone();
+            let signature = signature.clone();
             caller.verdict(decision, reason, request_hash, last_run, allow_retry, signature)
         };
         self.command(caller, namespace, id, command).await

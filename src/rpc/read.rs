@@ -9,12 +9,12 @@ use approval_api::{
 use approval_core::{
     approval::{State, period::Period},
     error::Error,
-    policy::Policy,
 };
 use approval_engine::{
     auth::{Caller, Scope},
     feed::cursor::Cursor,
 };
+use approval_policy::{Binding, Policy};
 use approval_store::{
     Store,
     approvals::listing::{BudgetUses, Filter, Page, Selection},
@@ -28,7 +28,9 @@ use super::ApprovalService;
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens},
     rpc::scope::{is_in_scope, selection},
-    transport::auth_layer::{self, AuthenticatedCall},
+    transport::auth_layer::{
+        AuthenticatedCall, {self},
+    },
 };
 
 /// The maximum number of actions in a filter. Each is looked up in up to a thousand workspaces.
@@ -44,7 +46,11 @@ pub(super) fn get_policy(
 ) -> Result<proto::GetPolicyResponse, Error> {
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     slot.complete();
-    Ok(convert::policy(&caller.policy))
+    let mut response = convert::policy(&caller.policy);
+    if caller.bindings().any(Binding::may_read_policy) {
+        response.text = caller.policy.text().to_owned();
+    }
+    Ok(response)
 }
 
 impl ApprovalService {
@@ -112,7 +118,8 @@ impl ApprovalService {
         caller: Caller,
         mut request: proto::ListApprovalsRequest,
     ) -> Result<proto::ListApprovalsResponse, Error> {
-        let (token, size) = (mem::take(&mut request.page_token), mem::take(&mut request.page_size));
+        let token = mem::take(&mut request.page_token);
+        let size = mem::take(&mut request.page_size);
         let tokens = PageTokens::new(&request);
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
@@ -182,8 +189,10 @@ pub(crate) fn list_response(
         deleted_until_time: page.deleted_until.map(convert::timestamp),
         ..Default::default()
     };
-    let (mut approvals, mut uses) = (page.approvals.iter().peekable(), page.uses.iter().peekable());
-    let (mut bytes, mut last) = (0, None);
+    let mut approvals = page.approvals.iter().peekable();
+    let mut uses = page.uses.iter().peekable();
+    let mut bytes = 0;
+    let mut last = None;
     let rest = loop {
         let mut has_room_for = |length: usize| {
             bytes += length;

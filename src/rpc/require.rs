@@ -1,4 +1,4 @@
-//! `RequireApproval` and `RequestApproval`: parses the request, applies the policy and calls the
+//! `RequireApproval` and `PrepareApproval`: parses the request, applies the policy and calls the
 //! gate.
 
 use std::{sync::Arc, time::Duration};
@@ -13,9 +13,9 @@ use approval_core::{
         gate::{Consumes, Permission, Require},
     },
     error::Error,
-    policy::Requirement,
 };
 use approval_engine::{auth::Caller, background::stops::StopSubject};
+use approval_policy::Requirement;
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::Store;
 use prometheus::IntCounter;
@@ -29,8 +29,12 @@ use crate::{
     proto::{convert, fields::FieldParser},
     rpc::scope::is_in_scope,
     transport::{
-        auth_layer::{self, AuthenticatedCall},
-        deadline::{self, OnTimeout, with_deadline},
+        auth_layer::{
+            AuthenticatedCall, {self},
+        },
+        deadline::{
+            OnTimeout, with_deadline, {self},
+        },
         limits::CallSlot,
         timeout_header,
     },
@@ -48,13 +52,13 @@ pub(super) async fn require_approval(
     serve(service, request, |call| call).await
 }
 
-/// `RequestApproval`: like `RequireApproval`, but it consumes nothing.
-pub(super) async fn request_approval(
+/// `PrepareApproval`: like `RequireApproval`, but it consumes nothing.
+pub(super) async fn prepare_approval(
     service: &Arc<ApprovalService>,
-    request: Request<proto::RequestApprovalRequest>,
-) -> Result<proto::RequestApprovalResponse, Error> {
+    request: Request<proto::PrepareApprovalRequest>,
+) -> Result<proto::PrepareApprovalResponse, Error> {
     let request = request.map(|request| {
-        let proto::RequestApprovalRequest {
+        let proto::PrepareApprovalRequest {
             namespace,
             workspace_id,
             action,
@@ -75,7 +79,7 @@ pub(super) async fn request_approval(
     let only_request = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
     let proto::RequireApprovalResponse { approval, obstacle, url, .. } =
         serve(service, request, only_request).await?;
-    Ok(proto::RequestApprovalResponse { approval, obstacle, url })
+    Ok(proto::PrepareApprovalResponse { approval, obstacle, url })
 }
 
 async fn serve(
@@ -169,7 +173,8 @@ impl ApprovalService {
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
-        let (service, until) = (self.clone(), (!wait.is_zero()).then(|| Instant::now() + wait));
+        let service = self.clone();
+        let until = (!wait.is_zero()).then(|| Instant::now() + wait);
         let on_timeout = OnTimeout::Cancel(caller.call.clone());
         let work = Box::pin(async move {
             let _contexts = contexts;
@@ -240,7 +245,7 @@ impl ApprovalService {
         let permission = permission?;
         match &permission {
             Permission::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
-            Permission::Approved { replayed: true, .. } => METRICS.gate_repeated.inc(),
+            Permission::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
             Permission::Pending(_) | Permission::Unused(_) => METRICS.gate_pending.inc(),
             Permission::Allowed(_) => METRICS.gate_exempt.inc(),
             Permission::Denied { .. } => METRICS.gate_denied.inc(),

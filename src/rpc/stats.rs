@@ -3,15 +3,17 @@
 use std::{cmp::Reverse, sync::Arc, time::Duration};
 
 use approval_api::{
-    display::stats::hints,
     names::{Namespace, WorkspaceId},
-    proto,
+    proto::v1alpha,
 };
 use approval_core::{
     approval::period::Period,
     error::Error,
-    stats::{self, Stats, Tally},
+    stats::{
+        Stats, Tally, {self},
+    },
 };
+use approval_display::stats::hints;
 use approval_engine::auth::Caller;
 use approval_store::approvals::stats::Counted;
 
@@ -25,8 +27,8 @@ impl ApprovalService {
     pub(super) async fn stats(
         self: Arc<Self>,
         caller: Caller,
-        request: proto::GetStatsRequest,
-    ) -> Result<proto::GetStatsResponse, Error> {
+        request: v1alpha::GetStatsRequest,
+    ) -> Result<v1alpha::GetStatsResponse, Error> {
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
         let workspaces =
@@ -47,11 +49,11 @@ impl ApprovalService {
         workspaces: &[WorkspaceId],
         include_descendants: bool,
         period: Period,
-    ) -> Result<proto::GetStatsResponse, Error> {
+    ) -> Result<v1alpha::GetStatsResponse, Error> {
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let period = stats::period(period.since, period.until, store.clock().await?)
-            .map_err(|why| Error::invalid("start_time", why))?;
+            .map_err(|why| Error::invalid("start_time", why.to_string()))?;
         let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;
         let counted = store.stats(namespace, &selection, period, COUNT_TIMEOUT).await?;
         caller.check_again()?;
@@ -59,20 +61,20 @@ impl ApprovalService {
     }
 }
 
-fn response(counted: Counted) -> proto::GetStatsResponse {
+fn response(counted: Counted) -> v1alpha::GetStatsResponse {
     let Stats { period, total, days, actions } = counted.stats;
     let mut actions = Vec::from_iter(actions);
     actions.sort_by_key(|(name, tally)| (name.is_empty(), Reverse(tally.requests())));
     let actions = actions.into_iter().map(|(action, tally)| {
         let stats = figures(tally);
         let hints = if action.is_empty() { Vec::new() } else { hints(&stats) };
-        proto::ActionStats { action, stats: Some(stats), hints }
+        v1alpha::ActionStats { action, stats: Some(stats), hints }
     });
-    let days = days.into_iter().map(|(date, tally)| proto::DayStats {
+    let days = days.into_iter().map(|(date, tally)| v1alpha::DayStats {
         date: date.to_string(),
         stats: Some(figures(tally)),
     });
-    proto::GetStatsResponse {
+    v1alpha::GetStatsResponse {
         start_time: Some(timestamp(period.start)),
         end_time: Some(timestamp(period.end)),
         total: Some(figures(total)),
@@ -83,16 +85,17 @@ fn response(counted: Counted) -> proto::GetStatsResponse {
     }
 }
 
-fn figures(mut tally: Tally) -> proto::Stats {
+fn figures(mut tally: Tally) -> v1alpha::Stats {
     let [decision_median, decision_p90] = [50, 90].map(|percent| {
         let seconds = tally.decision_percentile(percent)?.into();
         Some(prost_types::Duration { seconds, nanos: 0 })
     });
-    proto::Stats {
+    v1alpha::Stats {
         requests: tally.requests().cast_signed(),
         approved: tally.approved.cast_signed(),
         denied: tally.denied.cast_signed(),
         expired: tally.expired.cast_signed(),
+        withdrawn: tally.withdrawn.cast_signed(),
         cancelled: tally.cancelled.cast_signed(),
         pending: tally.pending.cast_signed(),
         used: tally.used.cast_signed(),

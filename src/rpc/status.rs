@@ -2,13 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use approval_api::{names::Namespace, proto};
-use approval_core::{
-    approval::stop::Stop,
-    error::Error,
-    policy::{Binding, Role, Selector},
-};
+use approval_api::{names::Namespace, proto, selector::Selector};
+use approval_core::{approval::stop::Stop, error::Error};
 use approval_engine::auth::{Caller, ReadScope, Scope, permissions::Rpc};
+use approval_policy::{Binding, Role};
 use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
 
 use super::{
@@ -42,7 +39,8 @@ impl ApprovalService {
         };
         let read_scope = caller.calling(Rpc::WatchApprovals).read_scope(&namespace);
         if let Some(ReadScope { scope, requested_by }) = read_scope {
-            let (store, workspaces) = (self.store.for_reader(&caller.principal), selection(&scope));
+            let store = self.store.for_reader(&caller.principal);
+            let workspaces = selection(&scope);
             let visible = (&workspaces, requested_by.as_ref());
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
             status.pending_count = pending.len().try_into().unwrap_or(i32::MAX);
@@ -59,7 +57,8 @@ impl ApprovalService {
         caller: &Caller,
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
-        let (reader, mut stops) = (caller.calling(Rpc::ListStops), Vec::new());
+        let reader = caller.calling(Rpc::ListStops);
+        let mut stops = Vec::new();
         let active = self.store.active_stops().await?;
         for stop in active.into_iter().filter(|stop| stop.namespace == *namespace) {
             // A refused call reveals the same information: who stopped it, and why.
@@ -74,7 +73,8 @@ impl ApprovalService {
 
     /// Whether a stop applies to the caller in a workspace in which it may request.
     async fn refuses_requests(&self, stop: &Stop, caller: &Caller) -> Result<bool, Error> {
-        let (store, namespace) = (&self.store, &stop.namespace);
+        let store = &self.store;
+        let namespace = &stop.namespace;
         let scope = caller.calling(Rpc::RequireApproval).scope(namespace);
         let is_target = stop.applies_to(&caller.actor(), None, caller.policy.people());
         let Some(scope) = scope.filter(|_| is_target) else { return Ok(false) };
@@ -103,7 +103,7 @@ fn role_binding(binding: &Binding) -> proto::RoleBinding {
 
 fn names(selector: &Selector<impl ToString>) -> Vec<String> {
     match selector {
-        Selector::All(_) => vec!["*".to_owned()],
+        Selector::All => vec!["*".to_owned()],
         Selector::Some(names) => names.iter().map(ToString::to_string).collect(),
     }
 }

@@ -2,17 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{names::BackendName, proto};
+use approval_api::{names::BackendName, proto::v1alpha};
 use approval_core::{
     approval::{Operation, State},
     error::Error,
-    policy::{
-        Policy,
-        backend::{Backend, Mode},
-        routes::observe::{self, ActionCount, Advice, Count, Group, RefusalRule, Report},
-    },
+    traffic::{Count, Group, RefusalRule},
 };
 use approval_engine::auth::Caller;
+use approval_policy::{
+    Policy,
+    backend::{Backend, Mode},
+    observe::{
+        ActionCount, Advice, Report, {self},
+    },
+};
 use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;
 
@@ -26,8 +29,8 @@ impl ApprovalService {
     pub(super) async fn traffic_report(
         self: Arc<Self>,
         caller: Caller,
-        request: proto::GetTrafficRequest,
-    ) -> Result<proto::GetTrafficResponse, Error> {
+        request: v1alpha::GetTrafficRequest,
+    ) -> Result<v1alpha::GetTrafficResponse, Error> {
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);
         let name = fields.optional("backend", &request.backend, |name| BackendName::parse(name));
@@ -40,14 +43,15 @@ impl ApprovalService {
         }
         // So that an operator sees the request that they have just sent.
         self.traffic.store().await;
-        let (store, policy) = (self.store.for_reader(&caller.principal), caller.policy.clone());
+        let store = self.store.for_reader(&caller.principal);
+        let policy = caller.policy.clone();
         let is_wanted = |backend: &Backend| {
-            backend.namespace == namespace && (name.is_none() || backend.name == name)
+            backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
         };
         let mut stored = Vec::new();
         for (index, backend) in caller.policy.backends().iter().enumerate() {
             if is_wanted(backend) {
-                let counts = store.request_groups(&namespace, backend.label(), since).await?;
+                let counts = store.request_groups(&namespace, backend.name.as_str(), since).await?;
                 stored.push((index, counts));
             }
         }
@@ -58,7 +62,7 @@ impl ApprovalService {
         // Trying the suggestions against a large policy takes a while.
         let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
         caller.check_again()?;
-        Ok(proto::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
+        Ok(v1alpha::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
     }
 }
 
@@ -74,7 +78,7 @@ fn reports(
     policy: &Policy,
     stored: Vec<(usize, Vec<(Group, Count)>)>,
     denied: &[Operation],
-) -> Vec<proto::BackendTraffic> {
+) -> Vec<v1alpha::BackendTraffic> {
     let all: Vec<&Backend> = policy.backends().iter().collect();
     let backends: Vec<&Backend> = stored.iter().map(|(index, _)| all[*index]).collect();
     let counts = stored.into_iter().map(|(_, counts)| counts);
@@ -82,12 +86,12 @@ fn reports(
     backends.into_iter().zip(reports).map(|(backend, report)| traffic(backend, report)).collect()
 }
 
-fn traffic(backend: &Backend, report: Report) -> proto::BackendTraffic {
-    let without_advice = |groups: Vec<(Group, Count)>| -> Vec<proto::RequestGroup> {
+fn traffic(backend: &Backend, report: Report) -> v1alpha::BackendTraffic {
+    let without_advice = |groups: Vec<(Group, Count)>| -> Vec<v1alpha::RequestGroup> {
         groups.into_iter().map(|(one, count)| group((one, count, Advice::default()))).collect()
     };
-    proto::BackendTraffic {
-        name: backend.label().to_owned(),
+    v1alpha::BackendTraffic {
+        name: backend.name.to_string(),
         observed: backend.mode == Mode::Observe,
         request_count: int64(report.requests),
         ungrouped_count: int64(report.ungrouped_requests),
@@ -100,8 +104,8 @@ fn traffic(backend: &Backend, report: Report) -> proto::BackendTraffic {
     }
 }
 
-fn group((group, count, advice): (Group, Count, Advice)) -> proto::RequestGroup {
-    proto::RequestGroup {
+fn group((group, count, advice): (Group, Count, Advice)) -> v1alpha::RequestGroup {
+    v1alpha::RequestGroup {
         outcome: group.outcome.as_str().to_owned(),
         rule: group.rule.map_or("", RefusalRule::as_str).to_owned(),
         method: group.method,
@@ -118,8 +122,8 @@ fn group((group, count, advice): (Group, Count, Advice)) -> proto::RequestGroup 
     }
 }
 
-fn action((action, count): (String, ActionCount)) -> proto::ActionTraffic {
-    proto::ActionTraffic {
+fn action((action, count): (String, ActionCount)) -> v1alpha::ActionTraffic {
+    v1alpha::ActionTraffic {
         action,
         held_count: int64(count.held),
         budget_count: int64(count.on_budget),

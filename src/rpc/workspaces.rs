@@ -68,7 +68,8 @@ impl WorkspaceService {
         caller: Caller,
         mut request: proto::ListWorkspacesRequest,
     ) -> Result<proto::ListWorkspacesResponse, Error> {
-        let (token, size) = (mem::take(&mut request.page_token), mem::take(&mut request.page_size));
+        let token = mem::take(&mut request.page_token);
+        let size = mem::take(&mut request.page_size);
         let tokens = PageTokens::new(&request);
         let mut fields = FieldParser::default();
         let namespace = fields.namespace(&request.namespace);

@@ -24,7 +24,9 @@ use tokio::{
 use tonic::{Request, Response, Status};
 
 use super::{
-    auth_layer::{self, AuthenticatedCall},
+    auth_layer::{
+        AuthenticatedCall, {self},
+    },
     limits::CallSlot,
     timeout_header,
 };
@@ -208,7 +210,8 @@ mod tests {
         for (deadline, wait, limit) in cases {
             let start = tokio::time::Instant::now();
             let never = Box::pin(std::future::pending());
-            let (slot, call) = (CallSlot::example(), CallState::default());
+            let slot = CallSlot::example();
+            let call = CallState::default();
             let on_timeout = OnTimeout::Cancel(call.clone());
             let result = with_deadline::<()>(deadline, wait, slot, on_timeout, never).await;
             assert_eq!(result, Err(Error::TimedOut));
@@ -224,7 +227,8 @@ mod tests {
         duration: u64,
         end: fn(&CallState) -> bool,
     ) -> (Result<(), Error>, u64) {
-        let (start, call) = (Instant::now(), CallState::default());
+        let start = Instant::now();
+        let call = CallState::default();
         let on_timeout = OnTimeout::Cancel(call.clone());
         let work = Box::pin(async move {
             tokio::time::sleep(Duration::from_secs(2)).await;
@@ -232,7 +236,8 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(duration)).await;
             if end(&call) { Ok(()) } else { std::future::pending().await }
         });
-        let (deadline, slot) = (deadline.map(Duration::from_secs), CallSlot::example());
+        let deadline = deadline.map(Duration::from_secs);
+        let slot = CallSlot::example();
         let result = with_deadline(deadline, Duration::ZERO, slot, on_timeout, work).await;
         (result, start.elapsed().as_secs())
     }
@@ -284,7 +289,8 @@ mod tests {
     async fn abandoned_work_continues_and_keeps_its_slot() {
         for is_cancelled in [true, false] {
             let (slow, work) = SlowWork::begin();
-            let (slot, on_timeout) = (slow.slot.clone(), OnTimeout::Continue(Error::LogLocked));
+            let slot = slow.slot.clone();
+            let on_timeout = OnTimeout::Continue(Error::LogLocked);
             let mut call = Box::pin(with_deadline(None, Duration::ZERO, slot, on_timeout, work));
             if is_cancelled {
                 assert!(call.as_mut().now_or_never().is_none());

@@ -19,7 +19,9 @@ use approval_runtime::{
 
 use super::{
     memory::MemoryBudget,
-    write_timeout::{self, UnreadTracker},
+    write_timeout::{
+        UnreadTracker, {self},
+    },
 };
 
 /// Memory that each call of a principal may use before it is counted.
@@ -302,9 +304,9 @@ impl CallSlot {
 #[cfg(test)]
 pub(super) mod tests {
     use approval_core::test_util::example_principal;
+    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     use super::*;
-    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     pub(crate) fn call_limits() -> CallLimits {
         CallLimits::new(Limits {
@@ -323,7 +325,8 @@ pub(super) mod tests {
 
     #[test]
     fn calls_are_limited_in_total_and_per_principal() {
-        let (call_limits, slot) = (call_limits(), slot());
+        let call_limits = call_limits();
+        let slot = slot();
         let [alice, bob] = ["alice", "bob"].map(example_principal);
         let take = |principal| call_limits.take(principal, slot.connection());
         let first = take(&alice).expect("a slot");
@@ -339,7 +342,8 @@ pub(super) mod tests {
     #[test]
     fn each_principal_leaves_as_many_slots_as_it_uses() {
         let limits = Limits { calls: 16, calls_per_principal: 16, ..call_limits().limits };
-        let (call_limits, slot) = (CallLimits::new(limits), slot());
+        let call_limits = CallLimits::new(limits);
+        let slot = slot();
         let mut calls = Vec::new();
         for (subject, most) in [("alice", 8), ("bob", 4), ("carol", 2), ("dave", 1), ("eve", 1)] {
             let principal = example_principal(subject);
@@ -352,7 +356,8 @@ pub(super) mod tests {
 
     #[test]
     fn memory_beyond_the_per_call_allowance_is_shared() {
-        let (call_limits, slot) = (call_limits(), slot());
+        let call_limits = call_limits();
+        let slot = slot();
         let slot =
             call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
         let own = slot.reserve(UNCOUNTED_BYTES_PER_CALL).expect("each call may");
@@ -366,7 +371,8 @@ pub(super) mod tests {
 
     #[test]
     fn finished_calls_release_their_slot_and_memory() {
-        let (call_limits, slot) = (call_limits(), slot());
+        let call_limits = call_limits();
+        let slot = slot();
         let slot =
             call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
         let _ = slot.charge(UNCOUNTED_BYTES_PER_CALL * 2);

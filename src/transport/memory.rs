@@ -117,9 +117,9 @@ fn address(connection: &Arc<ConnectionHandle>) -> usize {
 #[cfg(test)]
 mod tests {
     use approval_core::test_util::example_principal;
+    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     use super::*;
-    use approval_runtime::connections::{ConnectionSlot, Connections};
 
     const UNAUTHENTICATED: Option<Principal> = None;
 

@@ -81,8 +81,9 @@ impl Drop for UnreadResponse {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use approval_runtime::connections::Connections;
+
+    use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_closed_if_a_response_is_not_read_in_time() {
@@ -97,7 +98,8 @@ mod tests {
         tokio::time::sleep(LIMIT / 2).await;
         let forgotten = unread.add(stalls.connection());
         tokio::time::sleep(LIMIT / 2).await;
-        let (read, _later) = (unread.add(reads.connection()), unread.add(stalls.connection()));
+        let read = unread.add(reads.connection());
+        let _later = unread.add(stalls.connection());
         tokio::time::sleep(LIMIT / 2 - Duration::from_millis(1)).await;
         assert!(!stalls.connection().closing().is_cancelled());
         tokio::time::sleep(Duration::from_millis(2)).await;

@@ -2,12 +2,17 @@
 
 use std::net::SocketAddr;
 
-use approval_authority::proto::envoy::authorization_client::AuthorizationClient;
-use approval_authority::proto::tool_call_service_client::ToolCallServiceClient;
+use approval_authority::proto::{
+    envoy::authorization_client::AuthorizationClient,
+    v1alpha::{
+        report_service_client::ReportServiceClient, tool_call_service_client::ToolCallServiceClient,
+    },
+};
 use approval_client::proto::{
-    self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
+    ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
     workspace_service_client::WorkspaceServiceClient,
+    {self},
 };
 use tonic::{
     Code, Request, Status,
@@ -104,6 +109,7 @@ impl Interceptor for Credential {
 pub struct Caller {
     pub approvals: ApprovalServiceClient<InterceptedService<Channel, Credential>>,
     pub workspaces: WorkspaceServiceClient<InterceptedService<Channel, Credential>>,
+    pub reports: ReportServiceClient<InterceptedService<Channel, Credential>>,
     pub tool_calls: ToolCallServiceClient<InterceptedService<Channel, Credential>>,
     pub authorization: AuthorizationClient<InterceptedService<Channel, Credential>>,
 }
@@ -150,6 +156,7 @@ impl Caller {
         Self {
             approvals: ApprovalServiceClient::with_interceptor(channel.clone(), with.clone()),
             workspaces: WorkspaceServiceClient::with_interceptor(channel.clone(), with.clone()),
+            reports: ReportServiceClient::with_interceptor(channel.clone(), with.clone()),
             tool_calls: ToolCallServiceClient::with_interceptor(channel.clone(), with.clone()),
             authorization: AuthorizationClient::with_interceptor(channel, with),
         }

@@ -3,17 +3,17 @@
 
 use std::io;
 
-use approval_api::{
-    digest::RequestHash,
-    display::{self, Line, state_word},
-    escape::Visible,
-};
+use approval_api::{digest::RequestHash, escape::Visible};
 use approval_client::proto::{Approval, ApprovalState, DecideRequest, DecideResponse, Decision};
+use approval_display as display;
+use approval_display::{Line, state_word};
 use clap::Args;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
-    ask::{self, Reason},
+    ask::{
+        Reason, {self},
+    },
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},
@@ -111,7 +111,8 @@ async fn decide(
         return Err(CommandFailure::new(Exit::Usage, why));
     }
     if !hashes.is_empty() && hashes.len() != approvals.len() {
-        let (approvals, hashes) = (approvals.len(), hashes.len());
+        let approvals = approvals.len();
+        let hashes = hashes.len();
         let why = format!(
             "got {hashes} --request-hash for {approvals} approvals: pass one for each, in the \
              same order"
@@ -174,8 +175,8 @@ impl Verdict {
             ApprovalState::Consumed => ", so the operation has started".to_owned(),
             _ => String::new(),
         };
-        let (verdict, state) =
-            (if is_denial { "denial" } else { "approval" }, state_word(approval.state()));
+        let verdict = if is_denial { "denial" } else { "approval" };
+        let state = state_word(approval.state());
         let why =
             format!("this {verdict} was not recorded: the request is already {state}{consequence}");
         CommandFailure::new(Exit::StateChanged, why)

@@ -27,6 +27,7 @@ use super::{
     login::stored,
     output::{Output, print_stderr},
 };
+use crate::v1alpha::report_service_client::ReportServiceClient;
 
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -227,6 +228,20 @@ impl Authority {
         response.map_err(|error| CommandFailure::from(error).at(&self.server))
     }
 
+    /// Like [`Self::call`], for the experimental reports.
+    pub(super) async fn report<Req: Clone + Namespaced, Resp, Fut>(
+        &self,
+        request: Req,
+        call: impl Fn(ReportServiceClient<Channel>, Request<Req>) -> Fut,
+    ) -> Result<Resp, CommandFailure>
+    where
+        Fut: Future<Output = Result<Response<Resp>, Status>>,
+    {
+        let call = |channel, request| call(ReportServiceClient::new(channel), request);
+        let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
+        response.map_err(|error| CommandFailure::from(error).at(&self.server))
+    }
+
     pub(super) async fn status(&self) -> Result<GetStatusResponse, CommandFailure> {
         let request = GetStatusRequest { namespace: self.namespace.clone() };
         self.call(request, async |mut api, it| api.get_status(it).await).await
@@ -305,7 +320,8 @@ impl Authority {
         limit: usize,
         timeout: Duration,
     ) -> Result<ListApprovalsResponse, CommandFailure> {
-        let (started, mut all) = (Instant::now(), ListApprovalsResponse::default());
+        let started = Instant::now();
+        let mut all = ListApprovalsResponse::default();
         let mut left = limit;
         loop {
             let next = self.page(&request, left).await?;
@@ -375,7 +391,7 @@ impl Authority {
         let previous = earlier.approvals.into_iter().find(|one| {
             one.requested_by == approval.requested_by && one.on_behalf_of == approval.on_behalf_of
         });
-        if let Some(denied) = previous.filter(approval_api::display::allows_retry) {
+        if let Some(denied) = previous.filter(approval_display::allows_retry) {
             approval.previous_denial_reason = denied.close_reason;
         }
         approval

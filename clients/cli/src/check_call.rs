@@ -2,7 +2,9 @@
 
 use approval_api::{
     ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD},
-    proto::{self, NAMESPACE_KEY, ReportResultRequest},
+    proto::{
+        NAMESPACE_KEY, ReportResultRequest, {self},
+    },
 };
 use approval_client::{
     Error,

@@ -2,12 +2,18 @@
 
 use std::{
     fmt::Display,
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
     process::ExitCode,
 };
 
 use approval_api::escape::{Sentence, Visible};
-use approval_client::{self, Error, proto::ErrorReason};
+use approval_client::{
+    Error,
+    proto::ErrorReason,
+    {self},
+};
 use approval_command::files::FileErrors;
 use tonic::{Code, Status};
 
@@ -279,7 +285,8 @@ mod tests {
         let text = include_str!("../../../docs/errors.md");
         let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
-        let (mut reached, mut described) = (BTreeSet::from([0, Exit::Held as u8]), BTreeSet::new());
+        let mut reached = BTreeSet::from([0, Exit::Held as u8]);
+        let mut described = BTreeSet::new();
         for row in rows {
             match row[..] {
                 [code, reason, _, _, exit, ..] if reason.starts_with('`') => {

@@ -1,12 +1,9 @@
 //! Resolves a reference to an approval: its id, a prefix or suffix of its id, or its workspace.
 
-use approval_api::display::{SHORT_ID_DIGITS, short_id};
-use approval_api::{
-    display::{self, requester},
-    escape::quoted,
-    names::WorkspaceId,
-};
+use approval_api::{escape::quoted, names::WorkspaceId};
 use approval_client::proto::{Approval, ApprovalState};
+use approval_display as display;
+use approval_display::{SHORT_ID_DIGITS, requester, short_id};
 use jiff::Timestamp;
 use uuid::Uuid;
 
@@ -37,7 +34,7 @@ pub(super) struct ApprovalRef {
 
 impl ApprovalRef {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        WorkspaceId::parse(text)?;
+        WorkspaceId::parse(text).map_err(|error| error.to_string())?;
         let mut digits = text.to_ascii_lowercase().replace('-', "");
         let is_id = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
         if !is_id || !(MIN_ID_DIGITS..=32).contains(&digits.len()) {
@@ -149,9 +146,12 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
         } else {
             &approval.id
         };
-        let (state, title) = (display::state(approval, Timestamp::now()), title(approval));
-        let (word, by) = (state.word, requester(approval));
-        let (note, own) = (after(", ", &state.note), after("; ", &listing.own_approval(approval)));
+        let state = display::state(approval, Timestamp::now());
+        let title = title(approval);
+        let word = state.word;
+        let by = requester(approval);
+        let note = after(", ", &state.note);
+        let own = after("; ", &listing.own_approval(approval));
         let difference = after(&format!("\n{INDENT}"), &listing.difference(approval));
         format!("\n{id}  {word}  {title}{note}, requested by {by}{own}{difference}")
     });
@@ -162,7 +162,8 @@ fn ambiguous(target: &ApprovalRef, approvals: &[Approval], listing: &Listing) ->
 
 fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
     let states: Vec<&str> = states.iter().map(|state| display::state_word(*state)).collect();
-    let (states, text) = (states.join(" or "), quoted(&target.text));
+    let states = states.join(" or ");
+    let text = quoted(&target.text);
     let mut message = format!("no approval that you can see is {states} in workspace {text}");
     if !target.digits.is_empty() {
         message.push_str(&format!(
@@ -202,12 +203,14 @@ mod tests {
     #[test]
     fn short_id_wins_over_workspace_but_fewer_digits_are_ambiguous() {
         let approval = |id: &str, workspace: &str, state| {
-            let (id, workspace_id) = (id.to_owned(), workspace.to_owned());
+            let id = id.to_owned();
+            let workspace_id = workspace.to_owned();
             let mut approval = Approval { id, workspace_id, ..Default::default() };
             approval.set_state(state);
             approval
         };
-        let (pending, denied) = (ApprovalState::Pending, ApprovalState::Denied);
+        let pending = ApprovalState::Pending;
+        let denied = ApprovalState::Denied;
         let other = "0198c0de-0000-7abc-8def-001122330000";
         let meant = |text: &str, approvals: &[Approval]| -> Vec<String> {
             let meant = named(text).candidates(approvals, &[pending]).into_iter();

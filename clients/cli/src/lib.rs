@@ -10,7 +10,9 @@ use approval_command::{
     generate::{Completions, Man},
     help,
 };
-use approval_runtime::logs::{self, LogFormat};
+use approval_runtime::logs::{
+    LogFormat, {self},
+};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 use self::{
@@ -40,6 +42,7 @@ mod runtime;
 mod show;
 mod status;
 mod stop;
+mod v1alpha;
 mod verify;
 mod wait;
 

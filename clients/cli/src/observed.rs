@@ -1,14 +1,20 @@
 //! `observed`. Its text is valid TOML, in which everything but the suggestions is a comment.
 
-use approval_api::escape::Sentence;
-use approval_client::proto::{ActionTraffic, BackendTraffic, GetTrafficRequest, RequestGroup};
-use approval_core::parse::duration;
+use approval_api::{
+    escape::Sentence,
+    proto::v1alpha::{ActionTraffic, BackendTraffic, GetTrafficRequest, RequestGroup},
+};
+use approval_policy::parse::duration;
 use clap::Args;
 
 use super::{
     authority::CommonArgs,
     exit::{CommandFailure, Exit},
-    output::{self, Output, describe::after, times},
+    output::{
+        Output,
+        describe::after,
+        times, {self},
+    },
 };
 
 /// Maximum number of unmatched routes to print.
@@ -43,10 +49,12 @@ impl Observed {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let (namespace, backend) = (authority.namespace.clone(), self.backend.unwrap_or_default());
+        let namespace = authority.namespace.clone();
+        let backend = self.backend.unwrap_or_default();
         let request =
             GetTrafficRequest { namespace, backend: backend.clone(), max_age: self.since };
-        let traffic = authority.call(request, async |mut api, it| api.get_traffic(it).await).await;
+        let traffic =
+            authority.report(request, async |mut api, it| api.get_traffic(it).await).await;
         let traffic = traffic.map_err(|failure| match failure.exit {
             Exit::Refused => {
                 failure.about("`observed` needs the viewer or admin role for all workspaces")
@@ -83,10 +91,7 @@ fn section(heading: &str, lines: impl Iterator<Item = String>) -> String {
 }
 
 fn describe(backend: &BackendTraffic) -> String {
-    let name = match backend.name.as_str() {
-        "" => "Top-level routes and tools".to_owned(),
-        name => format!("Backend {name}"),
-    };
+    let name = format!("Backend {}", backend.name);
     let mode = if backend.observed { "only observed" } else { "enforced" };
     // The first line break ends the last line of a file that this is appended to.
     let mut text = "\n".to_owned();
@@ -195,7 +200,8 @@ fn request(group: &RequestGroup) -> String {
 }
 
 fn frequency(group: &RequestGroup) -> String {
-    let (first, last) = (times::date(group.first_time), times::date(group.last_time));
+    let first = times::date(group.first_time);
+    let last = times::date(group.last_time);
     match first == last {
         true => format!("{} on {last}", requests(group.request_count)),
         false => format!("{} from {first} to {last}", requests(group.request_count)),

@@ -2,12 +2,15 @@
 
 use std::{fs, mem, time::Duration};
 
-use approval_api::{display, escape::Visible, json};
+use approval_api::{escape::Visible, json};
 use approval_client::{
     Error, Operation, User, ValidOperation,
-    answer::{self, Answer},
+    answer::{
+        Answer, {self},
+    },
     proto::{Approval, Outcome, RequireApprovalResponse},
 };
+use approval_display as display;
 use clap::{Args, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 use serde_json::{Value, error::Category};
@@ -135,7 +138,8 @@ async fn require(
     key: &str,
     wait: Duration,
 ) -> Result<RequireApprovalResponse, Error> {
-    let (gate, end) = (&authority.gate, Instant::now() + wait);
+    let gate = &authority.gate;
+    let end = Instant::now() + wait;
     let mut is_outage_reported = false;
     let first = loop {
         let started = Instant::now();

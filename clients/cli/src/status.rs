@@ -1,11 +1,9 @@
 //! `status`.
 
-use approval_api::display::short_id;
-use approval_api::{
-    display,
-    escape::{Sentence, Visible, quoted},
-};
+use approval_api::escape::{Sentence, Visible, quoted};
 use approval_client::proto::{GetStatusResponse, RoleBinding, Stop};
+use approval_display as display;
+use approval_display::short_id;
 use clap::Args;
 
 use super::{
@@ -67,7 +65,8 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
 
 fn describe(status: &GetStatusResponse, authority: &Authority, credential: &str) -> String {
     let mut lines = Lines(String::new());
-    let (server, version) = (Visible(&authority.server), Visible(&status.version));
+    let server = Visible(&authority.server);
+    let version = Visible(&status.version);
     lines.add("server", &format!("{server}, version {version}"));
     lines.add("inbox", &Visible(&status.inbox_url).to_string());
     lines.add("namespace", &quoted(&authority.namespace));
@@ -125,7 +124,8 @@ fn pending(count: i32, is_only_requester: bool) -> String {
 
 fn stopped(stop: &Stop) -> String {
     let what = display::stopped(&stop.workspace_id, &stop.requester);
-    let (by, since) = (quoted(&stop.stopped_by), times::moment(stop.stop_time));
+    let by = quoted(&stop.stopped_by);
+    let since = times::moment(stop.stop_time);
     let reason = after(": ", &Sentence(&stop.reason).to_string());
     let resume = format!("approvalctl resume {}", Visible(short_id(&stop.id)));
     format!("{what}, by {by}, {since}{reason}\nan approver can resume with `{resume}`")

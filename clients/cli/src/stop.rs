@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use approval_api::display;
-use approval_api::display::short_id;
 use approval_client::proto::{
     ListStopsRequest, ListStopsResponse, ResumeRequest, Stop as Stopped, StopRequest, StopResponse,
 };
+use approval_display as display;
+use approval_display::short_id;
 use clap::Args;
 
 use super::{
@@ -74,7 +74,8 @@ impl Stop {
         let reason = Reason::new(self.reason)?;
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let (workspace_id, requester) = (self.workspace, self.requester);
+        let workspace_id = self.workspace;
+        let requester = self.requester;
         let what = display::stopped(&workspace_id, &requester);
         let request = StopRequest {
             namespace: authority.namespace.clone(),

@@ -40,8 +40,11 @@ fn read(file: &Path) -> Result<String, String> {
 
 impl Verify {
     fn read_files(&self) -> Result<(String, Option<PasskeyList>), String> {
-        let passkeys = self.passkeys.as_deref().map(|file| PasskeyList::parse(&read(file)?));
-        Ok((read(&self.file)?, passkeys.transpose()?))
+        let passkeys = self
+            .passkeys
+            .as_deref()
+            .map(|file| PasskeyList::parse(&read(file)?).map_err(|error| error.to_string()));
+        Ok((read(&self.file)?, passkeys.transpose().map_err(|error| error.to_string())?))
     }
 
     pub(crate) fn run(self) -> ExitCode {

@@ -14,7 +14,7 @@ budget = { name = "refunds", sum = "amount", max_sum = 200, max_calls = 50, wind
 #[test]
 fn policy_file_is_explained_without_a_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
-    fs::write(dir.path().join("new.toml"), POLICY).expect("written");
+    fs::write(dir.path().join("new.toml"), POLICY).unwrap();
     let explain = |more: &[&str]| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         program.args(["policy", "explain", "--action", "refund", "--workspace", "w1"]).args(more);
@@ -34,12 +34,12 @@ fn refusals_are_explained_and_listed_with_their_reasons() {
 [[actions.refund.refuse]]
 when = "context.amount > 900"
 reason = "ask finance"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /orders"
 refuse = "orders are kept"
 "#;
     let dir = tempfile::tempdir().expect("a directory");
-    fs::write(dir.path().join("new.toml"), format!("{POLICY}{refusals}")).expect("written");
+    fs::write(dir.path().join("new.toml"), format!("{POLICY}{refusals}")).unwrap();
     let policy = |line: &str| {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
         program.arg("policy").args(line.split(' ')).current_dir(dir.path());

@@ -311,8 +311,8 @@ func (x *RequireApprovalResponse) GetUrl() string {
 	return ""
 }
 
-// Arguments of RequestApproval. The fields are as in RequireApprovalRequest.
-type RequestApprovalRequest struct {
+// Arguments of PrepareApproval. The fields are as in RequireApprovalRequest.
+type PrepareApprovalRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The namespace. Empty means "default".
 	Namespace string `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -330,20 +330,20 @@ type RequestApprovalRequest struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RequestApprovalRequest) Reset() {
-	*x = RequestApprovalRequest{}
+func (x *PrepareApprovalRequest) Reset() {
+	*x = PrepareApprovalRequest{}
 	mi := &file_approvals_v1_gate_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RequestApprovalRequest) String() string {
+func (x *PrepareApprovalRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RequestApprovalRequest) ProtoMessage() {}
+func (*PrepareApprovalRequest) ProtoMessage() {}
 
-func (x *RequestApprovalRequest) ProtoReflect() protoreflect.Message {
+func (x *PrepareApprovalRequest) ProtoReflect() protoreflect.Message {
 	mi := &file_approvals_v1_gate_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -355,55 +355,55 @@ func (x *RequestApprovalRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RequestApprovalRequest.ProtoReflect.Descriptor instead.
-func (*RequestApprovalRequest) Descriptor() ([]byte, []int) {
+// Deprecated: Use PrepareApprovalRequest.ProtoReflect.Descriptor instead.
+func (*PrepareApprovalRequest) Descriptor() ([]byte, []int) {
 	return file_approvals_v1_gate_proto_rawDescGZIP(), []int{2}
 }
 
-func (x *RequestApprovalRequest) GetNamespace() string {
+func (x *PrepareApprovalRequest) GetNamespace() string {
 	if x != nil {
 		return x.Namespace
 	}
 	return ""
 }
 
-func (x *RequestApprovalRequest) GetWorkspaceId() string {
+func (x *PrepareApprovalRequest) GetWorkspaceId() string {
 	if x != nil {
 		return x.WorkspaceId
 	}
 	return ""
 }
 
-func (x *RequestApprovalRequest) GetAction() string {
+func (x *PrepareApprovalRequest) GetAction() string {
 	if x != nil {
 		return x.Action
 	}
 	return ""
 }
 
-func (x *RequestApprovalRequest) GetReason() string {
+func (x *PrepareApprovalRequest) GetReason() string {
 	if x != nil {
 		return x.Reason
 	}
 	return ""
 }
 
-func (x *RequestApprovalRequest) GetContext() *structpb.Struct {
+func (x *PrepareApprovalRequest) GetContext() *structpb.Struct {
 	if x != nil {
 		return x.Context
 	}
 	return nil
 }
 
-func (x *RequestApprovalRequest) GetOnBehalfOf() string {
+func (x *PrepareApprovalRequest) GetOnBehalfOf() string {
 	if x != nil {
 		return x.OnBehalfOf
 	}
 	return ""
 }
 
-// The result of RequestApproval.
-type RequestApprovalResponse struct {
+// The result of PrepareApproval.
+type PrepareApprovalResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The approval: PENDING, APPROVED or DENIED. Unset if the operation currently
 	// needs no approval, in which case nothing was recorded and no budget was
@@ -417,20 +417,20 @@ type RequestApprovalResponse struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *RequestApprovalResponse) Reset() {
-	*x = RequestApprovalResponse{}
+func (x *PrepareApprovalResponse) Reset() {
+	*x = PrepareApprovalResponse{}
 	mi := &file_approvals_v1_gate_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *RequestApprovalResponse) String() string {
+func (x *PrepareApprovalResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*RequestApprovalResponse) ProtoMessage() {}
+func (*PrepareApprovalResponse) ProtoMessage() {}
 
-func (x *RequestApprovalResponse) ProtoReflect() protoreflect.Message {
+func (x *PrepareApprovalResponse) ProtoReflect() protoreflect.Message {
 	mi := &file_approvals_v1_gate_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
@@ -442,26 +442,26 @@ func (x *RequestApprovalResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use RequestApprovalResponse.ProtoReflect.Descriptor instead.
-func (*RequestApprovalResponse) Descriptor() ([]byte, []int) {
+// Deprecated: Use PrepareApprovalResponse.ProtoReflect.Descriptor instead.
+func (*PrepareApprovalResponse) Descriptor() ([]byte, []int) {
 	return file_approvals_v1_gate_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *RequestApprovalResponse) GetApproval() *Approval {
+func (x *PrepareApprovalResponse) GetApproval() *Approval {
 	if x != nil {
 		return x.Approval
 	}
 	return nil
 }
 
-func (x *RequestApprovalResponse) GetObstacle() string {
+func (x *PrepareApprovalResponse) GetObstacle() string {
 	if x != nil {
 		return x.Obstacle
 	}
 	return ""
 }
 
-func (x *RequestApprovalResponse) GetUrl() string {
+func (x *PrepareApprovalResponse) GetUrl() string {
 	if x != nil {
 		return x.Url
 	}
@@ -746,7 +746,7 @@ var file_approvals_v1_gate_proto_rawDesc = string([]byte{
 	0x6c, 0x61, 0x79, 0x65, 0x64, 0x12, 0x1a, 0x0a, 0x08, 0x6f, 0x62, 0x73, 0x74, 0x61, 0x63, 0x6c,
 	0x65, 0x18, 0x05, 0x20, 0x01, 0x28, 0x09, 0x52, 0x08, 0x6f, 0x62, 0x73, 0x74, 0x61, 0x63, 0x6c,
 	0x65, 0x12, 0x10, 0x0a, 0x03, 0x75, 0x72, 0x6c, 0x18, 0x06, 0x20, 0x01, 0x28, 0x09, 0x52, 0x03,
-	0x75, 0x72, 0x6c, 0x22, 0xde, 0x01, 0x0a, 0x16, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x41,
+	0x75, 0x72, 0x6c, 0x22, 0xde, 0x01, 0x0a, 0x16, 0x50, 0x72, 0x65, 0x70, 0x61, 0x72, 0x65, 0x41,
 	0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x12, 0x1c,
 	0x0a, 0x09, 0x6e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x18, 0x01, 0x20, 0x01, 0x28,
 	0x09, 0x52, 0x09, 0x6e, 0x61, 0x6d, 0x65, 0x73, 0x70, 0x61, 0x63, 0x65, 0x12, 0x21, 0x0a, 0x0c,
@@ -760,7 +760,7 @@ var file_approvals_v1_gate_proto_rawDesc = string([]byte{
 	0x75, 0x66, 0x2e, 0x53, 0x74, 0x72, 0x75, 0x63, 0x74, 0x52, 0x07, 0x63, 0x6f, 0x6e, 0x74, 0x65,
 	0x78, 0x74, 0x12, 0x20, 0x0a, 0x0c, 0x6f, 0x6e, 0x5f, 0x62, 0x65, 0x68, 0x61, 0x6c, 0x66, 0x5f,
 	0x6f, 0x66, 0x18, 0x06, 0x20, 0x01, 0x28, 0x09, 0x52, 0x0a, 0x6f, 0x6e, 0x42, 0x65, 0x68, 0x61,
-	0x6c, 0x66, 0x4f, 0x66, 0x22, 0x7b, 0x0a, 0x17, 0x52, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74, 0x41,
+	0x6c, 0x66, 0x4f, 0x66, 0x22, 0x7b, 0x0a, 0x17, 0x50, 0x72, 0x65, 0x70, 0x61, 0x72, 0x65, 0x41,
 	0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x52, 0x65, 0x73, 0x70, 0x6f, 0x6e, 0x73, 0x65, 0x12,
 	0x32, 0x0a, 0x08, 0x61, 0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x18, 0x01, 0x20, 0x01, 0x28,
 	0x0b, 0x32, 0x16, 0x2e, 0x61, 0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x73, 0x2e, 0x76, 0x31,
@@ -803,7 +803,9 @@ var file_approvals_v1_gate_proto_rawDesc = string([]byte{
 	0x50, 0x50, 0x52, 0x4f, 0x56, 0x45, 0x44, 0x10, 0x02, 0x12, 0x13, 0x0a, 0x0f, 0x4f, 0x55, 0x54,
 	0x43, 0x4f, 0x4d, 0x45, 0x5f, 0x50, 0x45, 0x4e, 0x44, 0x49, 0x4e, 0x47, 0x10, 0x03, 0x12, 0x12,
 	0x0a, 0x0e, 0x4f, 0x55, 0x54, 0x43, 0x4f, 0x4d, 0x45, 0x5f, 0x44, 0x45, 0x4e, 0x49, 0x45, 0x44,
-	0x10, 0x04, 0x62, 0x06, 0x70, 0x72, 0x6f, 0x74, 0x6f, 0x33,
+	0x10, 0x04, 0x42, 0x23, 0x0a, 0x14, 0x61, 0x70, 0x70, 0x72, 0x6f, 0x76, 0x61, 0x6c, 0x61, 0x75,
+	0x74, 0x68, 0x6f, 0x72, 0x69, 0x74, 0x79, 0x2e, 0x76, 0x31, 0x42, 0x09, 0x47, 0x61, 0x74, 0x65,
+	0x50, 0x72, 0x6f, 0x74, 0x6f, 0x50, 0x01, 0x62, 0x06, 0x70, 0x72, 0x6f, 0x74, 0x6f, 0x33,
 })
 
 var (
@@ -824,8 +826,8 @@ var file_approvals_v1_gate_proto_goTypes = []any{
 	(Outcome)(0),                     // 0: approvals.v1.Outcome
 	(*RequireApprovalRequest)(nil),   // 1: approvals.v1.RequireApprovalRequest
 	(*RequireApprovalResponse)(nil),  // 2: approvals.v1.RequireApprovalResponse
-	(*RequestApprovalRequest)(nil),   // 3: approvals.v1.RequestApprovalRequest
-	(*RequestApprovalResponse)(nil),  // 4: approvals.v1.RequestApprovalResponse
+	(*PrepareApprovalRequest)(nil),   // 3: approvals.v1.PrepareApprovalRequest
+	(*PrepareApprovalResponse)(nil),  // 4: approvals.v1.PrepareApprovalResponse
 	(*WithdrawApprovalRequest)(nil),  // 5: approvals.v1.WithdrawApprovalRequest
 	(*WithdrawApprovalResponse)(nil), // 6: approvals.v1.WithdrawApprovalResponse
 	(*ReportResultRequest)(nil),      // 7: approvals.v1.ReportResultRequest
@@ -841,8 +843,8 @@ var file_approvals_v1_gate_proto_depIdxs = []int32{
 	0,  // 2: approvals.v1.RequireApprovalResponse.outcome:type_name -> approvals.v1.Outcome
 	11, // 3: approvals.v1.RequireApprovalResponse.approval:type_name -> approvals.v1.Approval
 	10, // 4: approvals.v1.RequireApprovalResponse.retry_after:type_name -> google.protobuf.Duration
-	9,  // 5: approvals.v1.RequestApprovalRequest.context:type_name -> google.protobuf.Struct
-	11, // 6: approvals.v1.RequestApprovalResponse.approval:type_name -> approvals.v1.Approval
+	9,  // 5: approvals.v1.PrepareApprovalRequest.context:type_name -> google.protobuf.Struct
+	11, // 6: approvals.v1.PrepareApprovalResponse.approval:type_name -> approvals.v1.Approval
 	11, // 7: approvals.v1.WithdrawApprovalResponse.approval:type_name -> approvals.v1.Approval
 	12, // 8: approvals.v1.ReportResultRequest.result:type_name -> approvals.v1.OperationResult
 	11, // 9: approvals.v1.ReportResultResponse.approval:type_name -> approvals.v1.Approval

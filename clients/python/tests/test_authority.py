@@ -75,20 +75,20 @@ def test_exception_reports_unknown_unless_a_result_was_reported(run, approver):
 
 def test_resumed_call_consumes_only_its_approval(run, approver):
     gate = Gate(run["authority"], run["tokens"]["backend"])
-    asked = gate.request_approval(operation("python-6"))
+    asked = gate.prepare_approval(operation("python-6"))
     assert asked.approval.state == proto.APPROVAL_STATE_PENDING and asked.url.endswith(asked.approval.id)
     with pytest.raises(Pending) as held:
         gate.require(operation("python-6"), asked.approval.id)
     assert held.value.url == asked.url
     decide(approver, asked.approval.id, proto.DECISION_APPROVE)
-    assert gate.request_approval(operation("python-6")).approval.state == proto.APPROVAL_STATE_APPROVED
+    assert gate.prepare_approval(operation("python-6")).approval.state == proto.APPROVAL_STATE_APPROVED
     with gate.require(operation("python-6"), asked.approval.id) as permit:
         assert permit.approval.id == asked.approval.id
     with pytest.raises(Closed) as held:
         gate.require(operation("python-6"), asked.approval.id)
     assert (held.value.reason, held.value.state) == ("NOT_APPROVED", "CONSUMED")
     ungated = Operation(workspace_id="python-6", action="unlisted", on_behalf_of=NOBODY)
-    assert not gate.request_approval(ungated).HasField("approval")
+    assert not gate.prepare_approval(ungated).HasField("approval")
 
 
 def is_approval_event(message: object) -> bool:

@@ -169,9 +169,9 @@ class Watched(AsyncGate):
         super().__init__(run["endpoints"]["server"])
         self.seen = []
 
-    async def request_approval(self, operation):
+    async def prepare_approval(self, operation):
         self.seen.append(operation.context)
-        return await super().request_approval(operation)
+        return await super().prepare_approval(operation)
 
     async def require(self, operation, approval_id=""):
         self.seen.append(operation.context)

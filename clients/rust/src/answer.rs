@@ -17,8 +17,11 @@ pub enum Answer {
     Denied(Denied),
 }
 
-/// Validates the response to a request. Fails with [`Error::InvalidResponse`] if it is
-/// inconsistent.
+/// Validates the response to a request.
+///
+/// # Errors
+///
+/// Fails with [`Error::InvalidResponse`] if it is inconsistent.
 pub fn validate(
     validated: &ValidOperation,
     response: RequireApprovalResponse,

@@ -114,6 +114,8 @@ impl Builder {
 
     /// Builds the gate. It connects on the first call, so the authority may start later.
     ///
+    /// # Errors
+    ///
     /// Fails if a setting is invalid or the file holds no token.
     pub async fn connect(self) -> Result<Gate, ConfigError> {
         if self.deadline > MAX_DEADLINE {
@@ -128,7 +130,9 @@ impl Builder {
             self.endpoints.iter().map(|url| self.build_endpoint(url)).collect();
         let endpoints = endpoints?;
         let token = match self.token_file {
-            Some(path) => Some(Token::open(path).await.map_err(ConfigError)?),
+            Some(path) => {
+                Some(Token::open(path).await.map_err(|error| ConfigError(error.to_string()))?)
+            }
             None => self.token,
         };
         Ok(Gate(Arc::new(Servers::new(endpoints, token, self.deadline, self.wait))))

@@ -48,17 +48,16 @@ use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
+use self::{answer::Answer, servers::Servers};
 pub use self::{
     builder::{Builder, is_loopback},
     operation::{Operation, User, ValidOperation},
     servers::is_temporary,
-    token::Token,
+    token::{Token, TokenError},
 };
 pub use crate::proto::Approval;
-
-use self::{answer::Answer, servers::Servers};
 use crate::proto::{
-    Decision, Namespaced, ReportResultRequest, RequestApprovalRequest, RequestApprovalResponse,
+    Decision, Namespaced, PrepareApprovalRequest, PrepareApprovalResponse, ReportResultRequest,
     RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
 };
@@ -154,6 +153,10 @@ pub enum OperationResult {
 
 impl Gate {
     /// Short for `Gate::builder(endpoint).token_file(file).connect()`.
+    ///
+    /// # Errors
+    ///
+    /// If the address is invalid, or the token file is unreadable or holds no token.
     pub async fn connect(
         endpoint: impl Into<String>,
         token_file: impl Into<std::path::PathBuf>,
@@ -179,10 +182,15 @@ impl Gate {
     ///
     /// This alone never permits the operation: call [`Gate::require_approval`] with the approval's
     /// id first. The response has no approval if none is needed.
-    pub async fn request_approval(
+    ///
+    /// # Errors
+    ///
+    /// If the operation is invalid, the authority refuses it, or no server responds before the
+    /// deadline.
+    pub async fn prepare_approval(
         &self,
         operation: &Operation,
-    ) -> Result<RequestApprovalResponse, Error> {
+    ) -> Result<PrepareApprovalResponse, Error> {
         let validated = operation.validate()?;
         let RequireApprovalRequest {
             namespace,
@@ -193,7 +201,7 @@ impl Gate {
             on_behalf_of,
             ..
         } = validated.message.clone();
-        let request = RequestApprovalRequest {
+        let request = PrepareApprovalRequest {
             namespace,
             workspace_id,
             action,
@@ -202,7 +210,7 @@ impl Gate {
             on_behalf_of,
         };
         let answer = self.call(request, |mut approvals, request| async move {
-            approvals.request_approval(request).await
+            approvals.prepare_approval(request).await
         });
         let answer = answer.await.map_err(invalid)?;
         match &answer.approval {
@@ -256,6 +264,10 @@ impl Gate {
     ///
     /// Generate `idempotency_key` yourself, once per attempt. A repeated key replays the approval,
     /// so it must never come from the gated party, as the id of a tool call does.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Gate::call`].
     pub async fn require_with_key(
         &self,
         operation: &ValidOperation,
@@ -268,6 +280,10 @@ impl Gate {
     /// `approval_id`, consumes only that approval, and never creates a new request.
     ///
     /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Gate::call`].
     pub async fn require_approval_with_key(
         &self,
         operation: &mut ValidOperation,
@@ -313,6 +329,11 @@ impl Gate {
 
     /// Makes any other API call, with the gate's servers, credential and retries, and
     /// within its deadline.
+    ///
+    /// # Errors
+    ///
+    /// If the authority refuses the call, or no server responds before the deadline. In the second
+    /// case, the call may have taken effect.
     pub async fn call<Request: Clone + Namespaced, Response, Responding>(
         &self,
         request: Request,
@@ -328,6 +349,11 @@ impl Gate {
     ///
     /// The call may wait up to `wait`, at most a minute, in addition to the gate's deadline.
     /// `request` builds the message for each attempt from the part of `wait` that is left.
+    ///
+    /// # Errors
+    ///
+    /// If the authority refuses the call, or no server responds before the deadline. In the second
+    /// case, the call may have taken effect.
     pub async fn call_service<Request: Namespaced, Response, Responding>(
         &self,
         wait: Duration,
@@ -346,6 +372,11 @@ impl Gate {
     ///
     /// It reads the token file once a second, and after the authority has refused the token. If the
     /// file then has a new token, it calls `request` again and retries the call.
+    ///
+    /// # Errors
+    ///
+    /// If the authority refuses the call, or no server responds before the deadline. In the second
+    /// case, the call may have taken effect.
     pub async fn call_service_once<Request: Namespaced, Response, Responding>(
         &self,
         deadline: Duration,
@@ -382,6 +413,11 @@ impl Permit {
 
     /// Reports the operation's result. The operation has been executed, so an error here only needs
     /// to be logged.
+    ///
+    /// # Errors
+    ///
+    /// If the authority refuses the report, or no server responds before the deadline. The approval
+    /// stays consumed.
     pub async fn report(self, result: OperationResult) -> Result<(), Error> {
         let Some(approval) = self.approval else { return Ok(()) };
         let result = match result {

@@ -57,7 +57,7 @@ impl Operation {
             namespace: None,
             workspace_id: workspace_id.into(),
             action: action.into(),
-            context: Context::new(Map::new()),
+            context: Context::new(Map::new()).map_err(|error| error.to_string()),
             user,
             reason: String::new(),
         }
@@ -73,7 +73,7 @@ impl Operation {
     /// object.
     pub fn context(mut self, parameters: impl Serialize) -> Self {
         self.context = match serde_json::to_value(parameters) {
-            Ok(Value::Object(fields)) => Context::new(fields),
+            Ok(Value::Object(fields)) => Context::new(fields).map_err(|error| error.to_string()),
             Ok(_) => Err("is not a JSON object".to_owned()),
             Err(error) => Err(format!("cannot be serialized as JSON: {error}")),
         };
@@ -82,7 +82,7 @@ impl Operation {
 
     /// Sets the parameters from protobuf, for example from a `prost_types::Struct`.
     pub fn context_struct(mut self, parameters: impl Into<Struct>) -> Self {
-        self.context = context::context(&parameters.into());
+        self.context = context::context(&parameters.into()).map_err(|error| error.to_string());
         self
     }
 
@@ -108,6 +108,10 @@ impl Operation {
     }
 
     /// Builds the request for this operation, or fails with all its validation errors.
+    ///
+    /// # Errors
+    ///
+    /// One error that names every invalid field.
     pub fn validate(&self) -> Result<ValidOperation, Error> {
         let namespace = self
             .namespace
@@ -119,14 +123,14 @@ impl Operation {
         // itself.
         let on_behalf_of = self.user.0.as_ref().map(OnBehalfOf::parse).transpose();
         let reason = Text::parse(&self.reason);
-        let wrong = |field: &str, why: Option<&String>| why.map(|why| format!("{field} {why}"));
+        let wrong = |field: &str, why: Option<String>| why.map(|why| format!("{field} {why}"));
         let errors: Vec<String> = [
-            wrong("namespace", namespace.as_ref().err()),
-            wrong("workspace_id", workspace.as_ref().err()),
-            wrong("action", action.as_ref().err()),
-            wrong("context", self.context.as_ref().err()),
-            wrong("on_behalf_of", on_behalf_of.as_ref().err()),
-            wrong("reason", reason.as_ref().err()),
+            wrong("namespace", namespace.as_ref().err().map(ToString::to_string)),
+            wrong("workspace_id", workspace.as_ref().err().map(ToString::to_string)),
+            wrong("action", action.as_ref().err().map(ToString::to_string)),
+            wrong("context", self.context.as_ref().err().map(ToString::to_string)),
+            wrong("on_behalf_of", on_behalf_of.as_ref().err().map(ToString::to_string)),
+            wrong("reason", reason.as_ref().err().map(ToString::to_string)),
         ]
         .into_iter()
         .flatten()

@@ -78,15 +78,16 @@ impl Servers {
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
         let started = Instant::now();
-        let (waited, end) = (started + wait, started + deadline);
+        let waited = started + wait;
+        let end = started + deadline;
         let mut server = self.preferred.load(Ordering::Relaxed);
         let mut backoff = Backoff::default();
         let mut tried = 0;
         let mut unknown_outcome = None;
         loop {
             let now = Instant::now();
-            let (wait, left) =
-                (waited.saturating_duration_since(now), end.saturating_duration_since(now));
+            let wait = waited.saturating_duration_since(now);
+            let left = end.saturating_duration_since(now);
             // Half of the remaining time, so that a server that never answers leaves time for the
             // next one.
             let attempt_timeout =

@@ -126,6 +126,10 @@ impl Subscription {
     /// [`Self::snapshot_count`].
     /// Bookmarks are returned too: in a quiet namespace their cursors keep the stored one from
     /// expiring. You can drop this future without missing a message.
+    ///
+    /// # Errors
+    ///
+    /// If the subscription cannot continue from its cursor, or the authority refuses it.
     pub async fn next(&mut self) -> Result<(Message, String), SubscriptionError> {
         loop {
             match self.next_or_interruption().await? {
@@ -143,6 +147,10 @@ impl Subscription {
 
     /// Returns the next message, or the error that the subscription will recover from, to show it
     /// to a person.
+    ///
+    /// # Errors
+    ///
+    /// If the subscription cannot continue from its cursor, or the authority refuses it.
     pub async fn next_or_interruption(
         &mut self,
     ) -> Result<Result<(Message, String), Status>, SubscriptionError> {
@@ -179,7 +187,8 @@ impl Subscription {
             let idle_deadline = self.last_received + IDLE_TIMEOUT;
             match &mut self.stream {
                 StreamState::Closed => {
-                    let (servers, request) = (self.servers.clone(), self.request.clone());
+                    let servers = self.servers.clone();
+                    let request = self.request.clone();
                     if request.start() == WatchStart::Pending {
                         self.snapshot_count += 1;
                     }

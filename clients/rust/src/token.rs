@@ -18,6 +18,11 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 /// The authority's limit for all headers of a call. It rejects longer ones without a reason.
 const MAX_TOKEN_BYTES: usize = 16 * 1024;
 
+/// Why a token is unusable. The message never includes the token.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct TokenError(String);
+
 /// A token, and the file that it is renewed from.
 pub struct Token {
     file: Option<PathBuf>,
@@ -27,14 +32,23 @@ pub struct Token {
 
 impl Token {
     /// Reads a file that holds a token and nothing else but white space.
-    pub async fn open(path: PathBuf) -> Result<Self, String> {
-        let last = Mutex::new((read(&path).await?, Instant::now()));
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or as for [`Token::fixed`].
+    pub async fn open(path: PathBuf) -> Result<Self, TokenError> {
+        let last = Mutex::new((read(&path).await.map_err(TokenError)?, Instant::now()));
         Ok(Self { file: Some(path), last })
     }
 
-    /// A token without a file. The error says why `text` is not a token.
-    pub fn fixed(text: &str) -> Result<Self, &'static str> {
-        Ok(Self { file: None, last: Mutex::new((credential(text)?, Instant::now())) })
+    /// A token without a file.
+    ///
+    /// # Errors
+    ///
+    /// If the token is empty, longer than 16 KiB, or not valid in a header.
+    pub fn fixed(text: &str) -> Result<Self, TokenError> {
+        let credential = credential(text).map_err(|why| TokenError(why.to_owned()))?;
+        Ok(Self { file: None, last: Mutex::new((credential, Instant::now())) })
     }
 
     /// The file's current token. If the file cannot be read, for example while it is being
@@ -118,7 +132,7 @@ mod tests {
     async fn token_file_is_reloaded_and_invalid_content_is_ignored() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("token");
-        let write = |text: &str| std::fs::write(&path, text).expect("written");
+        let write = |text: &str| std::fs::write(&path, text).unwrap();
         for bad in ["", " \n", "two words", "t\u{e9}"] {
             write(bad);
             Token::open(path.clone()).await.expect_err(bad);

@@ -43,7 +43,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
       // The SDK asks again when the app resumes. Approval was already requested.
       if (resumedApprovalId(messages, toolCallId)) return "user-approval";
       try {
-        const { approval } = await gate.requestApproval(operation(input));
+        const { approval } = await gate.prepareApproval(operation(input));
         if (approval?.state !== ApprovalState.PENDING) return undefined;
         return { type: "user-approval", reason: approval.id };
       } catch (error) {

@@ -8,7 +8,7 @@ import { checkOperation, validateResponse } from "./answer.js";
 import {
   type Approval,
   type ApprovalService,
-  type RequestApprovalResponse,
+  type PrepareApprovalResponse,
   OperationResult,
   type WatchApprovalsRequestSchema,
 } from "./proto.js";
@@ -111,11 +111,11 @@ export class Gate {
    * This alone never permits the operation: call `require` with the approval's id first. The
    * response has no approval if none is needed.
    */
-  async requestApproval(operation: Operation): Promise<RequestApprovalResponse> {
+  async prepareApproval(operation: Operation): Promise<PrepareApprovalResponse> {
     const validated = requestFor(operation);
     const { namespace, workspaceId, action, reason, context, onBehalfOf } = validated.request;
     const request = { namespace, workspaceId, action, reason, onBehalfOf, ...(context ? { context } : {}) };
-    const response = await this.call((approvals, options) => approvals.requestApproval(request, options));
+    const response = await this.call((approvals, options) => approvals.prepareApproval(request, options));
     if (response.approval) checkOperation(validated, response.approval);
     return response;
   }

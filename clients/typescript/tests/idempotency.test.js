@@ -65,7 +65,7 @@ async function expectEarlyResponse(t, start, gate, operation, before) {
 
 async function approved() {
   const workspace = randomUUID();
-  await new Gate(run.authority, run.tokens.backend).requestApproval(deletion(workspace));
+  await new Gate(run.authority, run.tokens.backend).prepareApproval(deletion(workspace));
   await decide(workspace);
   return workspace;
 }

@@ -110,7 +110,8 @@ fn is_inexact(c: char) -> bool {
 }
 
 fn escape_lines(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
-    let (mut lines, mut empty) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut empty = 0;
     let count_empty = |empty: usize, lines: &mut Vec<String>| match empty {
         0..=MAX_EMPTY_LINES => lines.extend(std::iter::repeat_n(String::new(), empty)),
         _ => lines.push(format!("⟨{empty} empty lines⟩")),
@@ -132,7 +133,8 @@ fn escape_lines(text: &str, is_hidden: impl Fn(char) -> bool) -> String {
 fn escape_line(line: &str, is_hidden: impl Fn(char) -> bool, is_single_line: bool) -> String {
     let end = line.trim_end_matches(SPACES).len();
     let mut shown = String::with_capacity(line.len());
-    let (mut rest, mut follows_space) = (line, is_single_line);
+    let mut rest = line;
+    let mut follows_space = is_single_line;
     while let Some(c) = rest.chars().next() {
         let spaces = rest.len() - rest.trim_start_matches(' ').len();
         if spaces > MAX_SPACE_RUN {

@@ -18,15 +18,22 @@ use crate::digest::check_name;
 const MAX_DEPTH: usize = 32;
 
 /// Parses JSON. A duplicate key is an error of category `Data`.
+///
+/// # Errors
+///
+/// If the JSON is malformed, repeats a key, or has a key that JSON parsers reserve.
 pub fn parse(json: &[u8]) -> serde_json::Result<Value> {
     check(json, usize::MAX)?;
     serde_json::from_slice(json)
 }
 
-/// Checks JSON and returns it as it was written. Fails if a key is duplicated, or if there are
-/// more than 32 levels.
+/// Checks JSON and returns it as it was written.
 ///
 /// As written, a number keeps all its digits, and a value takes no more memory than its text.
+///
+/// # Errors
+///
+/// Fails if a key is duplicated, or if there are more than 32 levels.
 pub fn written(json: &[u8]) -> serde_json::Result<&RawValue> {
     check(json, MAX_DEPTH)?;
     serde_json::from_slice(json)

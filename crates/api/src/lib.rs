@@ -1,16 +1,12 @@
 //! Definitions shared by the approval authority and its Rust clients: names, the request hash,
 //! canonical JSON (RFC 8785), amounts of money, and the escaping of untrusted strings.
 //!
-//! | feature | adds |
-//! |---|---|
-//! | `proto` | the protobuf messages, without a gRPC client or server |
-//! | `display` | the sentences about an approval that the page, the terminal and notifications share |
+//! The feature `proto` adds the protobuf messages, without a gRPC client or server, and `v1alpha`
+//! adds the experimental ones.
 //!
 //! Backends use the crate `approval-client`, which re-exports the relevant types.
 
 pub mod digest;
-#[cfg(feature = "display")]
-pub mod display;
 pub mod escape;
 #[cfg(feature = "proto")]
 pub mod ext_authz;
@@ -20,5 +16,4 @@ pub mod names;
 #[cfg(feature = "proto")]
 pub mod proto;
 pub mod quorum;
-#[cfg(feature = "shell")]
-pub mod shell;
+pub mod selector;

@@ -23,6 +23,29 @@ const MAX_IDEMPOTENCY_KEY_BYTES: usize = 128;
 /// Longest reason, in characters.
 const MAX_TEXT_CHARS: usize = 2_000;
 
+/// Why a string is not a valid name. The message continues a sentence that starts with the name of
+/// the field, and never quotes the string.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum NameError {
+    #[error("must be 1 to {max_len} characters of {alphabet}")]
+    Alphabet { max_len: usize, alphabet: &'static str },
+    #[error("must be 1 to {max_len} bytes")]
+    Length { max_len: usize },
+    #[error("has {characters} characters; at most {MAX_TEXT_CHARS} are allowed")]
+    TextTooLong { characters: usize },
+    #[error("contains the character U+0000")]
+    NulCharacter,
+    #[error("must not contain control characters")]
+    ControlCharacter,
+    #[error("must not contain invisible characters")]
+    InvisibleCharacter,
+    #[error("must not begin or end with whitespace")]
+    SurroundingWhitespace,
+    #[error("must be <authenticator>:<subject>")]
+    NotAPrincipal,
+}
+
 macro_rules! name {
     ($(#[$doc:meta])* $name:ident, $check:ident) => {
         $(#[$doc])*
@@ -31,8 +54,12 @@ macro_rules! name {
         pub struct $name(Arc<str>);
 
         impl $name {
-            /// Validates the string. The error describes the problem to the caller.
-            pub fn parse(text: impl AsRef<str>) -> Result<Self, String> {
+            /// Validates the string.
+            ///
+            /// # Errors
+            ///
+            /// If the string is outside the limits that this type's documentation gives.
+            pub fn parse(text: impl AsRef<str>) -> Result<Self, NameError> {
                 let text = text.as_ref();
                 $check(text)?;
                 Ok(Self(text.into()))
@@ -45,9 +72,9 @@ macro_rules! name {
         }
 
         impl TryFrom<String> for $name {
-            type Error = String;
+            type Error = NameError;
 
-            fn try_from(text: String) -> Result<Self, String> {
+            fn try_from(text: String) -> Result<Self, NameError> {
                 Self::parse(text)
             }
         }
@@ -132,9 +159,21 @@ impl Namespace {
     }
 }
 
+impl WorkspaceId {
+    /// `*`, which stands for all workspaces in a stop.
+    pub fn wildcard() -> Self {
+        Self("*".into())
+    }
+}
+
 impl Principal {
     /// The principal of a subject.
-    pub fn new(authenticator: &str, subject: &str) -> Result<Self, String> {
+    ///
+    /// # Errors
+    ///
+    /// If a part is empty, if the principal has more than 512 bytes, or if it has control
+    /// characters, invisible characters or surrounding whitespace.
+    pub fn new(authenticator: &str, subject: &str) -> Result<Self, NameError> {
         Self::parse(format!("{authenticator}:{subject}"))
     }
 
@@ -169,52 +208,52 @@ impl Text {
     }
 }
 
-fn check_namespace(text: &str) -> Result<(), String> {
+fn check_namespace(text: &str) -> Result<(), NameError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     check_alphabet(text, MAX_NAMESPACE_CHARS, "a-z, 0-9 and '-'", allowed)
 }
 
-fn check_backend_name(text: &str) -> Result<(), String> {
+fn check_backend_name(text: &str) -> Result<(), NameError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_-".contains(c);
     check_alphabet(text, MAX_BACKEND_NAME_CHARS, "a-z, 0-9, '_' and '-'", allowed)
 }
 
-fn check_action(text: &str) -> Result<(), String> {
+fn check_action(text: &str) -> Result<(), NameError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
     check_alphabet(text, MAX_ACTION_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
 }
 
-fn check_workspace_id(text: &str) -> Result<(), String> {
+fn check_workspace_id(text: &str) -> Result<(), NameError> {
     check_printable(text, MAX_WORKSPACE_ID_BYTES)
 }
 
-fn check_on_behalf_of(text: &str) -> Result<(), String> {
+fn check_on_behalf_of(text: &str) -> Result<(), NameError> {
     check_printable(text, MAX_ON_BEHALF_OF_BYTES)?;
     check_visible(text)
 }
 
-fn check_idempotency_key(text: &str) -> Result<(), String> {
+fn check_idempotency_key(text: &str) -> Result<(), NameError> {
     check_printable(text, MAX_IDEMPOTENCY_KEY_BYTES)
 }
 
-fn check_principal(text: &str) -> Result<(), String> {
+fn check_principal(text: &str) -> Result<(), NameError> {
     check_printable(text, MAX_PRINCIPAL_BYTES)?;
     check_visible(text)?;
     match text.split_once(':') {
         Some((authenticator, subject)) if !authenticator.is_empty() && !subject.is_empty() => {
             Ok(())
         }
-        _ => Err("must be <authenticator>:<subject>".to_owned()),
+        _ => Err(NameError::NotAPrincipal),
     }
 }
 
-fn check_text(text: &str) -> Result<(), String> {
+fn check_text(text: &str) -> Result<(), NameError> {
     let characters = text.chars().count();
     if characters > MAX_TEXT_CHARS {
-        return Err(format!("has {characters} characters; at most {MAX_TEXT_CHARS} are allowed"));
+        return Err(NameError::TextTooLong { characters });
     }
     if text.contains('\0') {
-        return Err("contains the character U+0000".to_owned());
+        return Err(NameError::NulCharacter);
     }
     Ok(())
 }
@@ -222,32 +261,32 @@ fn check_text(text: &str) -> Result<(), String> {
 fn check_alphabet(
     text: &str,
     max_len: usize,
-    alphabet: &str,
+    alphabet: &'static str,
     allowed: impl Fn(char) -> bool,
-) -> Result<(), String> {
+) -> Result<(), NameError> {
     if text.is_empty() || text.len() > max_len || !text.chars().all(allowed) {
-        return Err(format!("must be 1 to {max_len} characters of {alphabet}"));
+        return Err(NameError::Alphabet { max_len, alphabet });
     }
     Ok(())
 }
 
-fn check_printable(text: &str, max_len: usize) -> Result<(), String> {
+fn check_printable(text: &str, max_len: usize) -> Result<(), NameError> {
     if text.is_empty() || text.len() > max_len {
-        return Err(format!("must be 1 to {max_len} bytes"));
+        return Err(NameError::Length { max_len });
     }
     if text.chars().any(char::is_control) {
-        return Err("must not contain control characters".to_owned());
+        return Err(NameError::ControlCharacter);
     }
     Ok(())
 }
 
 /// People's names may not contain invisible characters, except those that some languages need.
-fn check_visible(text: &str) -> Result<(), String> {
+fn check_visible(text: &str) -> Result<(), NameError> {
     if text.trim() != text {
-        return Err("must not begin or end with whitespace".to_owned());
+        return Err(NameError::SurroundingWhitespace);
     }
     if text.chars().any(|c| is_invisible(c) && !is_ordinary(c)) {
-        return Err("must not contain invisible characters".to_owned());
+        return Err(NameError::InvisibleCharacter);
     }
     Ok(())
 }

@@ -38,7 +38,8 @@ mod tests {
     #[test]
     fn each_group_needs_a_person_of_its_own() {
         let [finance, security, legal] = ["finance", "security", "legal"];
-        let (both, all) = ([finance, security], [finance, security, legal]);
+        let both = [finance, security];
+        let all = [finance, security, legal];
         for (groups, persons, expected) in [
             (&[][..], vec![], true),
             (&both, vec![vec![&finance], vec![&security]], true),

@@ -2,8 +2,12 @@
 
 use std::{
     fmt::Display,
-    fs::{self, OpenOptions},
-    io::{self, Write},
+    fs::{
+        OpenOptions, {self},
+    },
+    io::{
+        Write, {self},
+    },
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };
@@ -13,7 +17,11 @@ use std::{
 #[error("{}", .0.join("\n"))]
 pub struct FileErrors(pub Vec<String>);
 
-/// Reads and parses a file. The error lists all problems in it.
+/// Reads and parses a file.
+///
+/// # Errors
+///
+/// The error lists all problems in it.
 pub fn read<T, E: Display>(
     path: &Path,
     parse: impl FnOnce(&str) -> Result<T, Vec<E>>,
@@ -27,6 +35,10 @@ pub fn read<T, E: Display>(
 }
 
 /// Reads the files that `file` names. A relative path starts at its directory.
+///
+/// # Errors
+///
+/// If the file cannot be read.
 pub fn named_by(file: &Path) -> impl Fn(&str) -> io::Result<Vec<u8>> {
     move |name: &str| fs::read(path_beside(file, name))
 }
@@ -38,6 +50,10 @@ pub fn path_beside(file: &Path, name: &str) -> PathBuf {
 
 /// Writes `text` and a newline to a file that only this user can read. Readers never see partial
 /// contents.
+///
+/// # Errors
+///
+/// If the file cannot be created or written.
 pub fn write_private(path: &Path, text: &str) -> io::Result<()> {
     let new = path.with_extension("new");
     let mut options = OpenOptions::new();

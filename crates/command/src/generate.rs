@@ -2,7 +2,9 @@
 
 use std::{
     fs,
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
     path::PathBuf,
 };
 
@@ -37,6 +39,10 @@ impl Completions {
     }
 
     /// Prints the script for `root`.
+    ///
+    /// # Errors
+    ///
+    /// If the output cannot be written.
     pub fn run(self, mut root: Command) -> io::Result<()> {
         let name = root.get_name().to_owned();
         let (shell, script_name) = match self.shell {
@@ -72,6 +78,10 @@ impl Man {
     }
 
     /// Prints or writes the pages for `root`.
+    ///
+    /// # Errors
+    ///
+    /// If the output cannot be written.
     pub fn run(self, root: Command) -> io::Result<()> {
         match self.dir {
             Some(dir) => {

@@ -14,14 +14,16 @@ const USAGE: &str = "{about-with-newline}\n{usage-heading} {usage}\n";
 
 /// Lists the commands of `root` by task, and prints all examples exactly as they are written.
 pub fn styled(program: Program, root: Command) -> Command {
-    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let header = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
     let width = program.commands().map(str::len).max().unwrap_or(0);
     let mut template = USAGE.to_owned();
     // Writing to a String cannot fail.
     for (heading, names) in program.groups() {
         let _ = writeln!(template, "\n{header}{heading}:{header:#}");
         for command in names.iter().filter_map(|name| root.find_subcommand(name)) {
-            let (name, summary) = (command.get_name(), summary(command));
+            let name = command.get_name();
+            let summary = summary(command);
             let _ = writeln!(template, "  {literal}{name:width$}{literal:#}  {summary}");
         }
     }
@@ -70,7 +72,8 @@ pub fn problems(program: Program, root: &Command) -> Vec<String> {
     let parser = styled(program, root.clone()).term_width(40);
     let mut commands = vec![(vec![program.name()], root)];
     while let Some((path, command)) = commands.pop() {
-        let (name, (_, examples)) = (path.join(" "), after_help(command));
+        let name = path.join(" ");
+        let (_, examples) = after_help(command);
         if !command.has_subcommands() && !examples.contains(&name) {
             problems.push(format!("{name} has no example"));
         }

@@ -1,6 +1,8 @@
 //! How a hook refuses a coding agent's call.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{
+    IsTerminal, Write, {self},
+};
 
 use serde_json::json;
 

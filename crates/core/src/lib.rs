@@ -5,20 +5,18 @@
 //! |---|---|
 //! | [`approval`] | what a command or the time does to approvals. [`approval::batch::decide`] is the entry |
 //! | `model` | the plain types below those rules, which [`approval`] re-exports |
-//! | [`policy`] | actions, people, roles and routes, and the policy file |
 //! | [`evidence`] | proofs that nobody has changed an event: leaves, trees, checkpoints, receipts |
 //! | [`stats`] | counts of requests and times to a decision, per day and per action |
-//! | [`parse`] | TOML documents and durations as people write them |
+//! | [`traffic`] | counts of the requests that proxies ask about |
 //! | [`error`] | the errors that callers get |
 //!
-//! The feature `test-util` adds the examples and generators that the service's tests share.
+//! The feature `test-util` adds the examples that the service's tests share.
 
 pub mod approval;
 pub mod error;
 pub mod evidence;
 mod model;
-pub mod parse;
-pub mod policy;
 pub mod stats;
 #[cfg(any(test, feature = "test-util"))]
 pub mod test_util;
+pub mod traffic;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use jiff::{SignedDuration, Timestamp, civil::Date, tz::Offset};
 
-use crate::approval::{OperationResult, State};
+use crate::approval::{OperationResult, State, period::PeriodError};
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
 
@@ -40,6 +40,7 @@ pub struct Tally {
     pub approved: u32,
     pub denied: u32,
     pub expired: u32,
+    pub withdrawn: u32,
     pub cancelled: u32,
     pub pending: u32,
     pub used: u32,
@@ -61,21 +62,24 @@ pub struct Stats {
 }
 
 /// The period between two times. By default it ends at the next midnight, UTC, and lasts 30 days.
-/// The error completes a sentence about `since`.
+///
+/// # Errors
+///
+/// If the period is empty or longer than 400 days. The message describes `since`.
 pub fn period(
     since: Option<Timestamp>,
     until: Option<Timestamp>,
     now: Timestamp,
-) -> Result<Range<Timestamp>, String> {
+) -> Result<Range<Timestamp>, PeriodError> {
     let midnight = || Offset::UTC.to_timestamp(day(now).tomorrow().ok()?.into()).ok();
     let until = until.or_else(midnight).unwrap_or(now);
     let since = since.or_else(|| until.checked_sub(DAY * DEFAULT_PERIOD_DAYS).ok());
     match since {
         Some(since) if until.duration_since(since) > DAY * MAX_PERIOD_DAYS => {
-            Err(format!("must be at most {MAX_PERIOD_DAYS} days before the end of the period"))
+            Err(PeriodError::TooLong { max_days: MAX_PERIOD_DAYS })
         }
         Some(since) if since < until => Ok(since..until),
-        Some(_) | None => Err("must be before the end of the period".to_owned()),
+        Some(_) | None => Err(PeriodError::StartTooLate),
     }
 }
 
@@ -85,7 +89,7 @@ fn day(time: Timestamp) -> Date {
 
 impl Tally {
     pub fn requests(&self) -> u32 {
-        self.approved + self.denied + self.expired + self.cancelled + self.pending
+        self.approved + self.denied + self.expired + self.withdrawn + self.cancelled + self.pending
     }
 
     /// A percentile of the seconds to a decision, by the nearest-rank method. `None` if nothing was
@@ -115,7 +119,8 @@ impl Tally {
                 self.unused += 1;
             }
             (State::Expired, None) => self.expired += 1,
-            (State::Withdrawn | State::Cancelled, None) => self.cancelled += 1,
+            (State::Withdrawn, None) => self.withdrawn += 1,
+            (State::Cancelled, None) => self.cancelled += 1,
         }
         // After a failover, the clock can go back.
         let seconds = decide_time.map(|time| time.duration_since(record.time).as_secs().max(0));
@@ -175,22 +180,30 @@ mod tests {
     #[test]
     fn each_request_has_one_outcome() {
         for (state, decided, expected) in [
-            (State::Pending, None, [0, 0, 0, 0, 1, 0, 0]),
-            (State::Approved, Some(1), [1, 0, 0, 0, 0, 0, 0]),
-            (State::Consumed, Some(1), [1, 0, 0, 0, 0, 1, 0]),
-            (State::Denied, Some(1), [0, 1, 0, 0, 0, 0, 0]),
-            (State::Revoked, Some(1), [1, 0, 0, 0, 0, 0, 1]),
-            (State::Expired, Some(1), [1, 0, 0, 0, 0, 0, 1]),
-            (State::Withdrawn, Some(1), [1, 0, 0, 0, 0, 0, 1]),
-            (State::Expired, None, [0, 0, 1, 0, 0, 0, 0]),
-            (State::Cancelled, Some(1), [1, 0, 0, 0, 0, 0, 1]),
-            (State::Cancelled, None, [0, 0, 0, 1, 0, 0, 0]),
-            (State::Withdrawn, None, [0, 0, 0, 1, 0, 0, 0]),
+            (State::Pending, None, [0, 0, 0, 0, 1, 0, 0, 0]),
+            (State::Approved, Some(1), [1, 0, 0, 0, 0, 0, 0, 0]),
+            (State::Consumed, Some(1), [1, 0, 0, 0, 0, 1, 0, 0]),
+            (State::Denied, Some(1), [0, 1, 0, 0, 0, 0, 0, 0]),
+            (State::Revoked, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
+            (State::Expired, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
+            (State::Withdrawn, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
+            (State::Expired, None, [0, 0, 1, 0, 0, 0, 0, 0]),
+            (State::Cancelled, Some(1), [1, 0, 0, 0, 0, 0, 1, 0]),
+            (State::Cancelled, None, [0, 0, 0, 1, 0, 0, 0, 0]),
+            (State::Withdrawn, None, [0, 0, 0, 0, 0, 0, 0, 1]),
         ] {
             let mut t = Tally::default();
             t.add(&request(state, decided));
-            let counts =
-                [t.approved, t.denied, t.expired, t.cancelled, t.pending, t.used, t.unused];
+            let counts = [
+                t.approved,
+                t.denied,
+                t.expired,
+                t.cancelled,
+                t.pending,
+                t.used,
+                t.unused,
+                t.withdrawn,
+            ];
             assert_eq!((counts, t.requests()), (expected, 1), "{state:?} {decided:?}");
         }
     }
@@ -213,7 +226,7 @@ mod tests {
             stats.add(&Record { action: "refund", time: at(time), status: None });
         }
         let uses: Vec<u32> = stats.days.values().map(|day| day.budget_uses).collect();
-        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0], 0));
+        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0, 0], 0));
         stats.truncate(at("2026-12-06T12:00Z"));
         assert_eq!((stats.days.len(), stats.period.start), (2, at("2026-12-06T12:00Z")));
     }

@@ -33,6 +33,8 @@ impl State {
 }
 
 impl CallState {
+    /// # Errors
+    ///
     /// Fails with the call's timeout error if it has timed out.
     pub fn begin_commit(&self) -> Result<(), Error> {
         let mut state = self.lock();

@@ -15,3 +15,4 @@ pub mod background;
 pub mod call_state;
 pub mod executor;
 pub mod feed;
+pub mod retry;

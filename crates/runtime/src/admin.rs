@@ -12,7 +12,9 @@ use axum::{
 };
 use tokio::{net::TcpListener, sync::watch};
 
-use super::http_server::{self, HttpLimits};
+use super::http_server::{
+    HttpLimits, {self},
+};
 use crate::telemetry::metrics::METRICS;
 
 /// Each request takes milliseconds, and has its own connection.

@@ -3,7 +3,9 @@
 use jiff::Timestamp;
 use x509_cert::{
     Certificate as X509,
-    der::{self, Decode},
+    der::{
+        Decode, {self},
+    },
     ext::pkix::{SubjectAltName, name::GeneralName},
 };
 
@@ -28,7 +30,8 @@ impl Certificate {
     fn decode(der: &[u8]) -> der::Result<Self> {
         let certificate = X509::from_der(der)?;
         let certificate = certificate.tbs_certificate();
-        let (mut uris, mut dns_names) = (Vec::new(), Vec::new());
+        let mut uris = Vec::new();
+        let mut dns_names = Vec::new();
         let names = certificate.get_extension::<SubjectAltName>()?;
         for name in names.map_or_else(Vec::new, |(_, names)| names.0) {
             match name {

@@ -234,7 +234,8 @@ mod tests {
     fn closed_connections_leave_no_state() {
         let connections = Connections::new(1);
         let slot = connections.slot().expect("room");
-        let (busy, busy_too) = (slot.connection().busy(), slot.connection().busy());
+        let busy = slot.connection().busy();
+        let busy_too = slot.connection().busy();
         drop(busy);
         assert!(connections.open().idle.is_empty(), "it is still in use");
         drop(slot);

@@ -5,33 +5,59 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject},
 };
 
+/// Why certificates or their key are unusable. The message never includes a key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CertificateError(pub(crate) String);
+
 /// Reads certificate authorities.
-pub fn roots(pem: &[u8]) -> Result<RootCertStore, String> {
+///
+/// # Errors
+///
+/// As for [`certificates`], and if one cannot be a trust anchor.
+pub fn roots(pem: &[u8]) -> Result<RootCertStore, CertificateError> {
     let mut roots = RootCertStore::empty();
     for certificate in certificates(pem)? {
-        roots.add(certificate).map_err(|error| format!("contains no CA certificate: {error}"))?;
+        roots
+            .add(certificate)
+            .map_err(|error| format!("contains no CA certificate: {error}"))
+            .map_err(CertificateError)?;
     }
     Ok(roots)
 }
 
 /// Parses one or more certificates.
-pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+///
+/// # Errors
+///
+/// If the input is not PEM, or has no certificate. The message continues a sentence about the file.
+pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificateError> {
     let read: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match read {
-        Ok(certificates) if certificates.is_empty() => Err("contains no certificate".to_owned()),
+        Ok(certificates) if certificates.is_empty() => {
+            Err(CertificateError("contains no certificate".to_owned()))
+        }
         Ok(certificates) => Ok(certificates),
-        Err(error) => Err(format!("is not a PEM file: {error}")),
+        Err(error) => Err(CertificateError(format!("is not a PEM file: {error}"))),
     }
 }
 
 /// The certificate authorities of the operating system.
-pub fn system_roots() -> Result<RootCertStore, String> {
+///
+/// # Errors
+///
+/// If the system has no readable certificate.
+pub fn system_roots() -> Result<RootCertStore, CertificateError> {
     let mut roots = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     let (added, _) = roots.add_parsable_certificates(found.certs);
     match found.errors.first() {
         _ if added > 0 => Ok(roots),
-        Some(error) => Err(format!("the system's certificates cannot be read: {error}")),
-        None => Err("the system has no certificates (install ca-certificates)".to_owned()),
+        Some(error) => {
+            Err(CertificateError(format!("the system's certificates cannot be read: {error}")))
+        }
+        None => Err(CertificateError(
+            "the system has no certificates (install ca-certificates)".to_owned(),
+        )),
     }
 }

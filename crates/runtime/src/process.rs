@@ -22,6 +22,10 @@ pub fn open_files(others: usize) -> Result<usize> {
 }
 
 /// Waits for Ctrl-C or SIGTERM.
+///
+/// # Errors
+///
+/// If the signal handlers cannot be installed.
 pub fn stop_signal() -> Result<impl Future<Output = ()>> {
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;

@@ -13,6 +13,7 @@ use rustls::{
 };
 use serde::Deserialize;
 
+use super::pem::CertificateError;
 use crate::pem::{certificates, roots};
 
 /// The protocols to offer in a TLS handshake, in order of preference.
@@ -48,30 +49,43 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The server's TLS configuration, from PEM: its certificate with the chain, its key, and the CAs
 /// for client certificates. Client certificates are optional, but always verified.
+///
+/// # Errors
+///
+/// If an input is invalid, or the key is not the certificate's. The message names the input.
 pub fn server(
     chain: &[u8],
     key: &[u8],
     client_authorities: Option<&[u8]>,
-) -> Result<ServerConfig, String> {
-    let chain = certificates(chain).map_err(|why| format!("cert {why}"))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| "key contains no private key")?;
+) -> Result<ServerConfig, CertificateError> {
+    let chain =
+        certificates(chain).map_err(|why| format!("cert {why}")).map_err(CertificateError)?;
+    let key = PrivateKeyDer::from_pem_slice(key)
+        .map_err(|_| CertificateError("key contains no private key".to_owned()))?;
     let config = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
+        .map_err(|error| error.to_string())
+        .map_err(CertificateError)?;
     let config = match client_authorities {
         None => config.with_no_client_auth(),
         Some(authorities) => {
-            let roots = Arc::new(roots(authorities).map_err(|why| format!("client_ca {why}"))?);
+            let roots = Arc::new(
+                roots(authorities)
+                    .map_err(|why| format!("client_ca {why}"))
+                    .map_err(CertificateError)?,
+            );
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider())
                 .allow_unauthenticated()
                 .build()
-                .map_err(|error| format!("client_ca: {error}"))?;
+                .map_err(|error| format!("client_ca: {error}"))
+                .map_err(CertificateError)?;
             config.with_client_cert_verifier(verifier)
         }
     };
     let mut config = config
         .with_single_cert(chain, key)
-        .map_err(|error| format!("cert and key do not match: {error}"))?;
+        .map_err(|error| format!("cert and key do not match: {error}"))
+        .map_err(CertificateError)?;
     config.alpn_protocols = ALPN_PROTOCOLS.map(<[u8]>::to_vec).to_vec();
     // A resumed session would keep a client certificate that was verified long ago, perhaps by an
     // authority that is no longer trusted.

@@ -18,7 +18,9 @@ use crate::{
     listener::Tls,
     pem::certificates,
     telemetry::outage::failing,
-    tls::{self, TlsConfig},
+    tls::{
+        TlsConfig, {self},
+    },
 };
 
 /// The interval between two checks of the files.
@@ -29,6 +31,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// later.
 ///
 /// `setting` names the files in errors and in the log.
+///
+/// # Errors
+///
+/// If the files are unreadable or invalid at the start.
 pub async fn watched(files: TlsConfig, setting: &'static str) -> anyhow::Result<Tls> {
     let mut seen = PemFiles::read(&files).await;
     let first = seen.parse(Timestamp::MIN).map_err(|why| anyhow!("{setting}: {why}"))?;
@@ -91,8 +97,9 @@ impl PemFiles {
     fn parse(&self, before: Timestamp) -> Result<(rustls::ServerConfig, Timestamp), String> {
         let client_ca = self.client_ca.as_ref().map(Result::as_ref).transpose();
         let cert = self.cert.as_ref()?;
-        let config = tls::server(cert, self.key.as_ref()?, client_ca?.map(Vec::as_slice))?;
-        let first = certificates(cert)?.into_iter().next();
+        let config = tls::server(cert, self.key.as_ref()?, client_ca?.map(Vec::as_slice))
+            .map_err(|error| error.to_string())?;
+        let first = certificates(cert).map_err(|error| error.to_string())?.into_iter().next();
         let end = first.and_then(|first| Certificate::read(&first)).map(|read| read.not_after);
         let end = end.ok_or("cert cannot be read")?;
         if end < before && end <= Timestamp::now() {

@@ -1,6 +1,5 @@
 //! Bearer tokens are kept and compared only as hashes.
 
-use approval_core::error::Error;
 use sha2::{Digest, Sha256};
 
 /// Shorter tokens are refused. The file may contain the hash of an empty string by mistake.
@@ -12,12 +11,12 @@ pub struct TokenHash(pub [u8; 32]);
 
 impl TokenHash {
     /// Hashes a token. Only hashes are compared, so the timing of a comparison reveals nothing
-    /// about the token.
-    pub fn of(token: &str) -> Result<Self, Error> {
+    /// about the token. `None` if it has fewer than 16 bytes.
+    pub fn of(token: &str) -> Option<Self> {
         if token.len() < MIN_TOKEN_BYTES {
-            return Err(Error::Unauthenticated);
+            return None;
         }
-        Ok(Self(Sha256::digest(token).into()))
+        Some(Self(Sha256::digest(token).into()))
     }
 }
 

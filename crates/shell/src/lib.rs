@@ -8,14 +8,14 @@
 //! and pipes, and `rules` matches each against `rules.toml`. Input may be hostile, so its size,
 //! its nesting and the total work are bounded.
 
+pub mod field;
 mod mask;
 mod rules;
 mod secrets;
 mod syntax;
 mod walk;
 
-use std::fmt;
-use std::ops::Range;
+use std::{fmt, ops::Range};
 
 pub use mask::{Masked, escape_placeholders, mask};
 pub use rules::{Rule, rule, rules};

@@ -1,11 +1,8 @@
 //! Replaces secrets with placeholders.
 
-use std::collections::BTreeSet;
-use std::fmt::Write;
-use std::ops::Range;
+use std::{collections::BTreeSet, fmt::Write, ops::Range};
 
-use crate::secrets::plain_secrets;
-use crate::{Analysis, walk};
+use crate::{Analysis, secrets::plain_secrets, walk};
 
 const PREFIX: &str = "masked-secret-";
 /// Replaces [`PREFIX`] in the original text. No hash starts with `l`, so two different lines never
@@ -45,7 +42,8 @@ pub fn mask(
             },
         )
     };
-    let (mut in_line, mut in_description) = (Vec::new(), Vec::new());
+    let mut in_line = Vec::new();
+    let mut in_description = Vec::new();
     let mut masked_line = escape_placeholders(line);
     if let Ok((analysis, secrets)) = walk::line(line, None) {
         let mut seen = BTreeSet::new();
@@ -92,7 +90,8 @@ fn is_same(before: &Analysis, after: &Analysis) -> bool {
 /// Of two overlapping replacements, the one that starts first or is longer wins.
 fn replace(text: &str, mut replacements: Vec<(Range<usize>, String)>) -> String {
     replacements.sort_by_key(|(range, _)| (range.start, std::cmp::Reverse(range.end)));
-    let (mut result, mut copied) = (String::new(), 0);
+    let mut result = String::new();
+    let mut copied = 0;
     for (range, replacement) in replacements {
         if range.start >= copied {
             result += &escape_placeholders(&text[copied..range.start]);

@@ -4,8 +4,7 @@
 //! masked wherever it stands. Any other value could be code, and is masked only where the walk
 //! knows that it is not: in an assignment, or in an option of a known program.
 
-use std::collections::BTreeSet;
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use crate::syntax::{Text, Word, expanded_names, is_name_byte};
 
@@ -86,7 +85,8 @@ fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
     }
     let before_fragment = word.split('#').next().unwrap_or(word);
     let Some((path, query)) = before_fragment.split_once('?') else { return Vec::new() };
-    let (mut found, mut start) = (Vec::new(), path.len() + 1);
+    let mut found = Vec::new();
+    let mut start = path.len() + 1;
     for parameter in query.split('&') {
         let end = start + parameter.len();
         if let Some((name, value)) = parameter.split_once('=')
@@ -191,10 +191,12 @@ impl Secrets {
             return;
         }
         for pair in words.windows(2).take_while(|pair| pair[0].as_str() != "--") {
-            let (previous, text) = (pair[0], &pair[1].text);
+            let previous = pair[0];
+            let text = &pair[1].text;
             let has_password = text.len() > 2 && text.as_str().starts_with("-p");
             if has_password && text.is_literal() && is_complete_argument(previous) {
-                let (value, name) = (text.slice(2..text.len()), Some("-p".to_owned()));
+                let value = text.slice(2..text.len());
+                let name = Some("-p".to_owned());
                 self.candidates.push(Candidate { value, name, depth });
             }
         }
@@ -245,7 +247,8 @@ impl Secrets {
     }
 
     fn may_mask(&self, Candidate { value, name, depth }: &Candidate) -> bool {
-        let (span, text) = (value.span(), value.as_str());
+        let span = value.span();
+        let text = value.as_str();
         let overlaps = |other: &Range<usize>| other.start < span.end && span.start < other.end;
         let is_in = |words: &[Range<usize>]| words.iter().any(overlaps);
         let variable = name.as_ref().filter(|name| !name.starts_with('-'));

@@ -4,7 +4,7 @@
 use std::sync::PoisonError;
 
 use approval_api::names::Principal;
-use approval_core::approval::{people::Actor, stop::target::alias_keys};
+use approval_core::approval::people::{Actor, target::alias_keys};
 use tokio::task::JoinHandle;
 
 use super::{Store, StoreError, client::rows::Columns};
@@ -31,7 +31,8 @@ impl Store {
             stored.clear();
         }
         stored.insert(caller.clone());
-        let (store, caller) = (self.for_background(), caller.clone());
+        let store = self.for_background();
+        let caller = caller.clone();
         Some(tokio::spawn(async move {
             if let Err(failure) = store.insert_aliases(&caller).await {
                 tracing::info!(%failure, "cannot store the alias of a caller yet");

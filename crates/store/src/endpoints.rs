@@ -6,8 +6,7 @@
 
 use std::time::Duration;
 
-use approval_api::names::Namespace;
-use approval_core::policy::Selector;
+use approval_api::{names::Namespace, selector::Selector};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
@@ -108,8 +107,8 @@ impl Store {
         let known: Vec<&str> =
             rows.iter().map(|row| Columns::of(row).next()).collect::<Result<_, _>>()?;
         let (wanted, mark) = match namespaces {
-            Selector::All(_) if known.contains(&ALL_NAMESPACES) => return Ok(true),
-            Selector::All(_) => (self.namespaces().await?, Some(ALL_NAMESPACES)),
+            Selector::All if known.contains(&ALL_NAMESPACES) => return Ok(true),
+            Selector::All => (self.namespaces().await?, Some(ALL_NAMESPACES)),
             Selector::Some(namespaces) => (namespaces.clone(), None),
         };
         let mut begin = Vec::new();

@@ -50,9 +50,11 @@ impl StoreError {
     /// Logs a failure of work that will be retried.
     pub fn log(&self, work: &str) {
         match self {
-            Self::Unavailable(why) if why.contains(LOGIN_REFUSED) => CONNECTION_OUTAGE.refuses(why),
-            Self::Unavailable(why) => CONNECTION_OUTAGE.fails(why),
-            Self::Full(why) => WRITE_OUTAGE.refuses(why),
+            Self::Unavailable(why) if why.contains(LOGIN_REFUSED) => {
+                CONNECTION_OUTAGE.record_refusal(why)
+            }
+            Self::Unavailable(why) => CONNECTION_OUTAGE.record_failure(why),
+            Self::Full(why) => WRITE_OUTAGE.record_refusal(why),
             failure => tracing::warn!(%failure, "{work}"),
         }
     }

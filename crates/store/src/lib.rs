@@ -1,7 +1,6 @@
 //! The database. Only this crate contains SQL. Each module holds the statements of one table or
 //! task, and [`postgres`] runs a private PostgreSQL.
 
-use futures_util::future::BoxFuture;
 use std::{
     collections::{HashMap, HashSet},
     path::PathBuf,
@@ -14,6 +13,7 @@ use deadpool::{
     Runtime, Status,
     managed::{Pool, PoolError},
 };
+use futures_util::future::BoxFuture;
 use prometheus::PullingGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -34,9 +34,8 @@ pub mod sessions;
 mod stops;
 pub mod workspaces;
 
-use client::connection::Connector;
 pub use client::connection::{Connection, Lease};
-use client::url::Url;
+use client::{connection::Connector, url::Url};
 pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
 
 /// Connections for lookups before a decision. The feed's tails and the background jobs share the
@@ -70,6 +69,11 @@ impl std::fmt::Debug for StoreConfig {
 }
 
 /// The database. Cheap to clone.
+///
+/// # Errors
+///
+/// Every method that uses the database can fail with a [`StoreError`], whose variants say whether
+/// anything has changed and whether a retry helps.
 #[derive(Clone)]
 pub struct Store {
     pool: Pool<Connector>,
@@ -228,7 +232,11 @@ impl Store {
         })
     }
 
-    /// Adds the state of the pool to the metrics. Fails if another store has done so.
+    /// Adds the state of the pool to the metrics.
+    ///
+    /// # Errors
+    ///
+    /// Fails if another store has done so.
     pub fn register_metrics(&self) -> prometheus::Result<()> {
         let gauge = |name: &str, help: &str, read: fn(Status) -> usize| {
             let pool = self.pool.clone();

@@ -178,9 +178,14 @@ impl Store {
         self.write(MARK_ANNOUNCED, &[&id, &endpoint]).await.map(drop)
     }
 
-    /// Creates an invitation and returns its id. [`StoreError::Denied`] for the service's login.
+    /// Creates an invitation and returns its id.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Denied`] for the service's login.
     pub async fn invite(&self, principal: &Principal, hash: &KeyHash) -> Result<Uuid, StoreError> {
-        let (id, ttl) = (Uuid::new_v4(), interval_milliseconds(INVITATION_TTL));
+        let id = Uuid::new_v4();
+        let ttl = interval_milliseconds(INVITATION_TTL);
         self.write(INVITE, &[&id, &principal.as_str(), &hash.as_slice(), &ttl]).await?;
         Ok(id)
     }
@@ -209,7 +214,11 @@ impl Store {
         }
     }
 
-    /// Removes passkeys and cancels invitations. [`StoreError::Denied`] for the service's login.
+    /// Removes passkeys and cancels invitations.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Denied`] for the service's login.
     pub async fn remove_passkeys(&self, ids: &[Uuid]) -> Result<(), StoreError> {
         self.write(REMOVE, &[&ids]).await.map(drop)
     }
@@ -231,7 +240,8 @@ impl Store {
     /// Uses up a challenge and advances the passkey's counter, atomically.
     pub async fn use_passkey(&self, used: &PasskeyUse) -> Result<UseOutcome, StoreError> {
         let PasskeyUse { passkey, sign_count, challenge_hash, challenge_expire_time } = used;
-        let (hash, sign_count) = (challenge_hash.as_slice(), i64::from(*sign_count));
+        let hash = challenge_hash.as_slice();
+        let sign_count = i64::from(*sign_count);
         let tx = self.begin_as_reader().await?;
         if tx.with_timeout(tx.execute(USE_CHALLENGE, &[&hash, challenge_expire_time])).await? == 0 {
             return tx.rollback().await.map(|()| UseOutcome::ChallengeUsed);
@@ -260,7 +270,8 @@ fn record(row: &Row) -> Result<PasskeyRecord, StoreError> {
         remove_time: columns.next()?,
         state: PasskeyState::Removed,
     };
-    let (is_removed, is_expired): (bool, bool) = (record.remove_time.is_some(), columns.next()?);
+    let is_removed: bool = record.remove_time.is_some();
+    let is_expired: bool = columns.next()?;
     record.state = match (is_removed, record.register_time, is_expired) {
         (true, _, _) => PasskeyState::Removed,
         (false, Some(_), _) => PasskeyState::Registered,

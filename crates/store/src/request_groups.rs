@@ -1,7 +1,7 @@
 //! The counts of the requests that proxies asked about. Every server adds its own.
 
 use approval_api::names::Namespace;
-use approval_core::policy::routes::observe::{
+use approval_core::traffic::{
     Count, FieldNames, Group, MAX_NAMED_GROUPS, Outcome, RefusalRule, Tally,
 };
 use jiff::{SignedDuration, Timestamp};
@@ -54,14 +54,15 @@ WHERE g.namespace = old.namespace AND g.backend = old.backend AND g.key = old.ke
 
 impl Store {
     /// Adds counts of distinct groups. If the backend then has too many groups, some are merged
-    /// into its overflow groups. `backend` is empty for the top-level routes and tools.
+    /// into its overflow groups.
     pub async fn add_request_groups(
         &self,
         namespace: &Namespace,
         backend: &str,
         counts: &[(Group, Count)],
     ) -> Result<(), StoreError> {
-        let (tx, namespace) = (self.begin().await?, namespace.as_str());
+        let tx = self.begin().await?;
+        let namespace = namespace.as_str();
         tx.rows(LOCK, &[&namespace, &backend]).await?;
         add(&tx, namespace, backend, counts).await?;
         let evicted = tx.rows(EVICT, &[&namespace, &backend, &sql_limit(MAX_NAMED_GROUPS)]).await?;

@@ -90,7 +90,8 @@ impl Store {
             passkey: columns.next()?,
             expire_time: columns.next()?,
         };
-        let (is_stale, now): (bool, Timestamp) = (columns.next()?, columns.next()?);
+        let is_stale: bool = columns.next()?;
+        let now: Timestamp = columns.next()?;
         drop(lease);
         if is_use && is_stale {
             let tx = self.begin_as_reader().await?;
@@ -108,7 +109,8 @@ impl Store {
         let Session { principal, groups, alias, may_approve, login_time, login_for, .. } = session;
         let alias = alias.as_ref().map(Alias::as_str);
         let groups = Json(groups);
-        let (key, principal) = (key.as_slice(), principal.as_str());
+        let key = key.as_slice();
+        let principal = principal.as_str();
         let parameters: [&(dyn ToSql + Sync); 8] = [
             &key,
             &principal,

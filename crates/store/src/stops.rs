@@ -145,10 +145,13 @@ impl Store {
     /// because the first response may have been lost.
     pub async fn stop(&self, stop: Stop, aliases: &[String]) -> Result<Stop, Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
-        let (tx, time) = (&log.tx, log.now);
-        let (namespace, workspace) = (stop.namespace.as_str(), stop.workspace_id.as_str());
+        let tx = &log.tx;
+        let time = log.now;
+        let namespace = stop.namespace.as_str();
+        let workspace = stop.workspace_id.as_str();
         let requester = stop.requester.as_ref().map(OnBehalfOf::as_str);
-        let (reason, stopped_by) = (stop.reason.as_str(), stop.stopped_by.as_str());
+        let reason = stop.reason.as_str();
+        let stopped_by = stop.stopped_by.as_str();
         let identity: [&(dyn ToSql + Sync); 5] =
             [&namespace, &workspace, &requester, &reason, &stopped_by];
         if let Some(row) = tx.rows(SAME, &identity).await?.first() {
@@ -169,7 +172,11 @@ impl Store {
         Ok(Stop { stop_time: time, ..stop })
     }
 
-    /// Resumes a stop. Fails with [`Error::StopNotFound`] if it is no longer active, and with
+    /// Resumes a stop.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::StopNotFound`] if it is no longer active, and with
     /// [`Error::Unauthenticated`] if one of the actor's passkeys was removed.
     pub async fn resume(
         &self,
@@ -179,7 +186,8 @@ impl Store {
         reason: Text,
     ) -> Result<(), Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
-        let (tx, time) = (&log.tx, log.now);
+        let tx = &log.tx;
+        let time = log.now;
         if !removed_passkeys::among(tx, passkeys.to_vec()).await?.is_empty() {
             log.tx.rollback().await?;
             return Err(Error::Unauthenticated);
@@ -189,7 +197,8 @@ impl Store {
             log.tx.rollback().await?;
             return Err(Error::StopNotFound);
         }
-        let (actor, passkeys) = (actor.clone(), passkeys.to_vec());
+        let actor = actor.clone();
+        let passkeys = passkeys.to_vec();
         let event = StopEvent { resumes: true, actor, passkeys, reason, time, ..stop.event() };
         Ok(log.commit(Entry::Stop(event)).await?)
     }
@@ -282,7 +291,9 @@ pub(super) async fn of_calls(
     on: &Lease,
     calls: &[&Require],
 ) -> Result<Vec<(usize, Stop)>, StoreError> {
-    let (mut indexes, mut namespaces, mut workspaces) = (Vec::new(), Vec::new(), Vec::new());
+    let mut indexes = Vec::new();
+    let mut namespaces = Vec::new();
+    let mut workspaces = Vec::new();
     for (index, call) in calls.iter().enumerate() {
         for workspace in call.operation.workspaces() {
             indexes.push(index);
@@ -319,7 +330,8 @@ async fn of_workspace(
     namespace: &Namespace,
     workspace: &WorkspaceId,
 ) -> Result<Vec<Stop>, StoreError> {
-    let (namespace, workspace) = ([namespace.as_str()], [workspace.as_str()]);
+    let namespace = [namespace.as_str()];
+    let workspace = [workspace.as_str()];
     let ignores_case = [false];
     let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..], &&ignores_case[..]]).await?;
     rows.iter().map(|row| stop(&mut Columns::after(row, 1))).collect()
@@ -372,7 +384,7 @@ pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {
         is_resumed: columns.next()?,
         users: {
             let users: Vec<&str> = columns.next()?;
-            let users: Result<_, String> = users.into_iter().map(Principal::parse).collect();
+            let users: Result<_, _> = users.into_iter().map(Principal::parse).collect();
             users.map_err(StoreError::corrupt)?
         },
     })

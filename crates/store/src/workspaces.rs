@@ -167,7 +167,8 @@ impl Store {
         roots: Option<&[WorkspaceId]>,
         limit: usize,
     ) -> Result<Vec<Workspace>, StoreError> {
-        let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
+        let namespace = namespace.as_str();
+        let limit = sql_limit(limit);
         let lease = self.reading_connection().await?;
         let rows = match roots.map(texts) {
             None => lease.rows(LIST, &[&namespace, &after, &limit]).await?,
@@ -307,7 +308,9 @@ impl LockedLog<'_> {
         moved_from: Option<WorkspaceId>,
         actor: &Principal,
     ) -> WorkspaceEvent {
-        let (workspace_id, actor, time) = (id.clone(), actor.clone(), self.now);
+        let workspace_id = id.clone();
+        let actor = actor.clone();
+        let time = self.now;
         WorkspaceEvent { workspace_id, parent_id, moved_from, is_deleted: false, actor, time }
     }
 

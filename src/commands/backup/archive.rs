@@ -1,8 +1,12 @@
 //! The file of a backup: a `.tar.gz` with the dump and the installation's files.
 
 use std::{
-    fs::{self, File},
-    io::{self, Read, Seek, Write},
+    fs::{
+        File, {self},
+    },
+    io::{
+        Read, Seek, Write, {self},
+    },
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
 };
@@ -65,7 +69,8 @@ impl Archive {
     /// Reads an entire archive and verifies its checksum. The dump is unpacked in `temp_dir`.
     pub(super) fn read(file: &Path, temp_dir: &Path) -> Result<Self> {
         let mut tar = tar::Archive::new(GzDecoder::new(File::open(file)?));
-        let (mut dump, mut files) = (None, Vec::new());
+        let mut dump = None;
+        let mut files = Vec::new();
         for entry in tar.entries()? {
             let mut entry = entry?;
             let name = entry.path()?.into_owned();

@@ -2,13 +2,15 @@
 
 use std::{
     collections::BTreeSet,
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_command::files::path_beside;
-use approval_core::policy::file::named_files;
+use approval_policy::file::named_files;
 use approval_store::{
     postgres::{IfMissing, PrivateDatabase},
     schema::MigrationState,

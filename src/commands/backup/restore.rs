@@ -20,7 +20,9 @@ use crate::{
         migrate::{begin_histories, explain_denied, refuse_pooler},
         open_store::OwnerStore,
     },
-    config::{self, Config},
+    config::{
+        Config, {self},
+    },
 };
 
 /// Arguments of `restore`.
@@ -113,7 +115,9 @@ async fn open_empty(config: &Config, last_step: &str) -> Result<OwnerStore> {
 /// Creates the files that are missing in the configuration's directory, and reports the others. An
 /// existing file may be newer, such as a policy from which somebody was removed.
 fn create_missing(files: &[SavedFile], dir: &Path) -> Result<()> {
-    let (mut created, mut differing, mut outside) = (Vec::new(), Vec::new(), Vec::new());
+    let mut created = Vec::new();
+    let mut differing = Vec::new();
+    let mut outside = Vec::new();
     for file in files {
         let path = dir.join(&file.path);
         match fs::read(&path) {

@@ -1,8 +1,12 @@
 //! `init`: writes a working installation into the current directory.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write},
+    fs::{
+        File, OpenOptions, {self},
+    },
+    io::{
+        Write, {self},
+    },
     net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::OpenOptionsExt,
     path::Path,
@@ -11,7 +15,9 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use approval_store::{
     StoreConfig,
-    postgres::{self, Installation, postgres_search_paths},
+    postgres::{
+        Installation, postgres_search_paths, {self},
+    },
     schema::role::create_service_login,
 };
 use nix::unistd::{User, geteuid};
@@ -57,7 +63,8 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
     let ntfy = ntfy.as_deref().map(names::ntfy_server).transpose();
     let ntfy = ntfy.map_err(|why| anyhow!("--ntfy {why}"))?;
     let topics: Vec<String> = approvers.iter().map(|_| names::random_topic()).collect();
-    let (listen, inbox) = (free_address(50051, &url)?, free_address(8080, &url)?);
+    let listen = free_address(50051, &url)?;
+    let inbox = free_address(8080, &url)?;
     let settings = Settings {
         listen,
         admin: free_address(9464, &url)?,
@@ -193,7 +200,8 @@ pub(super) fn print_setup(
 ) {
     for (server, topic) in topics {
         // Without the token that the URL may hold.
-        let (origin, path) = (server.origin().ascii_serialization(), server.path());
+        let origin = server.origin().ascii_serialization();
+        let path = server.path();
         print_line!(
             "\nSubscribe to this topic in the ntfy app on {name}'s phone, and keep it secret:\n\n  \
              {origin}{}/{topic}",

@@ -191,7 +191,8 @@ pub(in crate::commands) fn tokens(
 ) -> Result<Vec<NewFile>> {
     let agents: Vec<String> = approvers.iter().map(Approver::agent).collect();
     let subjects = [BACKEND, VIEWER].into_iter().chain(agents.iter().map(String::as_str));
-    let (mut files, mut entries) = (Vec::new(), Vec::new());
+    let mut files = Vec::new();
+    let mut entries = Vec::new();
     for (subject, groups) in
         subjects.map(|subject| (subject, &[][..])).chain(others.iter().copied())
     {
@@ -245,7 +246,8 @@ pub(super) fn caddyfile(public_url: &PublicUrl, listen: SocketAddr, inbox: Socke
 #[cfg(test)]
 mod tests {
     use approval_api::names::Principal;
-    use approval_core::{approval::people::Actor, policy::file};
+    use approval_core::approval::people::Actor;
+    use approval_policy::file;
 
     use super::*;
 

@@ -107,7 +107,8 @@ pub(super) fn add_principal(
 
 /// Adds a string to the policy's `distrusted`.
 pub(super) fn distrust(text: &str, principal: &str) -> Result<String> {
-    let (document, principal) = (parse(text)?, Value::from(principal));
+    let document = parse(text)?;
+    let principal = Value::from(principal);
     if let Some(list) = document.get("distrusted").and_then(Item::as_array).and_then(Array::span) {
         return Ok(splice(text, list.start + 1..list.start + 1, &format!("{principal}, ")));
     }

@@ -3,8 +3,12 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    fs::{self, File, Metadata},
-    io::{self, Write},
+    fs::{
+        File, Metadata, {self},
+    },
+    io::{
+        Write, {self},
+    },
     os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
     sync::Arc,
@@ -13,8 +17,10 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::names::{OnBehalfOf, Principal};
 use approval_command::files::{named_by, path_beside};
-use approval_core::policy::Policy;
-use approval_engine::auth::tokens::{self, AUTHENTICATOR, Tokens};
+use approval_engine::auth::tokens::{
+    AUTHENTICATOR, Tokens, {self},
+};
+use approval_policy::Policy;
 use approval_store::postgres::PrivateDatabase;
 use reqwest::Url;
 use tempfile::NamedTempFile;
@@ -24,11 +30,15 @@ use super::{
     init::{
         names::{Approver, random_topic},
         print_setup,
-        templates::{self, CONFIG_FILE},
+        templates::{
+            CONFIG_FILE, {self},
+        },
     },
     open_store::open_as_owner,
     passkeys::{is_usable, print_invitation, remove_records},
-    reload::{self, ReloadArgs},
+    reload::{
+        ReloadArgs, {self},
+    },
 };
 use crate::{config::Config, notify::EndpointGroup};
 
@@ -74,7 +84,8 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
     let url = &inbox.context("`person add` needs inbox.login = \"passkeys\"")?.public_url;
     let principals = policy::standard_principals(name)?;
     let [person, agent] = &principals;
-    let (token, token_file) = (tokens::new_token(), installation.token_file(agent));
+    let token = tokens::new_token();
+    let token_file = installation.token_file(agent);
     let mut edits = vec![
         Edit::secret(&token_file, &token, tokens_file)
             .with_context(|| format!("cannot write {}", token_file.display()))?,
@@ -86,12 +97,14 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
             parse_tokens(&text).map(|_| text)
         })?,
     ];
-    let (mut topics, mut topic_by_file) = (Vec::new(), HashMap::new());
+    let mut topics = Vec::new();
+    let mut topic_by_file = HashMap::new();
     for endpoint in &config.notify {
         let Some(file) = &endpoint.topics_file else { continue };
         // Endpoints can share a file.
         let topic = topic_by_file.entry(fs::canonicalize(file)?).or_insert_with(random_topic);
-        let (server, topic) = (fs::read_to_string(&endpoint.url_file)?, topic.clone());
+        let server = fs::read_to_string(&endpoint.url_file)?;
+        let topic = topic.clone();
         edits.push(Edit::new(file, |text| {
             // An earlier person of this name may still know their topic.
             let text = installation.without_topics(text, name, &principals)?;
@@ -217,7 +230,8 @@ impl Installation {
             edit::parse(text)?.get("topics").is_none_or(toml_edit::Item::is_array_of_tables),
             "its topics must be written as [[topics]] tables"
         );
-        let (name, people) = (name.to_string(), self.policy.people());
+        let name = name.to_string();
+        let people = self.policy.people();
         let is_own = |person: OnBehalfOf| {
             person.as_str() == name
                 || own.iter().any(|one| people.is_name_of(&person, &policy::actor(one)))
@@ -258,7 +272,8 @@ impl Edit {
         let prepare = || -> Result<Self> {
             // A symbolic link stays one.
             let path = fs::canonicalize(path)?;
-            let (old, metadata) = (fs::read_to_string(&path)?, fs::metadata(&path)?);
+            let old = fs::read_to_string(&path)?;
+            let metadata = fs::metadata(&path)?;
             let mut new = change(&old)?;
             if new.is_empty() {
                 // An empty file counts as truncated.

@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, io};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::names::Principal;
-use approval_core::{
-    approval::people::{Actor, Person},
-    policy::{Policy, Role, file},
-};
+use approval_core::approval::people::{Actor, Person};
 use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
+use approval_policy::{Policy, Role, file};
 
-use super::edit::{self, string, strings};
+use super::edit::{
+    string, strings, {self},
+};
 use crate::commands::init::{names::Approver, templates};
 
 /// Reads a file that the policy names.
@@ -38,7 +38,8 @@ pub(super) fn actor(principal: &Principal) -> Actor {
 
 /// The policy in which the person approves as the other people with passkeys do.
 pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<String> {
-    let (old, principals) = (parse(text, read)?, standard_principals(name)?);
+    let old = parse(text, read)?;
+    let principals = standard_principals(name)?;
     let listed = old.people().listed.iter().flat_map(|person| &person.principals);
     let mut known = bound(&old).chain(listed).chain(&old.people().distrusted);
     if let Some(principal) = known.find(|principal| principals.contains(principal)) {
@@ -80,7 +81,8 @@ pub(super) fn remove(
     holders: &[Principal],
     read: ReadFile<'_>,
 ) -> Result<(String, Vec<Principal>)> {
-    let (old, mut principals) = (parse(text, read)?, Vec::from(standard_principals(name)?));
+    let old = parse(text, read)?;
+    let mut principals = Vec::from(standard_principals(name)?);
     let name = name.to_string();
     let (own, others): (Vec<&Person>, Vec<&Person>) =
         old.people().listed.iter().partition(|person| person.name.as_str() == name);

@@ -64,7 +64,7 @@ mod tests {
         for (name, text) in files {
             let file = root.path().join(name);
             fs::create_dir_all(file.parent().expect("a directory")).expect("made");
-            fs::write(file, text).expect("written");
+            fs::write(file, text).unwrap();
         }
         allowed_below(root.path())
     }

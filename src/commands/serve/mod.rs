@@ -9,7 +9,9 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_runtime::{
-    admin::{self, Readiness},
+    admin::{
+        Readiness, {self},
+    },
     logs,
     process::{open_files, stop_signal},
     telemetry::{metrics::METRICS, outage::failing},
@@ -28,16 +30,18 @@ use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    files::{self, ReloadRequest},
+    files::{
+        ReloadRequest, {self},
+    },
     reload,
 };
 use crate::{
     commands::open_store::open_store,
-    config::{Config, InboxConfig, LimitsConfig, route_settings},
+    config::{Config, InboxConfig, LimitsConfig, route_settings, warn_of_ignored_variables},
     ext_authz::Proxy,
     inbox::{
-        self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
+        {self},
     },
     notify::EndpointGroup,
     server::Server,
@@ -76,6 +80,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) async fn run(config: PathBuf) -> Result<()> {
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
     logs::init(config.log.format);
+    warn_of_ignored_variables();
     let mut stop = pin!(stop_signal()?);
     let database = match &config.database.data_dir {
         Some(dir) => tokio::select! {

@@ -1,7 +1,7 @@
 //! Starts signing log checkpoints, if `[evidence]` is configured.
 
 use anyhow::{Context, Error, Result, anyhow, bail};
-use approval_core::policy::Selector;
+use approval_api::selector::Selector;
 use approval_engine::background::signer::{Signer, SignerError};
 use approval_store::Store;
 use tokio_util::task::AbortOnDropHandle;
@@ -17,7 +17,7 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.checkpoint_file")?;
     loop {
-        match signer.check(&Selector::all()).await {
+        match signer.check(&Selector::All).await {
             Ok(_) => break,
             Err(SignerError::Restored(why)) => bail!(why),
             Err(SignerError::Store(failure)) => {

@@ -69,8 +69,8 @@ impl opentelemetry_sdk::trace::SpanExporter for LoggingExporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let done = self.exporter.export(batch).await;
         match &done {
-            Ok(()) => self.outage.works(),
-            Err(error) => self.outage.fails(error),
+            Ok(()) => self.outage.record_success(),
+            Err(error) => self.outage.record_failure(error),
         }
         done
     }

@@ -2,8 +2,9 @@
 
 use std::{fs, path::Path};
 
-use approval_core::{parse::document::FileError, policy};
 use approval_engine::auth::tokens::Tokens;
+use approval_policy as policy;
+use approval_policy::parse::document::FileError;
 
 use super::*;
 

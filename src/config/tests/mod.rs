@@ -8,9 +8,9 @@ const MINIMAL_CONFIG: &str =
 fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("a.toml");
-    std::fs::write(&file, text).expect("written");
+    std::fs::write(&file, text).unwrap();
     // The examples refer to this file.
-    std::fs::write(dir.path().join("database_url"), "postgres://h/d\n").expect("written");
+    std::fs::write(dir.path().join("database_url"), "postgres://h/d\n").unwrap();
     let overrides = overrides.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned()));
     Config::read(&file, overrides.collect())
 }
@@ -58,8 +58,7 @@ fn jwks_file_is_relative_to_the_config() {
 fn a_policy_that_hides_values_needs_a_key() {
     let text = "[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
-        let policy =
-            approval_core::policy::file::parse(&format!("{text}{keys}")).expect("a policy");
+        let policy = approval_policy::file::parse(&format!("{text}{keys}")).expect("a policy");
         let config =
             read(&format!("{MINIMAL_CONFIG}[proxy]\non_behalf_of = \"nobody\"\n{proxy}"), &[]);
         let config = config.expect("a configuration");
@@ -74,7 +73,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     let file = dir.path().join("key");
     let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
-        std::fs::write(&file, format!("{key}\n")).expect("written");
+        std::fs::write(&file, format!("{key}\n")).unwrap();
         assert_eq!(route_settings(&proxy).is_ok(), is_long, "{key}");
     }
 }
@@ -123,7 +122,7 @@ fn client_variables_are_ignored_and_malformed_ones_rejected() {
     }
     assert_eq!(variable("PATH"), Ok(None));
     assert!(variable("APPROVAL_AUTHORITY_DATABASE__URL").is_ok_and(|found| found.is_some()));
-    assert!(variable("APPROVAL_AUTHORITY_SERVER_ALLOW_PLAINTEXT").is_err());
+    assert_eq!(variable("APPROVAL_AUTHORITY_SERVER_ALLOW_PLAINTEXT"), Ok(None));
     let no_text: &OsStr = std::os::unix::ffi::OsStrExt::from_bytes(b"false\xff");
     let name = OsStr::new("APPROVAL_AUTHORITY_SERVER__ALLOW_PLAINTEXT");
     assert!(override_of(name, no_text).is_err());

@@ -11,13 +11,16 @@ use approval_api::{
         APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, error_body,
         tool_error,
     },
-    proto::{self, Outcome, RequireApprovalResponse},
+    proto::{
+        Outcome, RequireApprovalResponse, {self},
+    },
 };
 use approval_core::{
     approval::{Approval, OperationResult},
     error::Error,
-    policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, Refusal, observe::RefusalRule},
+    traffic::RefusalRule,
 };
+use approval_policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, Refusal};
 use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
@@ -30,7 +33,9 @@ use crate::{
             OkHttpResponse, Status, check_response::HttpResponse,
             header_value_option::HeaderAppendAction,
         },
-        grpc_status::{self, DOMAIN},
+        grpc_status::{
+            DOMAIN, {self},
+        },
     },
 };
 
@@ -94,9 +99,9 @@ pub(super) struct ApprovalSummary {
     title: String,
     /// Its page. Empty if there is none, or if there is no need to open it.
     url: String,
-    /// See [`approval_api::display::previous_denial`].
+    /// See [`approval_display::previous_denial`].
     previous_denial: String,
-    /// See [`approval_api::display::progress`].
+    /// See [`approval_display::progress`].
     progress: String,
 }
 
@@ -109,8 +114,8 @@ impl ApprovalSummary {
             action: approval.action.clone(),
             title: approval.title.clone(),
             url: answer.url.clone(),
-            previous_denial: approval_api::display::previous_denial(approval),
-            progress: approval_api::display::progress(approval),
+            previous_denial: approval_display::previous_denial(approval),
+            progress: approval_display::progress(approval),
         }))
     }
 }
@@ -177,7 +182,8 @@ impl Pass {
         mut removed: Vec<String>,
         format: &ResponseFormat,
     ) -> CheckResponse {
-        let (mut headers, mut fields) = (Vec::new(), BTreeMap::new());
+        let mut headers = Vec::new();
+        let mut fields = BTreeMap::new();
         if let Some(approval) = self.approval {
             // Ours replaces it. Envoy removes headers after it has set others.
             removed.retain(|name| name != APPROVAL_ID_HEADER);
@@ -270,7 +276,8 @@ impl Rejection {
     /// For a request that does not pass because another one has, with this approval if it is known.
     pub(super) fn repeated(reason: impl ToString, approval: Option<&Approval>) -> Self {
         let summary = approval.map(|approval| {
-            let (id, request) = (approval.id().to_string(), &approval.request);
+            let id = approval.id().to_string();
+            let request = &approval.request;
             let action = request.operation.action.to_string();
             let namespace = request.namespace.to_string();
             Box::new(ApprovalSummary { id, namespace, action, ..ApprovalSummary::default() })
@@ -330,7 +337,8 @@ impl Rejection {
 
     /// Refuses a request.
     pub(super) fn response(self, format: &ResponseFormat) -> CheckResponse {
-        let ((code, _), label) = (codes(self.kind), self.kind.label());
+        let (code, _) = codes(self.kind);
+        let label = self.kind.label();
         let json = header("content-type", "application/json");
         let (code, mut headers, body) = match format {
             ResponseFormat::Http(pending) => {
@@ -407,7 +415,8 @@ impl Rejection {
 
     /// A headers-only gRPC response.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
-        let ((_, code), label) = (codes(self.kind), self.kind.label());
+        let (_, code) = codes(self.kind);
+        let label = self.kind.label();
         let about = self.approval.iter();
         let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
         let about: HashMap<String, String> =

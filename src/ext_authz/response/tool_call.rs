@@ -2,7 +2,7 @@
 
 use approval_api::{
     ext_authz::RejectionKind,
-    proto::{CheckToolCallResponse, ToolCallOutcome},
+    proto::v1alpha::{CheckToolCallResponse, ToolCallOutcome},
 };
 use approval_core::error::Error;
 

@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::display::letters;
+use approval_display::letters;
 use approval_engine::auth::{Credentials, Identity, permissions::ANYBODY};
 use approval_store::sessions::{KeyHash, LIFETIME, Session};
 use askama::Template;
@@ -101,7 +101,8 @@ struct PendingLogin<'a> {
 impl<'a> PendingLogin<'a> {
     fn parse(cookie: &'a str) -> Option<Self> {
         let mut parts = cookie.splitn(4, '.');
-        let (state, verifier) = (parts.next()?, parts.next()?);
+        let state = parts.next()?;
+        let verifier = parts.next()?;
         let time = Timestamp::from_second(parts.next()?.parse().ok()?).ok()?;
         Some(Self { state, verifier, time, next: parts.next()? })
     }
@@ -123,7 +124,8 @@ pub(in crate::inbox) async fn start_login(
     headers: HeaderMap,
     query: FormFields,
 ) -> Result<Response, Problem> {
-    let (verifier, next) = (new_key(), local_path(query.get("next")));
+    let verifier = new_key();
+    let next = local_path(query.get("next"));
     let force_login = !query.get("again").is_empty();
     if !force_login && inbox.is_signed_in(&headers).await? {
         return Ok(redirect(next));
@@ -140,7 +142,8 @@ pub(in crate::inbox) async fn start_terminal_login(
     headers: HeaderMap,
     query: FormFields,
 ) -> Result<Response, Problem> {
-    let (port, challenge) = (query.get("port").parse::<u16>(), query.get("challenge"));
+    let port = query.get("port").parse::<u16>();
+    let challenge = query.get("challenge");
     let is_challenge = challenge.len() == 43
         && challenge.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-' || c == b'_');
     let (Ok(port), true) = (port, is_challenge) else {
@@ -321,7 +324,8 @@ pub(in crate::inbox) async fn open_link(
     if !link.take(query.get("key")) {
         return Err(link_required());
     }
-    let (access, now) = (inbox.service.access.borrow().clone(), Timestamp::now());
+    let access = inbox.service.access.borrow().clone();
+    let now = Timestamp::now();
     let credentials = Credentials { bearer: Some(&link.token), certificate: None };
     let caller = access.authenticate(credentials, ANYBODY, now).await.map_err(|error| {
         Problem::new(StatusCode::UNAUTHORIZED, "You are not signed in", error.to_string())

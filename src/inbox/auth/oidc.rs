@@ -182,9 +182,9 @@ impl OidcProvider {
             self.endpoints().await?;
         let tokens = self.exchange_code(url, code, verifier).await;
         match &tokens {
-            Ok(_) => self.secret_outage.works(),
+            Ok(_) => self.secret_outage.record_success(),
             Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
-                self.secret_outage.refuses(refusal);
+                self.secret_outage.record_refusal(refusal);
             }
             // Anyone can submit an invalid code.
             Err(_) => {}
@@ -274,8 +274,8 @@ impl OidcProvider {
         }
         let answer = self.discover().await;
         match &answer {
-            Ok(_) => self.outage.works(),
-            Err(failure) => self.outage.fails(failure),
+            Ok(_) => self.outage.record_success(),
+            Err(failure) => self.outage.record_failure(failure),
         }
         *cached = Some((Instant::now(), answer.clone()));
         answer

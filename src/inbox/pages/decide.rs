@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use approval_api::{display, proto};
+use approval_api::proto;
 use approval_core::{
     approval::{Decision, State as ApprovalState},
     error::Error,
     evidence::passkey::Statement,
 };
+use approval_display as display;
 use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{
@@ -149,7 +150,8 @@ pub(in crate::inbox) async fn decide(
         Ok(signed) => signed,
         Err(notice) => return not_decided(&inbox, &user, &ids, notice, reason).await,
     };
-    let (service, namespace) = (&inbox.service, &user.namespace);
+    let service = &inbox.service;
+    let namespace = &user.namespace;
     let mut signatures = signatures.into_iter();
     let calls = ids.clone().into_iter().zip(verdicts).map(|(id, mut verdict)| {
         if let Ok(verdict) = &mut verdict {
@@ -217,7 +219,8 @@ pub(in crate::inbox) async fn change(
     let Some(&[SelectedApproval { id, .. }]) = selected(&form, "approval").as_deref() else {
         return Err(incomplete());
     };
-    let (namespace, reason) = (&user.namespace, form.get("reason").to_owned());
+    let namespace = &user.namespace;
+    let reason = form.get("reason").to_owned();
     let caller = user.deciding_on(&[id]);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/change", &form).await {
         Ok(caller) => caller,
@@ -295,7 +298,8 @@ async fn outcomes(
     ids: &[Uuid],
     results: Vec<Result<proto::Approval, Error>>,
 ) -> Response {
-    let (namespace, caller) = (&user.namespace, &user.caller);
+    let namespace = &user.namespace;
+    let caller = &user.caller;
     let mut outcomes = Vec::new();
     for (id, result) in ids.iter().zip(results) {
         let (approval, refusal) = match result {

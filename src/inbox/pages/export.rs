@@ -3,11 +3,9 @@
 
 use std::{io, sync::Arc};
 
-use approval_api::{
-    display::{export, record::Record},
-    names::Namespace,
-};
+use approval_api::names::Namespace;
 use approval_core::error::Error;
+use approval_display::{export, record::Record};
 use approval_engine::auth::{Caller, permissions::Rpc};
 use axum::{
     body::Body,
@@ -59,7 +57,8 @@ pub(in crate::inbox) async fn download(
         let text = "Wait until one of your downloads has finished.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
     })?;
-    let (caller, namespace) = (user.caller.calling(Rpc::ListApprovals), user.namespace.clone());
+    let caller = user.caller.calling(Rpc::ListApprovals);
+    let namespace = user.namespace.clone();
     let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
     // Before the response starts, so that a refusal can be shown as an error page.
     let rows = export.page().await.map_err(problem)?;

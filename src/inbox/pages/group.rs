@@ -3,26 +3,27 @@
 //! The form carries the id and the hash of each displayed request, never a filter, so it cannot
 //! decide a request that arrived later. It names no last run, so it cannot approve a stale one.
 
-use approval_api::{
-    display::groups::{self, Fields},
-    escape::exact,
-    proto::ActionPolicy,
+use approval_api::{escape::exact, proto::ActionPolicy};
+use approval_display::groups::{
+    Fields, {self},
 };
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
 
-use crate::inbox::{
-    auth::session::CurrentUser,
-    form::FormFields,
-    view::{
-        buttons::Buttons,
-        card::Card,
-        layout::{Layout, redirect, render},
-        queue::{Group, MAX_GROUP_LINES},
-        text::Html,
+use crate::{
+    inbox::{
+        auth::session::CurrentUser,
+        form::FormFields,
+        view::{
+            buttons::Buttons,
+            card::Card,
+            layout::{Layout, redirect, render},
+            queue::{Group, MAX_GROUP_LINES},
+            text::Html,
+        },
     },
+    proto::convert,
 };
-use crate::proto::convert;
 
 /// The maximum number of characters of parameters on one line, and in the list of common ones. A
 /// request with more is flagged, because the page does not show what it does.

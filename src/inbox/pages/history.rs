@@ -2,15 +2,13 @@
 
 use std::{cmp::Reverse, sync::Arc};
 
-use approval_api::{
-    display::record::retention_warning,
-    names::{Action, OnBehalfOf, WorkspaceId},
-};
+use approval_api::names::{Action, OnBehalfOf, WorkspaceId};
 use approval_core::{
     approval::{State as ApprovalState, budget::BudgetUseEvent, period::Period},
     error::Error,
-    policy::Policy,
 };
+use approval_display::record::retention_warning;
+use approval_policy::Policy;
 use approval_store::approvals::listing::BudgetUses;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
@@ -153,7 +151,8 @@ pub(in crate::inbox) async fn page(
     let words = query.get("words");
     let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
     let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
-    let (policy, now) = (&user.caller.policy, user.now);
+    let policy = &user.caller.policy;
+    let now = user.now;
     found.approvals.retain(|approval| matches(approval, policy, words));
     found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
@@ -207,8 +206,9 @@ pub(super) fn search_by_state(
         "" => (default_states.to_vec(), BudgetUses::Included),
         BudgetUseEvent::TYPE_NAME => (Vec::new(), BudgetUses::Only),
         state => {
-            let state =
-                state.parse::<ApprovalState>().map_err(|why| Error::invalid("state", why))?;
+            let state = state
+                .parse::<ApprovalState>()
+                .map_err(|why| Error::invalid("state", why.to_string()))?;
             (vec![state], BudgetUses::Excluded)
         }
     };
@@ -224,15 +224,15 @@ pub(in crate::inbox) fn search(
     let invalid = |field: &str, why: String| Error::invalid(field, why);
     let person = match query.get("person") {
         "" => None,
-        name => Some(OnBehalfOf::parse(name).map_err(|why| invalid("person", why))?),
+        name => Some(OnBehalfOf::parse(name).map_err(|why| invalid("person", why.to_string()))?),
     };
     let actions = match query.get("action") {
         "" => Vec::new(),
-        action => vec![Action::parse(action).map_err(|why| invalid("action", why))?],
+        action => vec![Action::parse(action).map_err(|why| invalid("action", why.to_string()))?],
     };
     let workspaces = match query.get("workspace") {
         "" => Vec::new(),
-        id => vec![WorkspaceId::parse(id).map_err(|why| invalid("workspace", why))?],
+        id => vec![WorkspaceId::parse(id).map_err(|why| invalid("workspace", why.to_string()))?],
     };
     let before = match query.get("before") {
         "" => None,
@@ -246,7 +246,7 @@ pub(in crate::inbox) fn search(
         }
     };
     let period = Period::new(time("since", 0)?, time("until", 1)?);
-    let period = period.map_err(|why| invalid("until", why))?;
+    let period = period.map_err(|why| invalid("until", why.to_string()))?;
     let search = ApprovalQuery {
         workspaces,
         include_descendants: true,

@@ -3,16 +3,21 @@
 use std::sync::Arc;
 
 use approval_api::{
-    display::stats::{self, ACTION_HEADINGS, duration, share},
     names::WorkspaceId,
-    proto::{DayStats, GetStatsResponse},
+    proto::v1alpha::{DayStats, GetStatsResponse},
 };
 use approval_core::{
-    approval::{self, period::Period},
+    approval::{
+        period::Period,
+        {self},
+    },
     error::Error,
-    policy::frequent::frequent_requests,
+};
+use approval_display::stats::{
+    ACTION_HEADINGS, duration, share, {self},
 };
 use approval_engine::auth::permissions::Rpc;
+use approval_policy::frequent::frequent_requests;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
@@ -25,7 +30,9 @@ use crate::{
         view::{
             chart::{Chart, OUTCOMES, Shape, outcomes},
             layout::{Layout, Problem, render},
-            text::{self, Html},
+            text::{
+                Html, {self},
+            },
         },
     },
     proto::{fields::FieldParser, links::link},
@@ -112,7 +119,8 @@ pub(in crate::inbox) async fn page(
     };
     let (frequent, sampled) = frequent(&inbox, &user, search).await.map_err(problem)?;
     let date = |day: Option<&DayStats>| day.map(|day| day.date.clone()).unwrap_or_default();
-    let (from, to) = (date(stats.days.first()), date(stats.days.last()));
+    let from = date(stats.days.first());
+    let to = date(stats.days.last());
     let today = Offset::UTC.to_datetime(user.now).date();
     let presets = PRESET_DAYS.map(|days| {
         let first = today.saturating_sub((days - 1).days()).to_string();

@@ -19,17 +19,21 @@ use axum::{
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use crate::inbox::{
-    Inbox,
-    auth::{
-        login::local_path,
-        passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
-        session::{CurrentUser, database_problem, login_again_path},
+use crate::{
+    inbox::{
+        Inbox,
+        auth::{
+            login::local_path,
+            passkeys::{
+                Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation,
+            },
+            session::{CurrentUser, database_problem, login_again_path},
+        },
+        form::{FormFields, PostedForm},
+        view::layout::{Layout, Problem, render},
     },
-    form::{FormFields, PostedForm},
-    view::layout::{Layout, Problem, render},
+    proto::convert,
 };
-use crate::proto::convert;
 
 /// The fields that say what a form does. `approval` has the id and the request's hash.
 const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
@@ -148,7 +152,8 @@ pub(in crate::inbox) async fn sign_in(
     headers: HeaderMap,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let (passkeys, next) = (enabled(&inbox)?, local_path(form.get("next")));
+    let passkeys = enabled(&inbox)?;
+    let next = local_path(form.get("next"));
     let key = passkeys.authenticate(&inbox.sessions, &Purpose::SignIn, None, answer(&form)).await;
     let (key, _) = key.map_err(|error| Problem {
         next: ("Sign in", login_again_path(next)),
@@ -180,7 +185,8 @@ async fn prompt(
     user: &CurrentUser,
     purpose: &Purpose<'_>,
 ) -> Result<Response, Problem> {
-    let (passkeys, person) = (enabled(inbox)?, Some(&user.caller.principal));
+    let passkeys = enabled(inbox)?;
+    let person = Some(&user.caller.principal);
     let prompt = passkeys.start_authentication(&inbox.sessions, purpose, person).await;
     prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
 }

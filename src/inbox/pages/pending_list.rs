@@ -13,7 +13,9 @@ use axum::{extract::State, http::StatusCode, response::Response};
 
 use super::{
     group,
-    history::{self, Filters},
+    history::{
+        Filters, {self},
+    },
 };
 use crate::{
     inbox::{
@@ -24,7 +26,9 @@ use crate::{
         search,
         view::{
             layout::{Layout, Problem, redirect, render},
-            queue::{self, ListRow},
+            queue::{
+                ListRow, {self},
+            },
         },
     },
     proto::links::{ON_BEHALF_OF, REQUESTER, link},
@@ -65,7 +69,8 @@ pub(in crate::inbox) async fn page(
     query: FormFields,
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
-    let (namespace, policy) = (&user.namespace, &user.caller.policy);
+    let namespace = &user.namespace;
+    let policy = &user.caller.policy;
     let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;

@@ -15,7 +15,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     inbox::{Inbox, auth::session::CurrentUser, form::FormFields},
-    rpc::watch::{self, Watch, WatchQuery},
+    rpc::watch::{
+        Watch, WatchQuery, {self},
+    },
 };
 
 /// Hidden pages don't hold a stream.

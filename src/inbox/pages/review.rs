@@ -69,7 +69,8 @@ pub(in crate::inbox) async fn render_page(
     if ids.len() < 2 {
         return Ok(redirect(&if ids.is_empty() { link("/", namespace, &[]) } else { this }));
     }
-    let (mut open, mut left_out) = (Vec::new(), Vec::new());
+    let mut open = Vec::new();
+    let mut left_out = Vec::new();
     for id in ids {
         let read = inbox.read(user, *id).await;
         let (card, details) = read.map_err(|error| user.problem(&error))?;

@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use approval_api::{display, escape::quoted, proto};
+use approval_api::{escape::quoted, proto};
 use approval_core::{approval::stop::Stop, error::Error};
+use approval_display as display;
 use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
@@ -21,7 +22,9 @@ use crate::{
             buttons::Buttons,
             card::Card,
             layout::{Layout, Problem, redirect, render, stop_target},
-            queue::{self, ListRow},
+            queue::{
+                ListRow, {self},
+            },
             text,
         },
     },

@@ -1,13 +1,13 @@
 //! A budget use in the history. It has no page of its own, so its row shows everything.
 
-use approval_api::{
-    display::{ERASED, Line, record},
-    escape::Sentence,
-    names::Namespace,
-};
-use approval_core::{approval::budget::BudgetUseEvent, error::Error, policy::Policy};
+use approval_api::{escape::Sentence, names::Namespace};
+use approval_core::{approval::budget::BudgetUseEvent, error::Error};
+use approval_display::{ERASED, Line, record};
+use approval_policy::Policy;
 
-use super::text::{self, Html};
+use super::text::{
+    Html, {self},
+};
 use crate::proto::{convert, links::link};
 
 pub(in crate::inbox) struct BudgetUseRow {

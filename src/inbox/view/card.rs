@@ -2,27 +2,30 @@
 
 use approval_api::{
     digest::Context,
-    display::{
-        self, Line,
-        comparison::Comparison,
-        notices::{Notice, notices},
-        parameters::Parameters,
-    },
     escape::{exact, prose},
     names::WorkspaceId,
-    proto::{self, ApprovalState, BudgetLimit},
+    proto::{
+        ApprovalState, BudgetExcessCause, {self},
+    },
 };
-use approval_core::{
-    approval::Approval,
-    policy::{Policy, severity::Severity, unshown::Unshown},
+use approval_core::approval::Approval;
+use approval_display as display;
+use approval_display::{
+    Line,
+    comparison::Comparison,
+    notices::{Notice, notices},
+    parameters::Parameters,
 };
+use approval_policy::{Policy, severity::Severity, unshown::Unshown};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
     parameters, quorum,
-    text::{self, Html, sentence},
+    text::{
+        Html, sentence, {self},
+    },
 };
 use crate::proto::{
     convert,
@@ -98,7 +101,8 @@ impl Card {
         policy: &Policy,
         now: Timestamp,
     ) -> Self {
-        let (request, expire_time) = (&approval.request, approval.status.expire_time);
+        let request = &approval.request;
+        let expire_time = approval.status.expire_time;
         let summary = summary(approval, policy, now);
         let rule = policy.actions().get(&request.operation.action);
         let is_pending = summary.state() == ApprovalState::Pending;
@@ -193,7 +197,7 @@ impl Card {
 
 /// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
 fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
-    let limit = summary.budget_excess.as_ref().map(proto::BudgetExcess::limit);
+    let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
     let is_repeated = summary.last_run().is_some_and(|run| run.same_operation);
     let flags = [
         summary.stale_time().map(|_| "Stale".to_owned()),
@@ -202,7 +206,7 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
         (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
-        (limit == Some(BudgetLimit::Blocked)).then(|| "Refused before".to_owned()),
+        (cause == Some(BudgetExcessCause::Blocked)).then(|| "Refused before".to_owned()),
         Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),
     ];
     flags.into_iter().flatten().collect()
@@ -293,12 +297,12 @@ mod tests {
 
     #[test]
     fn earlier_refusal_is_flagged_but_an_exceeded_budget_is_not() {
-        for (limit, expected) in [
-            (BudgetLimit::Blocked, "Refused before"),
-            (BudgetLimit::Sum, ""),
-            (BudgetLimit::Calls, ""),
+        for (cause, expected) in [
+            (BudgetExcessCause::Blocked, "Refused before"),
+            (BudgetExcessCause::Sum, ""),
+            (BudgetExcessCause::Calls, ""),
         ] {
-            let excess = proto::BudgetExcess { limit: limit.into(), ..Default::default() };
+            let excess = proto::BudgetExcess { cause: cause.into(), ..Default::default() };
             let summary = proto::Approval { budget_excess: Some(excess), ..Default::default() };
             assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
         }

@@ -128,7 +128,8 @@ pub(in crate::inbox) async fn call(
             (ApprovalChange::Revoke, reason().map(|reason| Command::Revoke { approver, reason }))
         }
         "lift" => {
-            let (approver, passkeys) = (caller.actor(), caller.passkeys.clone());
+            let approver = caller.actor();
+            let passkeys = caller.passkeys.clone();
             let command = reason().map(|reason| Command::LiftDenial { approver, reason, passkeys });
             (ApprovalChange::LiftDenial, command)
         }

@@ -3,7 +3,7 @@
 //! All coordinates are percentages of the plot, from its top left corner. The SVG has no `viewBox`,
 //! so it fills any width while its labels keep their size.
 
-use approval_api::proto::{DayStats, Stats};
+use approval_api::proto::v1alpha::{DayStats, Stats};
 use jiff::civil::Date;
 
 /// The outcomes, from the bottom of a bar to its top. In lower case, they are CSS classes.
@@ -102,7 +102,8 @@ impl Chart {
         chart.y_ticks = (0..=ticks).map(tick).collect();
         let width = 80.0 / days.len() as f64;
         for (index, day) in days.iter().enumerate() {
-            let (x, mut y) = (centre(index, days) - width / 2.0, 100.0);
+            let x = centre(index, days) - width / 2.0;
+            let mut y = 100.0;
             let counts = OUTCOMES.into_iter().zip(outcomes(&day.stats.unwrap_or_default()));
             for (outcome, count) in counts.filter(|(_, count)| *count > 0) {
                 let height = scale(count.into());
@@ -139,7 +140,8 @@ impl Chart {
             };
             let points: Vec<_> = series.iter().enumerate().map(point).collect();
             let lines = points.windows(2).filter_map(|pair| {
-                let ((x1, y1), (x2, y2)) = (pair[0]?, pair[1]?);
+                let (x1, y1) = pair[0]?;
+                let (x2, y2) = pair[1]?;
                 Some(Shape::Line { x1, y1, x2, y2 })
             });
             let dots = points.iter().flatten().map(|&(x, y)| Shape::Dot { x, y, radius });

@@ -1,7 +1,7 @@
 //! Tells apart the requests of a list that have the same title.
 
-use approval_api::display::{difference::differences, groups};
-use approval_core::policy::Policy;
+use approval_display::{difference::differences, groups};
+use approval_policy::Policy;
 
 use super::{
     card::Card,

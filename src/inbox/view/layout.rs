@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use approval_api::{display, escape::quoted, names::Namespace, proto};
+use approval_api::{escape::quoted, names::Namespace, proto};
+use approval_display as display;
 use askama::{Template, filters::HtmlSafeOutput};
 use axum::{
     http::{StatusCode, header},
@@ -114,7 +115,8 @@ impl Layout {
 /// A time in a page. Without scripts it is in UTC, and with them in the reader's time zone.
 pub(in crate::inbox) fn time_element(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
     let time = Timestamp::from_second(time.seconds).unwrap_or_default();
-    let (iso, text) = (time.strftime("%FT%TZ"), time.strftime("%-d %b %Y, %H:%M UTC"));
+    let iso = time.strftime("%FT%TZ");
+    let text = time.strftime("%-d %b %Y, %H:%M UTC");
     HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
 }
 

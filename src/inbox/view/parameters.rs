@@ -1,6 +1,6 @@
-//! The HTML for an operation's parameters. `approval_api::display` decides what to mark or fold.
+//! The HTML for an operation's parameters. `approval_display` decides what to mark or fold.
 
-use approval_api::display::parameters::{Change, Line, Parameters};
+use approval_display::parameters::{Change, Line, Parameters};
 use askama::filters::HtmlSafeOutput;
 use reqwest::Url;
 
@@ -31,7 +31,8 @@ pub(in crate::inbox) fn render(line: &Line, link_hosts: &[String]) -> Html {
             format!("<a href=\"{}\" target=\"_blank\">{}</a>", value(&line.text), emphasised(line))
         }
         Some(parts) => {
-            let (count, [head, middle, tail]) = (parts[1].chars().count(), parts.map(value));
+            let count = parts[1].chars().count();
+            let [head, middle, tail] = parts.map(value);
             format!(
                 "{head}<details><summary>{count} more characters</summary>{middle}</details>{tail}"
             )

@@ -1,11 +1,13 @@
 //! The pending requests in the order in which a person should read them, with groups as one row.
 
-use approval_api::display::groups;
+use approval_display::groups;
 use askama::filters::HtmlSafeOutput;
 
 use super::{
     card::Card,
-    text::{self, Html, sentence},
+    text::{
+        Html, sentence, {self},
+    },
 };
 
 /// The maximum number of requests that the row of a group names.
@@ -37,10 +39,12 @@ impl Group {
         let first = cards.first()?;
         let heading = groups::heading(&first.summary, cards.len(), text::name);
         let (action, size) = heading.split_once(": ")?;
-        let (action, size) = (sentence(action).0, sentence(size).0);
+        let action = sentence(action).0;
+        let size = sentence(size).0;
         let heading = HtmlSafeOutput(format!("{action} <span class=\"subtitle\">{size}</span>"));
         let link = first.group_link.clone();
-        let (age, expiry_warning) = (first.age.clone(), first.expiry_warning.clone());
+        let age = first.age.clone();
+        let expiry_warning = first.expiry_warning.clone();
         let operations = cards.iter().map(|card| (&*card.summary.workspace_id, &card.context));
         let unusual = groups::unusual(operations);
         for (card, _) in cards.iter_mut().zip(unusual).filter(|(_, is_unusual)| *is_unusual) {

@@ -1,10 +1,8 @@
 //! Sentences about who must still approve a request.
 
 use approval_api::names::{Principal, WorkspaceId};
-use approval_core::{
-    approval::{Approval, quorum::Missing},
-    policy::Policy,
-};
+use approval_core::approval::{Approval, quorum::Missing};
+use approval_policy::Policy;
 
 use super::text;
 

@@ -1,10 +1,8 @@
 //! Untrusted text within a page. Each piece is bidi-isolated, so it cannot reorder the words around
 //! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
 
-use approval_api::{
-    display::subject,
-    escape::{is_mark, quoted},
-};
+use approval_api::escape::{is_mark, quoted};
+use approval_display::subject;
 use askama::filters::HtmlSafeOutput;
 
 /// HTML that was escaped here.
@@ -33,7 +31,8 @@ pub(super) fn isolated(text: &str) -> String {
 
 /// Renders one of our sentences that contains untrusted names.
 pub(in crate::inbox) fn sentence(text: &str) -> Html {
-    let (mut html, mut is_isolated) = (String::with_capacity(text.len()), false);
+    let mut html = String::with_capacity(text.len());
+    let mut is_isolated = false;
     for c in text.chars() {
         match c {
             ISOLATE_START => html.push_str("<bdi>"),

@@ -90,10 +90,10 @@ fn all_ways_of_writing_a_value_have_one_canonical_form() {
     run("canonical JSON", &["read"], cases, |(value, choices)| {
         let form = canonical(&value).unwrap();
         let other = parsed(&written(&value, &mut choices.into_iter()));
-        prop_assert_eq!(canonical(&other), Ok(form.clone()));
+        prop_assert_eq!(canonical(&other).unwrap(), form.clone());
         let again = parsed(&form);
         prop_assert!(same(&again, &value), "{}", form);
-        prop_assert_eq!(canonical(&again), Ok(form));
+        prop_assert_eq!(canonical(&again).unwrap(), form);
         Ok("read")
     });
 }
@@ -118,7 +118,7 @@ fn small() -> impl Strategy<Value = Value> {
 #[test]
 fn two_values_have_one_canonical_form_only_if_they_are_the_same() {
     run("pairs of JSON", &["the same", "different"], (small(), small()), |(one, other)| {
-        let equal = canonical(&one) == canonical(&other);
+        let equal = canonical(&one).unwrap() == canonical(&other).unwrap();
         prop_assert_eq!(equal, same(&one, &other));
         Ok(if equal { "the same" } else { "different" })
     });
@@ -143,7 +143,7 @@ fn context_is_accepted_only_within_the_limits() {
             }
             Err(error) => {
                 prop_assert!(!is_within_limits, "{}", error);
-                check_displayable(&error)?;
+                check_displayable(&error.to_string())?;
                 Ok("refused")
             }
         }
@@ -157,7 +157,7 @@ fn corrupted_json_is_refused_or_has_a_stable_canonical_form() {
         let mutate = mutate(canonical(&value).unwrap().as_bytes(), &mutations);
         let Ok(read) = serde_json::from_slice::<Value>(&mutate) else { return Ok("refused") };
         let form = canonical(&read).unwrap();
-        prop_assert_eq!(canonical(&parsed(&form)), Ok(form));
+        prop_assert_eq!(canonical(&parsed(&form)).unwrap(), form);
         Ok("read")
     });
 }

@@ -100,6 +100,7 @@ fn approvers_are_shown_the_context_that_was_requested() {
                 Ok("taken")
             }
             Err(why) => {
+                let why = why.to_string();
                 check_displayable(&why)?;
                 let too_long = why.contains("is larger than 64 KiB");
                 prop_assert!(too_long || !good, "{}", why);

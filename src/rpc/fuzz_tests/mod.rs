@@ -8,18 +8,20 @@ use std::{
 };
 
 use approval_api::{names::Namespace, proto};
-use approval_core::policy::file;
 use approval_engine::{
     auth::{
         Access,
         jwt::Issuers,
-        tokens::{self, Tokens},
+        tokens::{
+            Tokens, {self},
+        },
     },
     background::{stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::{Feed, cursor::Cursor},
 };
 use approval_fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts};
+use approval_policy::file;
 use approval_runtime::{
     connections::{ConnectionSlot, Connections},
     listener::Peer,
@@ -137,7 +139,8 @@ impl Harness {
             traffic: Traffic::new(store.clone()),
         }));
         let workspaces = WorkspaceServiceServer::new(WorkspaceService { store });
-        let (approvals, workspaces) = (auth.protect(approvals), auth.protect(workspaces));
+        let approvals = auth.protect(approvals);
+        let workspaces = auth.protect(workspaces);
         let slot = Connections::new(1).slot().unwrap();
         Self { runtime, approvals, workspaces, slot }
     }
@@ -221,7 +224,7 @@ struct MethodSpec {
 
 fn calls() -> Vec<MethodSpec> {
     let set = FileDescriptorSet::decode(DESCRIPTORS).unwrap();
-    let files = || set.file.iter().filter(|file| file.package() == "approvals.v1");
+    let files = || set.file.iter().filter(|file| file.package().starts_with("approvals."));
     let methods = files()
         .flat_map(|file| &file.service)
         .filter(|service| matches!(service.name(), "ApprovalService" | "WorkspaceService"))
@@ -248,7 +251,7 @@ fn valid_request(method: &str) -> Vec<u8> {
     let reason = "because".to_owned();
     match method {
         // Both have these fields.
-        "RequireApproval" | "RequestApproval" => proto::RequireApprovalRequest {
+        "RequireApproval" | "PrepareApproval" => proto::RequireApprovalRequest {
             workspace_id: "w1".to_owned(),
             action: "unlisted".to_owned(),
             ..Default::default()
@@ -375,7 +378,8 @@ impl FieldValue {
 #[test]
 #[ignore = "slow"]
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
-    let (harness, calls) = (Harness::new(), calls());
+    let harness = Harness::new();
+    let calls = calls();
     assert_eq!(calls.len(), 20);
     for call in &calls {
         assert_eq!(
@@ -424,7 +428,8 @@ fn request_is_accepted_or_all_invalid_fields_are_reported() {
 
 #[test]
 fn malformed_body_gets_a_valid_status() {
-    let (harness, calls) = (Harness::new(), calls());
+    let harness = Harness::new();
+    let calls = calls();
     let frame = prop_oneof![
         vec(any::<u8>(), 0..300),
         // A frame with the compressed flag, or with a wrong length.

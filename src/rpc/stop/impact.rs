@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use approval_api::display::MAX_COUNTED_APPROVALS;
 use approval_core::approval::{
     Approval,
-    people::People,
-    stop::{Stop, target::Target},
+    people::{People, target::Target},
+    stop::Stop,
 };
+use approval_display::MAX_COUNTED_APPROVALS;
 use approval_engine::background::stops::open_approvals;
 use approval_store::{
     StoreError,
@@ -54,7 +54,9 @@ impl ApprovalService {
         if let Some(name) = &stop.requester {
             stop.users = store.users_of_aliases(&Target::new(name, people).keys()).await?;
         }
-        let (mut cancelled, mut all_open, mut before) = (BTreeSet::new(), Vec::new(), None);
+        let mut cancelled = BTreeSet::new();
+        let mut all_open = Vec::new();
+        let mut before = None;
         loop {
             let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
             cancelled.extend(open.iter().map(Approval::id));
@@ -79,7 +81,8 @@ impl ApprovalService {
     /// Whether the workspace and the requester of a stop occur in approvals or budget uses.
     async fn is_known(&self, stop: &Stop, people: &People) -> Result<bool, StoreError> {
         let store = self.store.for_reader(&stop.stopped_by);
-        let (namespace, workspace) = (&stop.namespace, &stop.workspace_id);
+        let namespace = &stop.namespace;
+        let workspace = &stop.workspace_id;
         if let Some(name) = stop.requester.as_ref().filter(|_| stop.users.is_empty()) {
             let named = Target::new(name, people);
             if !store.has_budget_use(namespace, |who, name, _| named.reaches(who, name)).await?

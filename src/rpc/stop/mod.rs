@@ -10,7 +10,7 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::stop::{Stop, everywhere, target::Target},
+    approval::{people::target::Target, stop::Stop},
     error::Error,
 };
 use approval_engine::auth::{Caller, Scope};
@@ -164,7 +164,8 @@ impl ApprovalService {
         let mut visible = Vec::new();
         for stop in stops {
             let Some(scope) = caller.scope(&stop.namespace) else { continue };
-            let (namespace, workspace) = (&stop.namespace, &stop.workspace_id);
+            let namespace = &stop.namespace;
+            let workspace = &stop.workspace_id;
             if stop.is_everywhere()
                 || is_in_scope(&scope, &self.store, namespace, workspace).await?
             {
@@ -228,10 +229,12 @@ pub(crate) fn parse_stop(
 ) -> Option<Stop> {
     let workspace = fields.optional("workspace_id", workspace, |id| WorkspaceId::parse(id));
     let requester = fields.optional("requester", requester, |name| OnBehalfOf::parse(name));
-    let (namespace, workspace, requester) = (namespace?, workspace?, requester?);
+    let namespace = namespace?;
+    let workspace = workspace?;
+    let requester = requester?;
     let workspace_id = match workspace {
         Some(workspace) => workspace,
-        None => fields.check("workspace_id", everywhere())?,
+        None => WorkspaceId::wildcard(),
     };
     Some(Stop {
         id: Uuid::new_v4(),

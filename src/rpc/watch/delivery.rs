@@ -8,7 +8,11 @@ use approval_core::error::Error;
 use futures_util::{Stream, stream};
 use tokio::{
     sync::{
-        mpsc::{self, Permit, error::TrySendError},
+        mpsc::{
+            Permit,
+            error::TrySendError,
+            {self},
+        },
         oneshot,
     },
     time::timeout,
@@ -104,7 +108,8 @@ async fn deliver(
     draining: &CancellationToken,
 ) -> Result<(), Error> {
     let reserve = |bytes| slot.reserve(bytes).map_err(|_| Error::SubscriberTooSlow);
-    let (mut buffered_bytes, mut page) = (0, reserve(0)?);
+    let mut buffered_bytes = 0;
+    let mut page = reserve(0)?;
     loop {
         let Some(permit) = wait_for_capacity(&mut watch, sender, write_timeout).await? else {
             return Ok(());

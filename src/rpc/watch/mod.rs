@@ -5,19 +5,21 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     proto::{
-        self, EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart, event::Subject,
+        EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
+        event::Subject,
         watch_approvals_response::Message,
+        {self},
     },
 };
 use approval_core::{
     approval::{Approval, Entry, stop::is_everywhere},
     error::Error,
-    policy::Policy,
 };
 use approval_engine::{
     auth::{Caller, ReadScope, Scope},
     feed::{Feed, Subscription, cursor::Cursor},
 };
+use approval_policy::Policy;
 use approval_store::{
     Store,
     approvals::listing::Selection,
@@ -35,7 +37,9 @@ use crate::{
     proto::convert,
     rpc::scope::selection,
     transport::{
-        auth_layer::{self, AuthenticatedCall},
+        auth_layer::{
+            AuthenticatedCall, {self},
+        },
         deadline::{OnTimeout, with_deadline},
         timeout_header,
     },
@@ -56,7 +60,8 @@ pub(super) async fn watch_approvals(
 ) -> Result<impl Stream<Item = Result<WatchApprovalsResponse, Status>>, Error> {
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
-    let (write_timeout, draining) = (service.write_timeout, service.draining.clone());
+    let write_timeout = service.write_timeout;
+    let draining = service.draining.clone();
     let start =
         Box::pin(
             async move { start(&service, caller, WatchQuery::parse(request.into_inner())?).await },
@@ -85,7 +90,8 @@ enum Payload {
 
 impl Update {
     fn new(payload: Payload, namespace: Namespace, cursor: String, subscriber: &Caller) -> Self {
-        let (policy, subscriber) = (subscriber.policy.clone(), subscriber.principal.clone());
+        let policy = subscriber.policy.clone();
+        let subscriber = subscriber.principal.clone();
         Self { payload, namespace, cursor, policy, subscriber }
     }
 
@@ -142,7 +148,7 @@ impl EventFilter {
     fn matches(&self, logged: &LoggedEvent) -> bool {
         let applies_to_all = match &logged.entry {
             Entry::Stop(event) => is_everywhere(&event.workspace_id),
-            Entry::Approval(_) | Entry::Workspace(_) | Entry::Allowed(_) => false,
+            Entry::Approval(_) | Entry::Workspace(_) | Entry::BudgetUsed(_) => false,
         };
         let has_type =
             self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
@@ -166,7 +172,9 @@ impl EventFilter {
             Entry::Stop(event) if self.read_scope.scope != Scope::All => {
                 Arc::new(LoggedEvent { entry: Entry::Stop(event.redacted()), ..(*logged).clone() })
             }
-            Entry::Approval(_) | Entry::Workspace(_) | Entry::Stop(_) | Entry::Allowed(_) => logged,
+            Entry::Approval(_) | Entry::Workspace(_) | Entry::Stop(_) | Entry::BudgetUsed(_) => {
+                logged
+            }
         }
     }
 
@@ -185,7 +193,7 @@ impl EventFilter {
                 subscriber == Some(&operation.requested_by)
                     && event.workspace_id == operation.workspace_id
             }
-            Entry::Allowed(event) => subscriber == Some(&event.actor),
+            Entry::BudgetUsed(event) => subscriber == Some(&event.actor),
             Entry::Workspace(_) | Entry::Stop(_) => false,
         }
     }
@@ -242,7 +250,8 @@ pub(crate) async fn start(
         }
         WatchStart::Oldest => {
             let log = store.log(&namespace).await?;
-            let (revision, tag) = (log.floor, log.floor_tag);
+            let revision = log.floor;
+            let tag = log.floor_tag;
             Cursor { namespace, epoch: log.epoch, revision, tag }
         }
         WatchStart::Pending => {

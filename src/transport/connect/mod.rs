@@ -35,10 +35,15 @@ use tonic::{
 use tonic_types::pb;
 
 use super::{
-    bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
+    bodies::{
+        MAX_REQUEST_BYTES, PREFIX_BYTES, {self},
+    },
     limits::{CallLimits, CallSlot},
 };
-use crate::proto::{self, grpc_status::to_status};
+use crate::proto::{
+    grpc_status::to_status,
+    {self},
+};
 
 /// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;
@@ -353,8 +358,10 @@ impl Protocol {
 
 /// Decompresses gzip, up to the limit of a request.
 fn decompress(compressed: &[u8], slot: &Arc<CallSlot>) -> Result<Bytes, Error> {
-    let (mut whole, mut part) = (Vec::new(), [0; 8 * 1024]);
-    let (mut reader, mut reserved) = (GzDecoder::new(compressed), slot.reserve(0)?);
+    let mut whole = Vec::new();
+    let mut part = [0; 8 * 1024];
+    let mut reader = GzDecoder::new(compressed);
+    let mut reserved = slot.reserve(0)?;
     loop {
         match reader.read(&mut part) {
             Ok(0) => return bodies::counted(whole.into(), slot),

@@ -19,7 +19,7 @@ fn connect_timeout_is_converted_to_grpc_timeout() {
 fn decompression_stops_at_the_request_limit() {
     let compress = |bytes: usize| {
         let mut writer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        std::io::Write::write_all(&mut writer, &vec![b' '; bytes]).expect("written");
+        std::io::Write::write_all(&mut writer, &vec![b' '; bytes]).unwrap();
         writer.finish().expect("packed")
     };
     let slot = CallSlot::example();

@@ -55,7 +55,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
     Authority::new("servers").certify(&["authority.test"]).write(dir.path());
     let mut process = Process::of(dir).await;
     let mut begins = TcpStream::connect(process.address).await.expect("accepted");
-    begins.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.expect("written");
+    begins.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.unwrap();
     ends(&mut process).await;
 }
 

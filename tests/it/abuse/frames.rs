@@ -34,7 +34,8 @@ async fn flood(bytes: impl Fn(u32) -> Vec<u8> + Clone + Send + 'static, most: us
         let mut peer = Peer::new(server.address, &[]).await;
         let bytes = bytes.clone();
         flooding.spawn(async move {
-            let (mut sent, mut stream) = (0, 1);
+            let mut sent = 0;
+            let mut stream = 1;
             while sent < most {
                 let some = bytes(stream);
                 match timeout(Duration::from_secs(2), peer.send(&some)).await {

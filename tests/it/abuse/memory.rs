@@ -32,7 +32,8 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An approver lists and decides requests during the load.
 async fn works_during<T>(server: &Process, attack: &str, attacking: impl Future<Output = T>) -> T {
-    let (alice, backend) = (server.caller("alice").await, server.caller("backend-2").await);
+    let alice = server.caller("alice").await;
+    let backend = server.caller("backend-2").await;
     let work = async {
         for number in 0..3 {
             let workspace = format!("{attack}-{number}");
@@ -151,7 +152,8 @@ async fn server_with_256_mib_survives_worst_case_callers() {
 
     // HTTP/2 keeps memory for all calls that arrive together. The server needs a while to refuse so
     // many.
-    let (path, alice) = (approvals("ListApprovals"), server.caller("alice").await);
+    let path = approvals("ListApprovals");
+    let alice = server.caller("alice").await;
     let unread =
         UnreadCall { path: &path, subject: None, body: &[], connections: 200, calls: 1_000 };
     peers.push(never_read(&server, unread).await);

@@ -12,7 +12,7 @@ use crate::{
 const PROMPT: &str = "requested by tokens:backend? [y/N] ";
 
 async fn state(server: &TestServer, id: &str) -> ApprovalState {
-    server.caller("viewer").await.get(id).await.expect("it").state()
+    server.caller("viewer").await.get(id).await.unwrap().state()
 }
 
 #[tokio::test]
@@ -99,7 +99,8 @@ async fn only_yes_approves() {
 #[tokio::test]
 async fn a_missing_reason_is_asked_for() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     server.caller("bob").await.approve(&two.id).await;
     let alice = Person::of("alice", server.address);
     for (reason, exit) in [("\n", 1), (" \u{4}\u{4}", 1), ("still needed \n", 0)] {
@@ -116,7 +117,7 @@ async fn a_missing_reason_is_asked_for() {
         }
     }
     for (id, expected) in [(one.id, ApprovalState::Denied), (two.id, ApprovalState::Revoked)] {
-        let closed = server.caller("viewer").await.get(&id).await.expect("it");
+        let closed = server.caller("viewer").await.get(&id).await.unwrap();
         assert_eq!((closed.state(), closed.close_reason.as_str()), (expected, "still needed"));
     }
 
@@ -128,7 +129,8 @@ async fn a_missing_reason_is_asked_for() {
 #[tokio::test]
 async fn input_from_before_the_question_does_not_count() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
     let mut terminal = alice.types(&["approve", &one.id, &two.id]);
     terminal.shows(PROMPT).await;
@@ -180,7 +182,8 @@ async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
 #[tokio::test]
 async fn without_a_terminal_a_decision_needs_the_request_hash() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
     for verb in [&["approve"][..], &["deny", "--reason", "no"]] {
         let blind = alice.runs(&[verb, &[&one.id]].concat()).await;
@@ -211,7 +214,8 @@ async fn without_a_terminal_a_decision_needs_the_request_hash() {
 #[tokio::test]
 async fn several_ids_are_reported_one_by_one_and_the_first_failure_sets_the_exit_code() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     let nobody = "0198c0de-0000-7000-8000-000000000000";
     let hashes = [&one, &one, &two].map(|it| it.request_hash.as_str());
     let hashes = hashes.into_iter().flat_map(|hash| ["--request-hash", hash]);
@@ -264,7 +268,7 @@ async fn the_requester_withdraws_a_pending_request() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
     let viewer = server.caller("viewer").await;
-    assert_eq!(viewer.get(&approval.id).await.expect("it").close_reason, "not needed");
+    assert_eq!(viewer.get(&approval.id).await.unwrap().close_reason, "not needed");
     let events = watch::events(&viewer, watch::from(WatchStart::Oldest), 2).await;
     assert_eq!(events[1].note, "not needed");
 }

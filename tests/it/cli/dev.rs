@@ -211,7 +211,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
     let before = digest().await;
     let file = dev.dir.join("policy.toml");
     let policy = std::fs::read_to_string(&file).expect("a policy");
-    std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).expect("written");
+    std::fs::write(&file, format!("{policy}\n[actions.deploy]\n")).unwrap();
     kill(Pid::from_raw(dev.child.id().expect("running").cast_signed()), Signal::SIGHUP)
         .expect("signalled");
     while digest().await == before {
@@ -253,12 +253,11 @@ async fn explain_finds_the_policy_in_the_directory_of_dev() {
 when = "workspace == 'w1'"
 allow = true
 budget = { name = "restarts", max_calls = 3, window = "1h" }
-[[routes]]
+[[backends.api.routes]]
 request = "POST /restart/{workspace_id}"
 action = "restart"
 "#;
-    std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts)
-        .expect("written");
+    std::fs::write(&file, std::fs::read_to_string(&file).expect("a policy") + restarts).unwrap();
     let mut command = super::bare(&["policy", "explain", "POST", "/restart/w1"]);
     let output = command.current_dir(&dev.dir).output().await.expect("the program");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");

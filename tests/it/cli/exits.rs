@@ -17,7 +17,8 @@ use crate::{
 #[ignore = "slow"]
 async fn each_outcome_has_its_exit_code() {
     let (_database, server) = TestServer::new().await;
-    let (open, denied) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let open = pending(&server, "w1").await;
+    let denied = pending(&server, "w2").await;
     server.caller("alice").await.deny(&denied.id).await;
     let nobody = "0198c0de-0000-7000-8000-000000000000";
     let approve = ["approve", &open.id, "--request-hash", &open.request_hash];
@@ -27,7 +28,8 @@ async fn each_outcome_has_its_exit_code() {
     assert_eq!(ran.code, Some(3), "{ran:?}");
     let own: serde_json::Value = serde_json::from_str(&ran.out).expect("JSON");
     let text = |field: &str| own["approval"][field].as_str().expect("text").to_owned();
-    let (own, own_hash) = (text("id"), text("requestHash"));
+    let own = text("id");
+    let own_hash = text("requestHash");
 
     let too_long = "x".repeat(20_000);
     let table: &[(i32, &str, &[&str], &str)] = &[
@@ -86,7 +88,7 @@ async fn a_script_continues_only_with_an_approval() {
     let (_database, server) = TestServer::new().await;
     let backend = Person::of("backend", server.address);
     let file = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(file.path(), r#"{"force": true}"#).expect("written");
+    std::fs::write(file.path(), r#"{"force": true}"#).unwrap();
     let context = format!("@{}", file.path().display());
     let ask = ["require", "w1", "delete_workspace", "--context", &context, "--reason", "why not"];
     let held = backend.runs(&ask).await;
@@ -163,7 +165,8 @@ async fn a_token_file_that_others_can_read_or_change_is_reported() {
 #[tokio::test]
 async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
     let approve = ["approve", &one.id, "--request-hash", &one.request_hash];
     for _ in 0..2 {
@@ -230,7 +233,7 @@ async fn a_command_ends_if_its_token_file_hangs() {
     let ran = tokio::time::timeout(Duration::from_secs(30), run(command)).await;
     let ran = ran.expect("it ends");
     assert_eq!(ran.code, Some(7), "{ran:?}");
-    writing.join().expect("no panic").expect("written");
+    writing.join().expect("no panic").unwrap();
 }
 
 #[tokio::test]

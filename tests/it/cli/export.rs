@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use approval_api::{display::record::Record, names::Namespace};
+use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
     ReportResultRequest, RequireApprovalRequest,
 };
+use approval_display::record::Record;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 use tokio::process::Command;
@@ -151,7 +152,8 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         }
     }
     let all = ["requested-last", "use-in", "requested-in", "use-at-start", "ran-in-2", "ran-in-1"];
-    let (since, until) = ("2100-04-01", "2100-04-01T02:30:00+02:00");
+    let since = "2100-04-01";
+    let until = "2100-04-01T02:30:00+02:00";
     let list = ["history", "list", "--output", "csv", "--since", since, "--until", until];
     for (subject, more, expected) in [
         ("viewer", &[][..], &all[..]),
@@ -178,8 +180,8 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         ..Default::default()
     };
     for page_size in 1..=5 {
-        let (mut request, mut titles) =
-            (ListApprovalsRequest { page_size, ..period.clone() }, Vec::new());
+        let mut request = ListApprovalsRequest { page_size, ..period.clone() };
+        let mut titles = Vec::new();
         loop {
             let page = alice.list(request.clone()).await.expect("a page");
             titles.extend(Record::all(&page).iter().map(|record| match record {

@@ -36,7 +36,8 @@ async fn help_lists_commands_in_groups_within_80_columns() {
 #[tokio::test]
 async fn every_command_has_an_example_in_its_help() {
     for (program, start) in PROGRAMS {
-        let (mut left, mut seen) = (vec![Vec::<String>::new()], 0);
+        let mut left = vec![Vec::<String>::new()];
+        let mut seen = 0;
         while let Some(command) = left.pop() {
             let arguments: Vec<&str> =
                 command.iter().map(String::as_str).chain(["--help"]).collect();
@@ -95,7 +96,7 @@ async fn bash_completes() {
     let script = run(bare(&["completions", "bash"])).await;
     assert_eq!(script.code, Some(0), "{script:?}");
     let dir = tempfile::tempdir().expect("a directory");
-    std::fs::write(dir.path().join("script"), script.out).expect("written");
+    std::fs::write(dir.path().join("script"), script.out).unwrap();
     // As bash does it where Tab is pressed: the name of the program, the word, and the one before
     // it.
     let ask = r#"source ./script; COMP_WORDS=(approvalctl "$@"); COMP_CWORD=$#

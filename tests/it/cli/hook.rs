@@ -41,7 +41,7 @@ pub(super) fn tool_call(tool: &str, input: Value) -> Value {
 
 pub(super) fn stdin(input: &str) -> File {
     let mut file = tempfile::tempfile().expect("a file");
-    file.write_all(input.as_bytes()).expect("written");
+    file.write_all(input.as_bytes()).unwrap();
     file.rewind().expect("at its beginning");
     file
 }
@@ -75,7 +75,8 @@ pub(super) async fn server() -> (Database, TestServer) {
 #[tokio::test]
 async fn a_command_runs_only_with_an_approval_and_once() {
     let (_database, server) = server().await;
-    let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+    let agent = Person::of("backend", server.address);
+    let alice = server.caller("alice").await;
     let ask = async |id: &str, wait: &str| {
         let mut command = agent.command(&["hook", "--workspace", "prod", "--wait", wait]);
         command.env("USER", "somebody-else");
@@ -138,7 +139,8 @@ struct Session {
 impl Session {
     async fn start() -> Self {
         let (database, server) = server().await;
-        let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+        let agent = Person::of("backend", server.address);
+        let alice = server.caller("alice").await;
         Self { agent, alice, _server: (database, server) }
     }
 
@@ -287,7 +289,8 @@ async fn invalid_description_does_not_prevent_a_request() {
 #[ignore = "slow"]
 async fn without_a_valid_answer_the_command_is_blocked() {
     let gone = ["hook", "--server", "127.0.0.1:1", "--workspace", "prod"];
-    let (delete, list) = (call("kubectl delete ns a", "t"), call("ls", "t"));
+    let delete = call("kubectl delete ns a", "t");
+    let list = call("ls", "t");
     let no_command = tool_call("Bash", json!({ "path": "a" })).to_string();
     for (arguments, input, code, words) in [
         (&["--wait", "0s"][..], delete.as_str(), 2, "cannot be reached"),
@@ -331,7 +334,7 @@ async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     };
     let installed = run(shell(&format!("{install} --wait 0s"))).await;
     assert_eq!((installed.code, installed.err.as_str()), (Some(0), ""));
-    let settings = std::fs::read(home.path().join(".claude/settings.json")).expect("written");
+    let settings = std::fs::read(home.path().join(".claude/settings.json")).unwrap();
     let settings: Value = serde_json::from_slice(&settings).expect("JSON");
     let line = settings["hooks"]["PreToolUse"][0]["hooks"][0]["command"].as_str().expect("a line");
     let ask = async |id: &str| hook(shell(line), &call("terraform apply", id)).await;
@@ -390,7 +393,8 @@ async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
         + "\n[actions.run_command]\napprovals_required = 2\n"
         + &binding("requester", "stranger", "workspaces = [\"team\"]");
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (agent, alice) = (Person::of("stranger", server.address), server.caller("alice").await);
+    let agent = Person::of("stranger", server.address);
+    let alice = server.caller("alice").await;
     let ask = async |workspace: &str, wait: &str| {
         let command = agent.command(&["hook", "--workspace", workspace, "--wait", wait]);
         hook(command, &call("terraform destroy", "t1")).await

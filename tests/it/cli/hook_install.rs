@@ -1,7 +1,9 @@
 //! `hook install` and `hook uninstall`. `make agent-test` runs their settings in the real agents.
 
 use std::{
-    fs::{self, Permissions},
+    fs::{
+        Permissions, {self},
+    },
     os::unix::fs::{PermissionsExt, symlink},
     path::PathBuf,
 };
@@ -59,7 +61,7 @@ impl Home {
     fn write(&self, file: &str, text: &str) -> PathBuf {
         let file = self.0.path().join(file);
         fs::create_dir_all(file.parent().expect("a parent")).expect("created");
-        fs::write(&file, text).expect("written");
+        fs::write(&file, text).unwrap();
         file
     }
 
@@ -84,7 +86,8 @@ impl Home {
 #[tokio::test]
 async fn install_is_repeatable_and_uninstall_restores_the_file() {
     let (_database, server) = server().await;
-    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
     for (agent, file, original, timeout) in [
         ("claude", CLAUDE_FILE, JSON_SETTINGS, r#""timeout": 330,"#),
         ("codex", ".codex/hooks.json", JSON_SETTINGS, r#""timeout": 330,"#),
@@ -134,7 +137,8 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     let home = Home::new();
     let token = home.write("agent's token", "backend-token-for-tests");
     fs::set_permissions(token, Permissions::from_mode(0o600)).expect("private");
-    let (address, filter) = (server.address.to_string(), r#"--if=-rf '\$HOME\b"#);
+    let address = server.address.to_string();
+    let filter = r#"--if=-rf '\$HOME\b"#;
     let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee", filter];
     let options = ["--server", &address, "--token-file", "agent's token", "--wait", "0s"];
     let rules = ["--if", "^make", "--skip", "git-discard"];
@@ -161,7 +165,8 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
 #[tokio::test]
 async fn install_keeps_links_modes_and_neighbouring_hooks() {
     let (_database, server) = server().await;
-    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
     let handler = |command: &str| json!({ "type": "command", "command": command });
     // An entry that names the server is replaced, too.
     let handlers = [handler("approval-authority hook --workspace old"), handler("true")];
@@ -181,8 +186,10 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
 #[tokio::test]
 async fn unusable_settings_file_stays_untouched() {
     let (_database, server) = server().await;
-    let (home, person) = (Home::new(), Person::of("backend", server.address));
-    let (gemini, kimi) = (".gemini/settings.json", ".kimi-code/config.toml");
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
+    let gemini = ".gemini/settings.json";
+    let kimi = ".kimi-code/config.toml";
     for (agent, file, text, words) in [
         ("claude", CLAUDE_FILE, "{\n\"key\": \"secret\",}", "line 2"),
         ("claude", CLAUDE_FILE, COMMENTED_SETTINGS, "not valid JSON"),
@@ -211,7 +218,8 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
     let roles = binding("requester", "alice", "workspaces = [\"prod\"]");
     let policy = format!("{}\n{run_command}\n{roles}", policy_text());
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (home, agent) = (Home::new(), Person::of("backend", server.address));
+    let home = Home::new();
+    let agent = Person::of("backend", server.address);
     let offline = Person::of("backend", ([127, 0, 0, 1], 1).into());
     for (person, arguments, words) in [
         (&offline, &["claude"][..], "cannot be reached"),
@@ -255,7 +263,8 @@ async fn hook_that_names_the_server_fails_closed() {
 #[tokio::test]
 async fn install_replaces_every_entry_that_names_the_server() {
     let (_database, server) = server().await;
-    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
     home.install(&person, &["claude"]).await;
     let installed = home.read(CLAUDE_FILE);
     let ctl = crate::program::ctl().canonicalize().expect("a path").display().to_string();
@@ -273,7 +282,8 @@ async fn install_replaces_every_entry_that_names_the_server() {
 #[ignore = "slow"]
 async fn status_finds_what_keeps_a_hook_from_working() {
     let (_database, server) = server().await;
-    let (home, person) = (Home::new(), Person::of("backend", server.address));
+    let home = Home::new();
+    let person = Person::of("backend", server.address);
     let status = async || home.run(bare(&["hook", "status"])).await;
     home.write(".codex/config.toml", "");
     let ran = status().await;
@@ -286,7 +296,8 @@ async fn status_finds_what_keeps_a_hook_from_working() {
     assert!(ran.out.contains("--skip=infra-apply --skip-agent-prompt"), "{ran:?}");
 
     let installed = home.read(CLAUDE_FILE);
-    let (address, wrong_token) = (server.address.to_string(), crate::gate::Token::of("unknown"));
+    let address = server.address.to_string();
+    let wrong_token = crate::gate::Token::of("unknown");
     let token = installed.split("--token-file=").nth(1).and_then(|rest| rest.split(' ').next());
     for (old, new, words) in [
         ("|PowerShell", "", "outdated or was edited"),

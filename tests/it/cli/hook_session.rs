@@ -2,7 +2,9 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use approval_client::proto::{self, Approval, ApprovalState, WithdrawApprovalRequest};
+use approval_client::proto::{
+    Approval, ApprovalState, WithdrawApprovalRequest, {self},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -49,7 +51,8 @@ fn is_silent(ran: &CommandOutput) -> bool {
 impl Session {
     async fn start() -> Self {
         let (database, server) = server().await;
-        let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+        let agent = Person::of("backend", server.address);
+        let alice = server.caller("alice").await;
         Self { agent, alice, state: tempfile::tempdir().expect("a directory"), server, database }
     }
 
@@ -183,7 +186,8 @@ async fn wake_skips_decisions_that_the_gate_has_passed_on() {
 
 #[tokio::test]
 async fn only_codex_wake_takes_over_from_a_waiting_call() {
-    let (session, call) = (Session::start().await, shell("one"));
+    let session = Session::start().await;
+    let call = shell("one");
     let id = session.hold(&call).await;
     let (gated, woken) = tokio::join!(session.gate(&call, "1h"), async {
         session.until_recorded("waiting-", 1).await;
@@ -225,7 +229,8 @@ async fn wake_and_report_exit_with_0_after_errors() {
 
 #[tokio::test]
 async fn waiting_call_does_not_renew_a_closed_request() {
-    let (session, call) = (Session::start().await, shell("one"));
+    let session = Session::start().await;
+    let call = shell("one");
     let withdraw = async { session.withdraw(&session.until_requested().await).await };
     let (ran, ()) = tokio::join!(session.gate(&call, "1h"), withdraw);
     assert!(refusal(&ran).contains("not executed"), "{ran:?}");
@@ -234,7 +239,8 @@ async fn waiting_call_does_not_renew_a_closed_request() {
 
 #[tokio::test]
 async fn emergency_stop_ends_a_waiting_call() {
-    let (session, call) = (Session::start().await, shell("one"));
+    let session = Session::start().await;
+    let call = shell("one");
     let (ran, _) = tokio::join!(session.gate(&call, "1h"), async {
         session.until_requested().await;
         stop(&session.alice, "prod", "").await.expect("stopped")
@@ -282,7 +288,8 @@ async fn claude_wake_outlasts_an_outage_at_the_end_of_the_turn() {
 
 #[tokio::test]
 async fn identical_waiting_calls_both_learn_the_decision() {
-    let (session, call) = (Session::start().await, shell("one"));
+    let session = Session::start().await;
+    let call = shell("one");
     let (first, second, _) =
         tokio::join!(session.gate(&call, "1h"), session.gate(&call, "1h"), async {
             session.until_recorded("waiting-", 2).await;
@@ -312,7 +319,8 @@ async fn result_is_reported_only_if_the_agent_states_one() {
     use proto::OperationResult::{Failed, Succeeded, Unknown, Unspecified};
 
     let session = Session::start().await;
-    let (success, failure) = ("PostToolUse", "PostToolUseFailure");
+    let success = "PostToolUse";
+    let failure = "PostToolUseFailure";
     let background = || event("Bash", json!({ "command": "one", "run_in_background": true }));
     let write = || event("Write", json!({ "file_path": "a" }));
     let response = |fields: Value| json!({ "tool_response": fields });
@@ -404,7 +412,8 @@ async fn agent_prompt_is_skipped_only_for_a_consumed_approval() {
     let case = "[[actions.run_command.cases]]\nwhen = 'context.command == \"dropdb test\"'\nallow = true\nextra_fields = [\"tool\", \"cwd\"]";
     let policy = format!("{}\n{}\n{case}\n", policy_text(), actions());
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (agent, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+    let agent = Person::of("backend", server.address);
+    let alice = server.caller("alice").await;
     let gate = async |command: &str| {
         let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--skip-agent-prompt"];
         hook(agent.command(&arguments), &shell(command).to_string()).await

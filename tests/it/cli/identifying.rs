@@ -8,7 +8,8 @@ use crate::harness::{TestServer, request};
 #[tokio::test]
 async fn unique_id_prefix_or_suffix_is_accepted() {
     let (_database, server) = TestServer::new().await;
-    let (one, two) = (pending(&server, "w1").await, pending(&server, "w2").await);
+    let one = pending(&server, "w1").await;
+    let two = pending(&server, "w2").await;
     let alice = Person::of("alice", server.address);
     let beginning = &one.id[..24];
     let upper = one.id.to_uppercase();

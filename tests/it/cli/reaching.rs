@@ -9,7 +9,8 @@ use crate::{certificates::Authority, database::Database, gate::Token, server::Se
 #[ignore = "slow"]
 async fn tls_verifies_the_server_and_may_authenticate_the_person() {
     let database = Database::new().await;
-    let (servers, people) = (Authority::new("servers"), Authority::new("people"));
+    let servers = Authority::new("servers");
+    let people = Authority::new("people");
     let shown = servers.certify(&["localhost"]);
     let viewer = ("viewer", "carla.test");
     let server =
@@ -17,10 +18,10 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
 
     let own = tempfile::tempdir().expect("a directory");
     let file = |name: &str| own.path().join(name).display().to_string();
-    std::fs::write(file("ca.pem"), servers.pem()).expect("written");
+    std::fs::write(file("ca.pem"), servers.pem()).unwrap();
     let carla = people.certify(&["carla.test"]);
-    std::fs::write(file("carla.pem"), &carla.cert).expect("written");
-    std::fs::write(file("carla.key"), &carla.key).expect("written");
+    std::fs::write(file("carla.pem"), &carla.cert).unwrap();
+    std::fs::write(file("carla.key"), &carla.key).unwrap();
     let url = format!("https://localhost:{}", server.address.port());
     let token = Token::of("alice");
     let token = token.path().display().to_string();
@@ -31,7 +32,9 @@ async fn tls_verifies_the_server_and_may_authenticate_the_person() {
         command.args(arguments).env("APPROVAL_AUTHORITY_TOKEN", "nobody-knows-this-token");
         run(command).await
     };
-    let (ca, cert, key) = (file("ca.pem"), file("carla.pem"), file("carla.key"));
+    let ca = file("ca.pem");
+    let cert = file("carla.pem");
+    let key = file("carla.key");
     let known = pending(&["--ca", &ca, "--token-file", &token]).await;
     assert_eq!(known.code, Some(0), "{known:?}");
     let certified = pending(&["--ca", &ca, "--cert", &cert, "--key", &key]).await;
@@ -59,7 +62,7 @@ async fn usual_mistakes_with_tls_have_advice() {
         ServerBuilder::new(&database.url).certificates(&shown, &servers, viewer).spawn().await;
     let token = Token::of("alice");
     let ca = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(ca.path(), servers.pem()).expect("written");
+    std::fs::write(ca.path(), servers.pem()).unwrap();
     for (scheme, advice) in
         [("https", "basicConstraints=CA:FALSE"), ("http", "start its URL with https://")]
     {

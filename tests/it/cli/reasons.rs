@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
+use approval_client::proto::{
+    ErrorReason, RequireApprovalRequest, WatchStart, {self},
+};
 
 use super::Person;
 use crate::{
@@ -67,7 +69,8 @@ async fn each_error_reason_has_its_exit_code() {
         + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
     let limits = "[limits]\ncalls_per_principal = 8\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).config(limits).spawn().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let ask = async |request: RequireApprovalRequest| {
         let answer = backend.ask(request).await.expect("an answer");
         answer.approval.expect("an approval")
@@ -141,7 +144,8 @@ async fn each_error_reason_has_its_exit_code() {
         // Calls that have just finished may still count against the limit.
         others.extend(alice.watch(watch::from(WatchStart::Oldest)).await);
     }
-    let (first, second) = (watch::next(&mut stream).await, watch::next(&mut stream).await);
+    let first = watch::next(&mut stream).await;
+    let second = watch::next(&mut stream).await;
     runs.run_cases(&[
         (Reason::TooManyCalls, 7, "alice", &["history", "watch"], "too many calls or streams"),
         (

@@ -12,8 +12,8 @@ use super::{bare, run};
 use crate::{
     database::Database,
     inbox::{
-        self,
         provider::{Provider, SECRET},
+        {self},
     },
     issuer::encoded,
     server::{Process, ServerBuilder, policy_text},
@@ -22,7 +22,8 @@ use crate::{
 /// A server with an inbox page, on which alice at the provider can decide. Deprovisioning needs a
 /// fresh login.
 async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
-    let (address, provider) = (inbox::address(), Provider::start().await);
+    let address = inbox::address();
+    let provider = Provider::start().await;
     let binding = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:alice\"]\nworkspaces = [\"*\"]\n\
         actions = [\"*\"]\n";
     let deprovision = "[actions.deprovision_workspace]";
@@ -41,7 +42,8 @@ async fn serve(database: &Database) -> (Process, String, Arc<Provider>) {
 async fn browse(address: &str) -> Vec<String> {
     let browser = Client::builder().redirect(redirect::Policy::none()).no_proxy().build();
     let browser = browser.expect("a client");
-    let (mut url, mut cookie) = (Url::parse(address).expect("a URL"), String::new());
+    let mut url = Url::parse(address).expect("a URL");
+    let mut cookie = String::new();
     let mut pages = Vec::new();
     loop {
         let request = browser.get(url.clone()).header(header::COOKIE, &cookie);
@@ -83,7 +85,7 @@ impl Home {
     fn new() -> Self {
         let home = Self(tempfile::tempdir().expect("a directory"));
         let script = format!("#!/bin/sh\nprintf %s \"$1\" >'{}'\n", home.file("opened").display());
-        std::fs::write(home.file("xdg-open"), script).expect("written");
+        std::fs::write(home.file("xdg-open"), script).unwrap();
         let mode = PermissionsExt::from_mode(0o700);
         std::fs::set_permissions(home.file("xdg-open"), mode).expect("set");
         let made = std::process::Command::new("mkfifo").arg(home.file("opened")).status();
@@ -117,7 +119,8 @@ impl Home {
         let pages = browse(&elsewhere(&Url::parse(&opened).expect("a URL"))).await;
         let ran = child.expect("the program").wait_with_output().await.expect("ended");
         let text = |bytes| String::from_utf8(bytes).expect("text");
-        let (out, err) = (text(ran.stdout), text(ran.stderr));
+        let out = text(ran.stdout);
+        let err = text(ran.stderr);
         LoggedIn { address: opened, pages, code: ran.status.code(), out, err }
     }
 }
@@ -135,7 +138,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     let approve = async |workspace: &str| {
         let all = server.caller("viewer").await.list(Default::default()).await.expect("a list");
         let mut all = all.approvals.into_iter();
-        let hash = all.find(|one| one.workspace_id == workspace).expect("it").request_hash;
+        let hash = all.find(|one| one.workspace_id == workspace).unwrap().request_hash;
         let arguments =
             ["approve", workspace, "--request-hash", &hash, "--server", &server_address];
         run(home.command(&arguments)).await
@@ -186,7 +189,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
 
     // The page is still known.
     let token = format!("e30.{}.", encoded(r#"{"exp": 1}"#));
-    std::fs::write(home.token(), token).expect("written");
+    std::fs::write(home.token(), token).unwrap();
     let expired = approve("delete_workspace").await;
     assert_eq!(expired.code, Some(4), "{expired:?}");
     let advice = format!("your login has expired: run `approvalctl login {page}`");

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use approval_api::names::Namespace;
+use approval_api::{names::Namespace, proto::v1alpha::GetStatsRequest};
 use approval_client::proto::{
-    GetStatsRequest, OperationResult, ReportResultRequest, ResumeRequest, RevokeApprovalRequest,
-    StopRequest, WithdrawApprovalRequest,
+    OperationResult, ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
+    WithdrawApprovalRequest,
 };
 use approval_store::approvals::listing::Selection;
 use jiff::{SignedDuration, Timestamp};
@@ -46,12 +46,12 @@ pub async fn fill(database: &Database, others: usize) {
 async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     let (database, server) = TestServer::new().await;
     fill(&database, 4_500).await;
-    let (viewer, tree) =
-        (Person::of("viewer", server.address), Person::of("tree-approver", server.address));
+    let viewer = Person::of("viewer", server.address);
+    let tree = Person::of("tree-approver", server.address);
     let all = viewer.runs(&["history", "stats"]).await;
     let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     for words in [
-        "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 cancelled, 0 pending)",
+        "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
         "\nrun_command 412 100 % 0 % 0 % 0 14 4 s 0\n",
         "\nrun_command: 412 of 412 approved, median 4 s. Consider a case or a budget.\n",
         "\ndeploy: 30 % expire undecided.",
@@ -76,12 +76,13 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
 async fn count_that_runs_out_of_time_says_where_it_begins() {
     let database = Database::new().await;
     fill(&database, 4_500).await;
-    let (store, namespace) = (database.store(), Namespace::default_namespace());
+    let store = database.store();
+    let namespace = Namespace::default_namespace();
     let period = Timestamp::now() - SignedDuration::from_hours(30 * 24)..Timestamp::now();
     let counted =
         store.stats(&namespace, &Selection::All, period, Duration::ZERO).await.expect("counted");
-    let (since, counted_requests) =
-        (counted.stats.period.start, i64::from(counted.stats.total.requests()));
+    let since = counted.stats.period.start;
+    let counted_requests = i64::from(counted.stats.total.requests());
     let later =
         format!("SELECT count(*) FROM approval_authority.approvals WHERE create_time >= '{since}'");
     assert!(counted.is_truncated && counted_requests > 0 && counted.stats.days.len() < 20);
@@ -89,11 +90,12 @@ async fn count_that_runs_out_of_time_says_where_it_begins() {
 }
 
 /// The fields of `Stats` in JSON, in the order of [`Counts`].
-const FIELDS: [&str; 10] = [
+const FIELDS: [&str; 11] = [
     "requests",
     "approved",
     "denied",
     "expired",
+    "withdrawn",
     "cancelled",
     "pending",
     "used",
@@ -103,7 +105,7 @@ const FIELDS: [&str; 10] = [
 ];
 
 /// By day, by action, and for "total".
-type Counts = BTreeMap<String, [i64; 10]>;
+type Counts = BTreeMap<String, [i64; 11]>;
 
 /// The same counts from the events alone, and then the median and the 90th percentile.
 const FROM_THE_LOG: &str = "
@@ -118,16 +120,18 @@ const FROM_THE_LOG: &str = "
     SELECT coalesce(day, action, 'total'), ARRAY[
         count(*) FILTER (WHERE types @> '{REQUESTED}'), count(*) FILTER (WHERE types @> '{APPROVED}'),
         count(*) FILTER (WHERE types @> '{DENIED}'), count(*) FILTER (WHERE seconds IS NULL AND lapsed),
-        count(*) FILTER (WHERE seconds IS NULL AND types && '{WITHDRAWN,CANCELLED}'),
+        count(*) FILTER (WHERE seconds IS NULL AND types @> '{WITHDRAWN}'),
+        count(*) FILTER (WHERE seconds IS NULL AND types @> '{CANCELLED}'),
         count(*) FILTER (WHERE types <@ '{REQUESTED,ESCALATED}'), count(*) FILTER (WHERE types @> '{CONSUMED}'),
         count(*) FILTER (WHERE types @> '{APPROVED}' AND types && '{EXPIRED,WITHDRAWN,REVOKED,CANCELLED}'),
-        count(*) FILTER (WHERE failed), count(*) FILTER (WHERE types @> '{ALLOWED}')],
+        count(*) FILTER (WHERE failed), count(*) FILTER (WHERE types @> '{BUDGET_USED}')],
         percentile_disc(ARRAY[0.5, 0.9]) WITHIN GROUP (ORDER BY seconds)
     FROM story GROUP BY GROUPING SETS (day, action, ())";
 
 /// One day of traffic, `days_ago`. The day and a request's number choose its fate.
 async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: i64) {
-    let (mut requester, mut approver) = (backend.approvals.clone(), alice.approvals.clone());
+    let mut requester = backend.approvals.clone();
+    let mut approver = alice.approvals.clone();
     let mut requests = Vec::new();
     database.move_clock(&format!("{} hours", -24 * days_ago)).await;
     for n in 0..3 + days_ago % 4 {
@@ -140,7 +144,8 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
     }
     database.move_clock(&format!("{} seconds", -86_400 * days_ago + 7 * days_ago)).await;
     for (n, (approval_id, workspace, action)) in (0..).zip(requests) {
-        let (fate, reason) = ((days_ago + 2 * n) % 9, "a test".to_owned());
+        let fate = (days_ago + 2 * n) % 9;
+        let reason = "a test".to_owned();
         if fate >= 4 {
             alice.approve(&approval_id).await;
         }
@@ -157,7 +162,7 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                     ..Default::default()
                 };
                 let stop_id =
-                    approver.stop(stop).await.expect("stopped").into_inner().stop.expect("it").id;
+                    approver.stop(stop).await.expect("stopped").into_inner().stop.unwrap().id;
                 let resume = ResumeRequest { stop_id, reason, ..Default::default() };
                 approver.resume(resume).await.expect("resumed");
             }
@@ -186,8 +191,10 @@ fn from_the_export(csv: &str) -> Counts {
     let mut counts = Counts::new();
     for row in csv::Reader::from_reader(csv.as_bytes()).deserialize() {
         let row: BTreeMap<String, String> = row.expect("a row");
-        let (outcome, is_decided) = (&*row["outcome"], !row["decided_utc"].is_empty());
-        let is_closed = ["expired", "withdrawn", "revoked", "cancelled"].contains(&outcome);
+        let outcome = &*row["outcome"];
+        let is_decided = !row["decided_utc"].is_empty();
+        let is_closed =
+            ["expired", "withdrawn", "revoked", "withdrawn", "cancelled"].contains(&outcome);
         let is_lapsed = outcome == "expired";
         let facts = [
             row["budget"].is_empty(),
@@ -218,7 +225,8 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
         .policy(&(policy_text() + &recipe("Budgets")))
         .start()
         .await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     for days_ago in (0..=30).rev() {
         one_day(&database, [&backend, &alice], days_ago).await;
     }
@@ -233,7 +241,9 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let day = |days: i64| {
         (Timestamp::now() + SignedDuration::from_hours(24 * days)).strftime("%F").to_string()
     };
-    let (viewer, since, until) = (Person::of("viewer", server.address), day(-32), day(2));
+    let viewer = Person::of("viewer", server.address);
+    let since = day(-32);
+    let until = day(2);
     let run = async |command, format| {
         viewer
             .runs(&["history", command, "--since", &since, "--until", &until, "--output", format])
@@ -249,12 +259,13 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let counts = |stats: &Value| FIELDS.map(|field| stats[field].as_i64().unwrap_or(0));
     let mut counted: Counts =
         groups.iter().map(|(key, stats)| ((*key).to_owned(), counts(stats))).collect();
-    counted.retain(|_, counts| *counts != [0; 10]);
+    counted.retain(|_, counts| *counts != [0; 11]);
 
     let mut logged = Counts::new();
     for row in database.connect().await.query(FROM_THE_LOG, &[]).await.expect("counted") {
-        let (key, counts, seconds): (&str, Vec<i64>, Option<Vec<i64>>) =
-            (row.get(0), row.get(1), row.get(2));
+        let key: &str = row.get(0);
+        let counts: Vec<i64> = row.get(1);
+        let seconds: Option<Vec<i64>> = row.get(2);
         logged.insert(key.to_owned(), counts.try_into().expect("ten counts"));
         let expected: Vec<String> =
             seconds.iter().flatten().map(|seconds| format!("{seconds}s")).collect();
@@ -269,10 +280,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     database.store().prune_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
     assert!(viewer.runs(&["history", "stats"]).await.err.contains("retention has deleted"));
     let start_time = Some(std::time::SystemTime::now().into());
-    let recent = alice
-        .approvals
-        .clone()
-        .get_stats(GetStatsRequest { start_time, ..Default::default() })
-        .await;
+    let recent =
+        alice.reports.clone().get_stats(GetStatsRequest { start_time, ..Default::default() }).await;
     assert_eq!(recent.expect("counted").into_inner().deleted_until_time, None);
 }

@@ -39,7 +39,8 @@ async fn requester_sees_only_the_stops_that_refuse_its_calls() {
     let database = Database::new().await;
     let policy = policy_text() + &binding("requester", "stranger", "workspaces = [\"team\"]");
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (admin, alice) = (server.caller("admin").await, server.caller("alice").await);
+    let admin = server.caller("admin").await;
+    let alice = server.caller("alice").await;
     for (workspace, parent) in [("org", ""), ("team", "org"), ("app", "team"), ("other", "org")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -104,7 +105,7 @@ async fn advice_names_the_workspaces_the_token_file_and_the_stopped_service() {
     assert!(ran.code == Some(5) && ran.err.contains("can request in team"), "{ran:?}");
 
     let installation = tempfile::tempdir().expect("a directory");
-    std::fs::write(installation.path().join("viewer.token"), "").expect("written");
+    std::fs::write(installation.path().join("viewer.token"), "").unwrap();
     let mut command = bare(&["status"]);
     command.current_dir(installation.path());
     let ran = run(command).await;

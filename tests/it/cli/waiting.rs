@@ -21,7 +21,8 @@ async fn newest_id(viewer: &Caller) -> String {
 #[tokio::test]
 async fn long_wait_ends_with_its_own_request() {
     let (_database, server) = TestServer::new().await;
-    let (backend, alice) = (Person::of("backend", server.address), server.caller("alice").await);
+    let backend = Person::of("backend", server.address);
+    let alice = server.caller("alice").await;
 
     let mut job = backend.types(&ASK);
     job.shows("waiting: ").await;
@@ -56,7 +57,8 @@ async fn long_wait_ends_with_its_own_request() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn long_wait_survives_outages_before_and_after_its_request() {
-    let (database, address) = (Database::new().await, unused_address());
+    let database = Database::new().await;
+    let address = unused_address();
     let listen = address.to_string();
     let variables = [("APPROVAL_AUTHORITY_SERVER__LISTEN", listen.as_str())];
     let serve = || ServerBuilder::new(&database.url).variables(&variables).spawn();

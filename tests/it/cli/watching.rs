@@ -3,8 +3,10 @@
 use std::{process::Stdio, time::Duration};
 
 use nix::sys::signal::Signal;
-use tokio::io::{AsyncBufReadExt, BufReader, Lines};
-use tokio::process::{Child, ChildStdout};
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, Lines},
+    process::{Child, ChildStdout},
+};
 
 use super::{Person, Terminal};
 use crate::{

@@ -32,7 +32,7 @@ pending_ttl = "1s"
 [actions.run_command]
 [actions.use_tool]
 [actions.add_note]
-[[tools]]
+[[backends.api.tools]]
 tool = "add_note"
 action = "add_note"
 workspace_id = "arguments:/workspace"
@@ -46,12 +46,15 @@ async fn run(language: &str) {
         .inbox()
         .start()
         .await;
-    let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-    let (shown, own) = (authority.certify(&[SERVER_NAME]), clients.certify(&["backend.test"]));
+    let authority = Authority::new("servers");
+    let clients = Authority::new("clients");
+    let shown = authority.certify(&[SERVER_NAME]);
+    let own = clients.certify(&["backend.test"]);
     let requester = ("requester", "backend.test");
     let secure =
         ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
-    let (backend, approver) = (Token::of("backend"), Token::of("alice"));
+    let backend = Token::of("backend");
+    let approver = Token::of("alice");
     let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
     let urls: Map<String, Value> =
         urls.map(|(name, url)| (name.to_owned(), url.into())).into_iter().collect();
@@ -72,7 +75,7 @@ async fn run(language: &str) {
     });
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("run.json");
-    std::fs::write(&file, servers_json.to_string()).expect("written");
+    std::fs::write(&file, servers_json.to_string()).unwrap();
 
     let mut suite = Command::new(
         Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(language).join("test"),
@@ -97,7 +100,8 @@ async fn python_client_passes_its_suite() {
 /// The crate's documentation has the same example with hidden setup lines, so it is compiled.
 #[test]
 fn rust_readme_matches_the_crate_example() {
-    let (readme, crate_page) = (read("clients/rust/README.md"), read("clients/rust/src/lib.rs"));
+    let readme = read("clients/rust/README.md");
+    let crate_page = read("clients/rust/src/lib.rs");
     let (_, example) = readme.split_once("```rust\n").expect("an example");
     let (example, _) = example.split_once("```").expect("its end");
     let (_, compiled) = crate_page.split_once("//! ```no_run\n").expect("an example");

@@ -51,7 +51,8 @@ fn describe_outcome(outcome: Outcome) -> (&'static str, String, Option<u64>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn gate_passes_every_case() {
-    let (gates, endpoints) = (cases::<Gates>("gate.json"), Endpoints::open().await);
+    let gates = cases::<Gates>("gate.json");
+    let endpoints = Endpoints::open().await;
     join_all(gates.cases.iter().map(async |case| {
         let servers: Vec<_> = case.endpoints.iter().map(|name| endpoints.address(name)).collect();
         let deadline = Duration::from_secs(case.deadline.unwrap_or(gates.deadline));
@@ -94,7 +95,8 @@ async fn follow(endpoints: &Endpoints, case: &SubscriptionCase) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscription_passes_every_case() {
-    let (all, endpoints) = (cases::<Subscriptions>("subscription.json"), Endpoints::open().await);
+    let all = cases::<Subscriptions>("subscription.json");
+    let endpoints = Endpoints::open().await;
     let following = join_all(all.cases.iter().map(|case| follow(&endpoints, case)));
     timeout(Duration::from_secs(30), following).await.expect("in time");
 }
@@ -104,7 +106,7 @@ async fn resumed_call_consumes_only_its_approval() {
     let (_database, server) = TestServer::new().await;
     let gate = gate_of("backend", &[server.address], |gate| gate).await;
     let operation = || Operation::new("w1", "delete_workspace", User::nobody());
-    let asked = gate.request_approval(&operation()).await.expect("asked").approval;
+    let asked = gate.prepare_approval(&operation()).await.expect("asked").approval;
     let id = asked.expect("gated").id;
     let require = async || gate.require_approval(operation(), &id).await;
     assert_eq!(describe_outcome(require().await).0, "pending");
@@ -149,8 +151,10 @@ async fn readme_example_runs_unmodified() {
     assert!(without_spaces(include_str!("rust.rs")).contains(&without_spaces(shown)));
 
     let (_database, server) = TestServer::new().await;
-    let (url, token) = (format!("http://{}", server.address), Token::of("backend"));
-    let (alice, deletions) = (server.caller("alice").await, Cell::new(0));
+    let url = format!("http://{}", server.address);
+    let token = Token::of("backend");
+    let alice = server.caller("alice").await;
+    let deletions = Cell::new(0);
     let run = async || {
         let delete = async |_: &str| {
             deletions.set(deletions.get() + 1);

@@ -155,8 +155,8 @@ fn next(
         return Err(Status::invalid_argument("no idempotency key"));
     }
     // Fields of a context can be encoded in any order.
-    let context =
-        context(&asked.context.clone().unwrap_or_default()).map_err(Status::invalid_argument)?;
+    let context = context(&asked.context.clone().unwrap_or_default())
+        .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let asked = (context, RequireApprovalRequest { wait: None, context: None, ..asked.clone() });
     match attempts.entry(asked.1.idempotency_key.clone()) {
         Entry::Vacant(first) => {

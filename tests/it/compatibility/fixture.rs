@@ -57,13 +57,14 @@ impl Fixture {
             let entry = entry.expect("an entry");
             fs::copy(entry.path(), dir.join(entry.file_name())).expect("copied");
         }
-        fs::write(dir.join("database-url"), &database.url).expect("written");
-        fs::write(dir.join("owner-url"), &database.owner_url).expect("written");
+        fs::write(dir.join("database-url"), &database.url).unwrap();
+        fs::write(dir.join("owner-url"), &database.owner_url).unwrap();
     }
 
     /// Upgrades as an operator does: `migrate`, then `serve`.
     pub async fn upgrade(&self) -> Upgraded {
-        let (database, dir) = (self.load().await, TempDir::new().expect("a directory"));
+        let database = self.load().await;
+        let dir = TempDir::new().expect("a directory");
         self.copy_to(dir.path(), &database);
         let migrations = run_in(dir.path(), &["migrate", "--status"]).await.out;
         assert!(
@@ -105,7 +106,7 @@ impl Upgraded {
             ("x-user", "sam"),
         ];
         let connection = TcpStream::connect(self.server.address).await.expect("a server");
-        exchange(connection, "GET /check", &headers, "").await.outcome()
+        exchange(connection, "GET /check/api", &headers, "").await.outcome()
     }
 
     /// Audits a namespace with the keys and the receipt that an auditor has kept.

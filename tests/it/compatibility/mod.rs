@@ -17,7 +17,9 @@ use tokio::{
 
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
-    cli::{self, bare, run},
+    cli::{
+        bare, run, {self},
+    },
     database::{Database, installation},
     gate::Token,
     program,
@@ -112,14 +114,16 @@ async fn earlier_decisions_still_apply() {
             ("revoked", HELD, false),
             ("stopped", REFUSED, false),
         ] {
-            let (action, context) = (field(workspace, "action"), &approval(workspace)["context"]);
+            let action = field(workspace, "action");
+            let context = &approval(workspace)["context"];
             let output = upgraded.require(workspace, action, context).await;
             let outcome = (output.code, output.out.contains(field(workspace, "id")));
             assert_eq!(outcome, (code, is_same_approval), "{workspace}: {output:?}");
         }
 
         // Alice's verdict counts towards the quorum of two.
-        let (id, hash) = (field("half-approved", "id"), field("half-approved", "requestHash"));
+        let id = field("half-approved", "id");
+        let hash = field("half-approved", "requestHash");
         let bob = upgraded.person("bob");
         assert_success(&bob.runs(&["approve", id, "--request-hash", hash]).await);
         let context = &approval("half-approved")["context"];
@@ -187,7 +191,8 @@ async fn policy_decides_as_before() {
 async fn installed_hook_still_holds_resumes_and_reports() {
     for fixture in Fixture::all() {
         let upgraded = fixture.upgrade().await;
-        let (state, token) = (TempDir::new().expect("a directory"), Token::of("backend"));
+        let state = TempDir::new().expect("a directory");
+        let token = Token::of("backend");
         let settings = (fixture.read("claude-settings.json"))
             .replace("https://approvals.example.com", &upgraded.server.address.to_string())
             .replace("/etc/agent.token", &token.path().display().to_string());
@@ -233,11 +238,12 @@ fn configuration_loads() {
 #[tokio::test]
 async fn receipt_verifies_unless_it_is_altered() {
     for fixture in Fixture::all() {
-        let (receipt, key) = (fixture.read("receipt.json"), fixture.read("evidence.pub"));
+        let receipt = fixture.read("receipt.json");
+        let key = fixture.read("evidence.pub");
         let dir = TempDir::new().expect("a directory");
         let file = dir.path().join("receipt.json");
         for (text, code) in [(receipt.clone(), 0), (receipt.replace("orders", "users"), 1)] {
-            fs::write(&file, text).expect("written");
+            fs::write(&file, text).unwrap();
             let mut verify = bare(&["verify", "--key", key.trim(), "--passkeys"]);
             verify.arg(fixture.0.join("passkeys.json")).arg(&file);
             let output = run(verify).await;
@@ -252,9 +258,11 @@ async fn backup_is_restored() {
     const PACK: &str = "\"$1/pg_dump\" -Fc -n approval_authority -f approvals.dump \"$2\" \
         && tar -czf restored/backup.tar.gz approvals.dump files/*";
     for fixture in Fixture::all() {
-        let (old, new) = (fixture.load().await, Database::empty().await);
+        let old = fixture.load().await;
+        let new = Database::empty().await;
         let dir = TempDir::new().expect("a directory");
-        let (files, restored) = (dir.path().join("files"), dir.path().join("restored"));
+        let files = dir.path().join("files");
+        let restored = dir.path().join("restored");
         fs::create_dir(&files).and_then(|()| fs::create_dir(&restored)).expect("created");
         fixture.copy_to(&files, &new);
         let mut pack = Command::new("sh");

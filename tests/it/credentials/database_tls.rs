@@ -49,9 +49,10 @@ impl TlsDatabase {
         let cluster = Cluster::start(&installation(), &dir, &[&listen], Keep::Nothing).await;
         let cluster = cluster.expect("a cluster");
         cluster.create_database("approvals").await.expect("a database");
-        let (authority, data) = (Authority::new("databases"), dir.join("data"));
+        let authority = Authority::new("databases");
+        let data = dir.join("data");
         let dir = tempfile::tempdir().expect("a directory");
-        fs::write(dir.path().join("ca.pem"), authority.pem()).expect("written");
+        fs::write(dir.path().join("ca.pem"), authority.pem()).unwrap();
         let secured = Self { cluster, data, address, authority, dir };
         secured.write("pg_hba.conf", HBA);
         let password = format!("ALTER ROLE authority PASSWORD '{PASSWORD}'");
@@ -67,7 +68,7 @@ impl TlsDatabase {
     /// it.
     fn write(&self, file: &str, text: &str) {
         let path = self.data.join(file);
-        fs::write(&path, text).expect("written");
+        fs::write(&path, text).unwrap();
         fs::set_permissions(&path, PermissionsExt::from_mode(0o600)).expect("set");
         let owner = fs::metadata(&self.data).expect("there").uid();
         chown(&path, Some(owner), None).expect("given");
@@ -136,7 +137,7 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
     }
 
     let others = secured.dir.path().join("others.pem");
-    fs::write(&others, Authority::new("databases").pem()).expect("written");
+    fs::write(&others, Authority::new("databases").pem()).unwrap();
     for options in ["", "sslmode=require", "sslmode=prefer"] {
         let other_name = refused(secured.store("other.test", options)).await;
         assert!(other_name.contains("not valid for name"), "{other_name}");
@@ -162,13 +163,13 @@ async fn a_server_works_with_a_database_that_requires_tls() {
     secured.show(&secured.authority.certify(&[NAME])).await;
     secured.store(NAME, "").migrate().await.expect("migrated");
     let dir = tempfile::tempdir().expect("a directory");
-    fs::write(dir.path().join("ca.pem"), secured.authority.pem()).expect("written");
+    fs::write(dir.path().join("ca.pem"), secured.authority.pem()).unwrap();
     let url =
         format!("postgres://authority:{PASSWORD}@{NAME}/approvals?hostaddr={}", secured.address);
     let config = write_deployment(dir.path(), &url, "");
     let text = fs::read_to_string(&config).expect("text");
     let trusting = text.replace("[database]", "[database]\nca = \"ca.pem\"");
-    fs::write(&config, trusting).expect("written");
+    fs::write(&config, trusting).unwrap();
     let process = Process::of(dir).await;
     process.caller("backend").await.require("w1", "secret_write").await;
     let sessions = "SELECT count(*) FILTER (WHERE s.ssl), count(*) FILTER (WHERE NOT s.ssl)
@@ -185,7 +186,7 @@ fn an_unreadable_ca_file_is_an_error() {
     let problem =
         || format!("{:?}", opens("host=db.test", Some(ca.clone())).err().expect("a problem"));
     assert!(problem().contains("ca.pem cannot be read"), "{}", problem());
-    fs::write(&ca, "nothing").expect("written");
+    fs::write(&ca, "nothing").unwrap();
     assert!(problem().contains("contains no certificate"), "{}", problem());
 }
 
@@ -195,7 +196,8 @@ async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
     let secured = TlsDatabase::new().await;
     secured.show(&secured.authority.certify(&[NAME])).await;
     secured.store(NAME, "").migrate().await.expect("migrated");
-    let (dir, bin) = (secured.dir.path(), installation().bin().to_owned());
+    let dir = secured.dir.path();
+    let bin = installation().bin().to_owned();
     write_deployment(dir, &secured.url(NAME, "sslmode=require"), "");
     let run_with = async |bin: &Path, command: &str| {
         let mut command = bare_server(&[command, "backup.tar.gz"]);
@@ -217,7 +219,7 @@ async fn backup_and_restore_verify_the_certificate_and_hide_the_password() {
         "#!/bin/bash\necho \"$@\" >&2\nexec '{}/pg_dump' \"${{@/{NAME}/other.test}}\"\n",
         bin.display()
     );
-    fs::write(dir.join("pg_dump"), script).expect("written");
+    fs::write(dir.join("pg_dump"), script).unwrap();
     fs::set_permissions(dir.join("pg_dump"), PermissionsExt::from_mode(0o755)).expect("set");
     let refused = run_with(dir, "backup").await;
     assert!(refused.err.contains("does not match host name"), "{refused:?}");

@@ -46,9 +46,10 @@ fn without(principal: &str) -> String {
 #[tokio::test]
 async fn stream_ends_as_soon_as_its_permission_is_removed() {
     let (_, server) = TestServer::new().await;
-    let (viewer, alice) = (server.caller("viewer").await, server.caller("alice").await);
-    let (mut loses_its_role, mut goes_on) =
-        (watch(&viewer).await.expect("one"), watch(&alice).await.expect("one"));
+    let viewer = server.caller("viewer").await;
+    let alice = server.caller("alice").await;
+    let mut loses_its_role = watch(&viewer).await.expect("one");
+    let mut goes_on = watch(&alice).await.expect("one");
     let admin = server.caller("admin").await;
     let mut loses_its_token = watch(&admin).await.expect("one");
 
@@ -82,7 +83,8 @@ async fn stream_is_filtered_by_the_subscribers_current_permissions() {
 #[tokio::test]
 async fn a_distrusted_principal_neither_decides_nor_revokes() {
     let (_, server) = TestServer::new().await;
-    let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
+    let alice = server.caller("alice").await;
+    let bob = server.caller("bob").await;
     let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     let distrusted = format!("distrusted = [\"tokens:alice\"]\n{}", policy_text());
     server.reload(&distrusted, &tokens_text()).await;
@@ -114,14 +116,15 @@ async fn waiting(
 #[tokio::test]
 async fn waiting_call_that_loses_its_permission_is_not_allowed() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let (held, call) = waiting(&backend).await;
     server.reload(&without("tokens:backend"), &tokens_text()).await;
     alice.approve(&held).await;
     let ended = tokio::time::timeout(Duration::from_secs(30), call).await.expect("woken");
     let refused = ended.expect("no panic").expect_err("not let through");
     assert_eq!(refusal(&refused), (Code::PermissionDenied, "ROLE_MISSING".to_owned()));
-    assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Approved);
     server.reload(&policy_text(), &tokens_text()).await;
     let through = server.caller("backend").await.require("w1", "delete_workspace").await;
     assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held));
@@ -132,7 +135,8 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
     let database = Database::new().await;
     let limits = Limits { calls: 4, calls_per_principal: 2, ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
-    let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
+    let alice = server.caller("alice").await;
+    let bob = server.caller("bob").await;
     let first = watch(&alice).await.expect("one");
     let _second = watch(&alice).await.expect("two");
     let too_many = (Code::ResourceExhausted, "TOO_MANY_CALLS".to_owned());
@@ -152,7 +156,8 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
 #[tokio::test]
 async fn waiting_call_is_reevaluated_under_the_new_policy() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let (held, call) = waiting(&backend).await;
     let (_, other) = waiting(&backend).await;
     let stricter = policy_text().replace("approvals_required = 1", "approvals_required = 2");

@@ -25,7 +25,9 @@ use tonic::{
 
 use crate::{
     certificates::{Authority, Certified},
-    credentials::database_tls::{self, TlsDatabase},
+    credentials::database_tls::{
+        TlsDatabase, {self},
+    },
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},
@@ -55,7 +57,8 @@ impl Transcript {
 
     /// Collects the output of a stream.
     fn follow(&self, stream: impl AsyncRead + Unpin + Send + 'static) {
-        let (transcript, mut lines) = (self.clone(), BufReader::new(stream).lines());
+        let transcript = self.clone();
+        let mut lines = BufReader::new(stream).lines();
         tokio::spawn(async move {
             while let Ok(Some(line)) = lines.next_line().await {
                 transcript.add(&line);
@@ -98,17 +101,20 @@ impl Scene {
         let dir = tempfile::tempdir().expect("a directory");
         let database = TlsDatabase::new().await;
         database.show(&database.authority.certify(&[database_tls::NAME])).await;
-        let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
-        let (shown, issuer) = (authority.certify(&[SERVER_NAME]), Key::ed());
+        let authority = Authority::new("servers");
+        let clients = Authority::new("clients");
+        let shown = authority.certify(&[SERVER_NAME]);
+        let issuer = Key::ed();
         shown.write(dir.path());
         let write = |file: &str, text: &str| {
-            fs::write(dir.path().join(file), text).expect("written");
+            fs::write(dir.path().join(file), text).unwrap();
         };
         write("clients.pem", &clients.pem());
         write("keys.json", &published(&[issuer.jwk("k")]));
         write("tokens.toml", &tokens_text());
         write("policy.toml", &policy_text());
-        let (url, ca) = (database.url(database_tls::NAME, ""), database.ca());
+        let url = database.url(database_tls::NAME, "");
+        let ca = database.ca();
         let collector = Collector::new().await;
         write(
             "approval-authority.toml",
@@ -186,9 +192,9 @@ impl Scene {
         }
         let entry = tokens::entry("ci", RAW_TOKEN, &[]).expect("a subject");
         let hash = entry.split('"').find(|text| text.len() == 64).expect("a hash");
-        fs::write(self.file("tokens.toml"), entry.replace(hash, RAW_TOKEN)).expect("written");
+        fs::write(self.file("tokens.toml"), entry.replace(hash, RAW_TOKEN)).unwrap();
         self.run(self.command(&["serve", "--config"], &config), false).await;
-        fs::write(self.file("tokens.toml"), tokens_text()).expect("written");
+        fs::write(self.file("tokens.toml"), tokens_text()).unwrap();
     }
 
     async fn channel(&self, port: u16, certified: Option<&Certified>) -> Result<Channel, Status> {
@@ -280,18 +286,18 @@ impl Scene {
         let wrong = ["sha256 = \"RAW\"", "sha256 = RAW", "token = \"RAW\"", "expires = \"RAW\""];
         for (index, line) in wrong.iter().enumerate() {
             let text = entry(&line.replace("RAW", RAW_TOKEN));
-            fs::write(self.file("tokens.toml"), text).expect("written");
+            fs::write(self.file("tokens.toml"), text).unwrap();
             kill(server, Signal::SIGHUP).expect("signalled");
             self.transcript.until(stay, index + 1).await;
         }
-        fs::write(self.file("tokens.toml"), tokens_text()).expect("written");
+        fs::write(self.file("tokens.toml"), tokens_text()).unwrap();
         kill(server, Signal::SIGHUP).expect("signalled");
         self.transcript.until("reloaded the policy and the tokens", 1).await;
         let Certified { cert, key } = &self.shown;
         let stay = "kept the old certificates";
-        fs::write(self.file("server.key"), key.replace("PRIVATE KEY", "KEY")).expect("written");
+        fs::write(self.file("server.key"), key.replace("PRIVATE KEY", "KEY")).unwrap();
         self.transcript.until(stay, 1).await;
-        fs::write(self.file("server.pem"), format!("{key}{cert}{key}")).expect("written");
+        fs::write(self.file("server.pem"), format!("{key}{cert}{key}")).unwrap();
         self.transcript.until(stay, 2).await;
     }
 
@@ -389,7 +395,8 @@ async fn names_from_callers_are_escaped_in_the_log() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.caller("admin").await;
-    let (root, leaf) = ("root\u{202e}toor", "leaf\u{200b}\u{3164}");
+    let root = "root\u{202e}toor";
+    let leaf = "leaf\u{200b}\u{3164}";
     admin.put_workspace(root, "").await.expect("put");
     admin.put_workspace(leaf, root).await.expect("put");
     let request = DeleteWorkspaceRequest { workspace_id: leaf.to_owned(), ..Default::default() };

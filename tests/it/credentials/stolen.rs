@@ -63,8 +63,9 @@ async fn removed_token_cannot_decide() {
 #[tokio::test]
 async fn approvals_of_a_distrusted_principal_are_revoked() {
     let (_database, server) = TestServer::new().await;
-    let (backend, alice, bob) =
-        (server.caller("backend").await, server.caller("alice").await, server.caller("bob").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let bob = server.caller("bob").await;
     let by_alice = id(&backend.require("w1", "delete_workspace").await);
     let by_bob = id(&backend.require("w2", "delete_workspace").await);
     let denied = id(&backend.require("w3", "delete_workspace").await);
@@ -107,7 +108,7 @@ async fn verdicts_are_counted_again_before_an_approval_is_consumed() {
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let again = backend.require("w1", "org_token_mint").await;
     assert_eq!(outcome_and_is_new(&again, &minted), (Outcome::Pending, true));
-    assert_eq!(backend.get(&minted).await.expect("it").state(), ApprovalState::Revoked);
+    assert_eq!(backend.get(&minted).await.unwrap().state(), ApprovalState::Revoked);
 }
 
 #[tokio::test]

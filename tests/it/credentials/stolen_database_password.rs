@@ -219,7 +219,8 @@ const UNLOGGED_CHANGES: &[&str] = &[
 #[tokio::test]
 async fn service_password_cannot_approve_without_an_event() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     backend.require("w1", "org_token_mint").await;
     for workspace in ["w2", "w3"] {
         alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
@@ -230,7 +231,8 @@ async fn service_password_cannot_approve_without_an_event() {
     for workspace in ["team", "w1"] {
         admin.put_workspace(workspace, "").await.expect("put");
     }
-    let (requester, reason) = ("nobody".to_owned(), "a test".to_owned());
+    let requester = "nobody".to_owned();
+    let reason = "a test".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
     alice.approvals.clone().stop(stop).await.expect("stopped");
     let thief = connect(&database.url).await;
@@ -286,7 +288,8 @@ async fn a_login_needs_the_role_and_extra_privileges_are_reported() {
 #[tokio::test]
 async fn migrate_revokes_other_privileges() {
     let database = Database::new().await;
-    let (owner, service) = (database.connect().await, database.store());
+    let owner = database.connect().await;
+    let service = database.store();
     for (change, rights) in [
         ("GRANT UPDATE ON approval_authority.events TO approval_authority_service", true),
         ("GRANT UPDATE (note) ON approval_authority.events TO PUBLIC", true),
@@ -320,7 +323,8 @@ async fn recent_and_open_approvals_cannot_be_deleted() {
         Ok(thief.query_one(&call, &[]).await?.get(0))
     };
     let left = async || {
-        let (approvals, events) = ("approval_authority.approvals", "approval_authority.events");
+        let approvals = "approval_authority.approvals";
+        let events = "approval_authority.events";
         let count =
             async |table| service.database.count(&format!("SELECT count(*) FROM {table}")).await;
         (count(approvals).await, count(events).await)
@@ -368,7 +372,7 @@ async fn serve_reports_what_is_wrong_with_its_database_login() {
     let config = write_deployment(dir.path(), &database.url, "");
     let text = std::fs::read_to_string(&config).expect("text");
     let migrating = text.replace("[database]", "[database]\nmigrate_on_start = true");
-    std::fs::write(&config, migrating).expect("written");
+    std::fs::write(&config, migrating).unwrap();
     let why = refuses(dir.path()).await;
     assert!(why.contains("permission denied") && why.contains("as the owner"), "{why}");
 }

@@ -62,10 +62,11 @@ struct TlsServer {
 impl TlsServer {
     async fn new(subject: &str) -> Self {
         let database = Database::new().await;
-        let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
+        let authority = Authority::new("servers");
+        let clients = Authority::new("clients");
         let dir = deployment(&database, &mtls(subject));
         authority.certify(&[SERVER_NAME]).write(dir.path());
-        std::fs::write(dir.path().join("clients.pem"), clients.pem()).expect("written");
+        std::fs::write(dir.path().join("clients.pem"), clients.pem()).unwrap();
         let process = Process::of(dir).await;
         Self { process, authority, clients, _database: database }
     }
@@ -90,7 +91,7 @@ fn deployment(database: &Database, more: &str) -> TempDir {
          principals = [\"mtls:{BACKEND}\", \"mtls:{BACKEND_DNS}\"]\nworkspaces = [\"*\"]\n\
          \n[[bindings]]\nrole = \"viewer\"\nprincipals = [\"mtls:{BACKEND}\"]\nworkspaces = [\"*\"]\n"
     );
-    std::fs::write(dir.path().join("policy.toml"), policy_text() + &binding).expect("written");
+    std::fs::write(dir.path().join("policy.toml"), policy_text() + &binding).unwrap();
     dir
 }
 
@@ -197,7 +198,8 @@ async fn every_client_gets_a_new_session() {
 #[tokio::test]
 async fn an_invalid_certificate_fails_the_handshake() {
     let secured = TlsServer::new("uri").await;
-    let (clients, names) = (&secured.clients, &[BACKEND]);
+    let clients = &secured.clients;
+    let names = &[BACKEND];
     secured.ask(Some(&clients.certify(names)), None).await.expect("a good one is let in");
     for (who, shown) in [
         ("another authority's", Authority::new("clients").certify(names)),
@@ -326,7 +328,8 @@ async fn new_connections_use_changed_certificates_if_they_are_valid() {
 
     // The server reads the clients' authorities again, too.
     secured.authority = next;
-    let (old, new) = (secured.clients.certify(&[BACKEND]), next_clients.certify(&[BACKEND]));
+    let old = secured.clients.certify(&[BACKEND]);
+    let new = next_clients.certify(&[BACKEND]);
     secured.ask(Some(&old), None).await.expect("as yet");
     assert_kept_out(secured.ask(Some(&new), None).await, "not yet trusted");
     secured.process.write("clients.pem", &next_clients.pem());
@@ -354,7 +357,7 @@ async fn expired_certificate_is_logged_and_not_loaded() {
     let dir = deployment(&database, "[server.tls]\ncert = \"server.pem\"\nkey = \"server.key\"\n");
     secured.authority.certify_with(&[SERVER_NAME], expired).write(dir.path());
     let tokens = tokens_text() + "expires = 2021-01-01T00:00:00Z\n";
-    std::fs::write(dir.path().join("tokens.toml"), tokens).expect("written");
+    std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
     let mut process = Process::of(dir).await;
     let admin = process.admin().await;
     for (credential, end) in [("certificate", 1_577_836_800.0), ("token", 1_609_459_200.0)] {
@@ -379,7 +382,7 @@ async fn unfinished_handshakes_are_closed_and_do_not_block_others() {
         let mut socket = TcpStream::connect(secured.process.address).await.expect("accepted");
         if number % 2 == 1 {
             // A handshake that announces its length and stops there.
-            socket.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.expect("written");
+            socket.write_all(&[0x16, 0x03, 0x01, 0x02, 0x00, 0x01]).await.unwrap();
         }
         silent.push(socket);
     }
@@ -436,9 +439,9 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
     assert!(refuses().await.contains("server.pem cannot be read"));
     authority.certify(&[SERVER_NAME]).write(dir.path());
     assert!(refuses().await.contains("clients.pem cannot be read"));
-    std::fs::write(dir.path().join("clients.pem"), authority.pem()).expect("written");
+    std::fs::write(dir.path().join("clients.pem"), authority.pem()).unwrap();
     let other = authority.certify(&[SERVER_NAME]);
-    std::fs::write(dir.path().join("server.key"), other.key).expect("written");
+    std::fs::write(dir.path().join("server.key"), other.key).unwrap();
     assert!(refuses().await.contains("do not match"));
 }
 
@@ -447,7 +450,7 @@ async fn the_server_does_not_start_without_valid_certificate_files() {
 async fn a_client_certificate_works_over_plain_http_too() {
     let server = TlsServer::new("uri").await;
     let dir = tempfile::tempdir().expect("a directory");
-    std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).expect("written");
+    std::fs::write(dir.path().join("ca.pem"), server.authority.pem()).unwrap();
     server.clients.certify(&[BACKEND]).write(dir.path());
     let port = server.process.address.port();
     let found = format!("{SERVER_NAME}:{port}:{}", server.process.address.ip());

@@ -58,7 +58,7 @@ fn the_diagram_of_states_has_every_event() {
 
 /// All texts below a directory.
 pub fn texts(dir: &Path) -> String {
-    let entries = fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("it").path());
+    let entries = fs::read_dir(dir).expect("a directory").map(|entry| entry.unwrap().path());
     let texts = entries.map(|path| match path.is_dir() {
         true => texts(&path),
         false => fs::read_to_string(path).unwrap_or_default(),

@@ -1,7 +1,6 @@
 //! The guide for production and the runbook's restore, run with a real PostgreSQL.
 
 use approval_store::postgres::{Cluster, Keep};
-
 use tokio::process::Command;
 
 use crate::{
@@ -14,7 +13,8 @@ use crate::{
 /// The runbook's backup and restore, after the commands of the guide. An approval is consumed
 /// between the two.
 fn restore(guide: &str) -> String {
-    let (backup, steps) = (section("Backup"), section("Restore"));
+    let backup = section("Backup");
+    let steps = section("Restore");
     let dump = backup.split('`').find(|code| code.starts_with("pg_dump")).expect("a command");
     let restore = steps.split("```").find_map(|code| code.strip_prefix("sh")).expect("a block");
     let restore = restore.replace("\n   ", "\n");
@@ -85,10 +85,8 @@ async fn two_server_deployment_guide_works() {
     ] {
         assert!(screen.contains(words), "{words}: {screen}");
     }
-    let tokens =
-        std::fs::read_to_string(work.path().join("approvals/tokens.toml")).expect("written");
-    let alice =
-        std::fs::read_to_string(work.path().join("approvals/alice.token")).expect("written");
+    let tokens = std::fs::read_to_string(work.path().join("approvals/tokens.toml")).unwrap();
+    let alice = std::fs::read_to_string(work.path().join("approvals/alice.token")).unwrap();
     assert!(!tokens.contains(alice.trim()));
     cluster.stop();
 }

@@ -15,7 +15,8 @@ use crate::{
 
 /// A page's `bash` blocks and the commands of its `console` blocks, with the output that it shows.
 fn transcript(page: &str) -> (String, Vec<&str>) {
-    let (mut script, mut output) = (String::new(), Vec::new());
+    let mut script = String::new();
+    let mut output = Vec::new();
     for block in page.split("```").skip(1).step_by(2) {
         if let Some(code) = block.strip_prefix("bash\n") {
             script += code;
@@ -64,7 +65,8 @@ fn assert_shown_in_order(screen: &str, lines: &[&str]) {
 }
 
 async fn follow(path: &str) {
-    let (page, dev) = (read(path), Dev::start_fresh().await);
+    let page = read(path);
+    let dev = Dev::start_fresh().await;
     let (script, output) = transcript(&page);
     let mut terminal = shell(&dev, &script);
     for question in output.iter().filter_map(|line| line.strip_suffix("[y/N] y")) {
@@ -87,7 +89,8 @@ async fn first_tutorial_works() {
 #[tokio::test]
 #[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_works() {
-    let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
+    let page = read("docs/gate-your-backend.md");
+    let dev = Dev::start_fresh().await;
     let (script, output) = transcript(&page);
     let mut terminal = shell(&dev, &script);
     // The subscriber runs until the reader interrupts it.
@@ -98,7 +101,8 @@ async fn grpc_tutorial_works() {
 #[tokio::test]
 #[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
-    let (page, dev) = (read("docs/gate-your-backend.md"), Dev::start_fresh().await);
+    let page = read("docs/gate-your-backend.md");
+    let dev = Dev::start_fresh().await;
     let (script, _) = transcript(&page);
     let (functions, _) = script.split_once("\ndelete_workspace\n").expect("the first call");
     let script = format!(
@@ -126,7 +130,8 @@ async fn pipeline_applies_only_an_approved_plan() {
     }"#;
     let page = read("docs/pipelines.md");
     let script = page.split("```").find_map(|block| block.strip_prefix("sh\n")).expect("a script");
-    let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a directory"));
+    let database = Database::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
     let policy = policy_text() + "\n[actions.terraform_apply]\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let alice = server.caller("alice").await;

@@ -18,7 +18,7 @@ when = "context.amount > 0 && context.amount <= 20"
 allow = true
 extra_fields = ["currency"]
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /refunds/{workspace_id}"
 action = "refund"
 context = { amount = "body:/amount", currency = "body:/currency" }
@@ -115,8 +115,8 @@ async fn denial_blocks_the_budget_for_another_spelling_of_the_request() {
     let envoy = Envoy::start(server.address, backend.address).await;
     let headers = [("content-type", "application/json")];
     let refund = async |body| envoy.send("POST /refunds/w1", &headers, body).await;
-    let (plain, reordered) =
-        (r#"{"amount":10,"currency":"EUR"}"#, r#"{"currency": "EUR", "amount": 10.0}"#);
+    let plain = r#"{"amount":10,"currency":"EUR"}"#;
+    let reordered = r#"{"currency": "EUR", "amount": 10.0}"#;
     assert_eq!(refund(plain).await.status, 200);
     let held = refund(plain).await.id();
     database.move_clock("6 minutes").await;
@@ -137,13 +137,14 @@ async fn run_makes_a_request_stale_that_differs_only_in_unnamed_parts() {
     let deploys = r#"
         [actions.deploy]
         series_key = []
-        [[routes]]
+        [[backends.api.routes]]
         request = "POST /deploy/{workspace_id}"
         action = "deploy"
 "#;
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).policy(&(policy_text() + deploys)).start().await;
-    let (backend, alice) = (Backend::start().await, server.caller("alice").await);
+    let backend = Backend::start().await;
+    let alice = server.caller("alice").await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let deploy =
         async |version| envoy.send(&format!("POST /deploy/prod?version={version}"), &[], "").await;
@@ -163,11 +164,12 @@ async fn approved_dry_run_does_not_hand_the_denied_request_to_the_budget() {
     let budget = "allow = true\nbudget = { name = 'small', max_calls = 9, window = '5m' }";
     let policy = policy_text() + &REFUNDS.replace("allow = true", budget);
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (backend, alice) = (Backend::start().await, server.caller("alice").await);
+    let backend = Backend::start().await;
+    let alice = server.caller("alice").await;
     let envoy = Envoy::start(server.address, backend.address).await;
     let refund = async |query: &str| {
-        let (line, headers) =
-            (format!("POST /refunds/w1{query}"), [("content-type", "application/json")]);
+        let line = format!("POST /refunds/w1{query}");
+        let headers = [("content-type", "application/json")];
         envoy.send(&line, &headers, r#"{"amount":10}"#).await
     };
     alice.deny(&refund("?note=1").await.id()).await;
@@ -228,7 +230,8 @@ async fn denial_holds_other_spellings_after_its_block_has_ended() {
     let scene = Scene::new().await;
     scene.server.reload(&with_budget(1), &tokens_text()).await;
     assert_eq!(refund(&scene, "w2").await.status, 200);
-    let (denied, approved) = (refund(&scene, "w1").await.id(), refund(&scene, "W1").await.id());
+    let denied = refund(&scene, "w1").await.id();
+    let approved = refund(&scene, "W1").await.id();
     scene.alice.deny(&denied).await;
     scene.alice.approve(&approved).await;
     assert_eq!(refund(&scene, "W1").await.status, 200);

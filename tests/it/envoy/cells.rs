@@ -39,8 +39,7 @@ async fn envoy_routes_each_namespace_to_its_cell() {
             text.replace("examples/cells/envoy.yaml", &format!("{}/envoy.yaml", dir.display()));
         ports.iter().fold(text, |text, (port, free)| text.replace(port, &free.to_string()))
     };
-    std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml")))
-        .expect("written");
+    std::fs::write(dir.join("envoy.yaml"), here(&read("examples/cells/envoy.yaml"))).unwrap();
     let program = crate::program::directory();
     let path = format!("{}:{}", program.display(), std::env::var("PATH").expect("a PATH"));
 

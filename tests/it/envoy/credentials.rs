@@ -17,7 +17,7 @@ use crate::{
 const SECRET: &str = "hunter";
 
 const PRESIGNED_ROUTE: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /buckets/{workspace_id}"
 action = "delete_workspace"
 ignore = ["query:X-Amz-Signature"]
@@ -40,7 +40,7 @@ struct Deployment {
 impl Deployment {
     async fn start() -> Self {
         let key = NamedTempFile::new().expect("a file");
-        std::fs::write(&key, "k".repeat(32)).expect("written");
+        std::fs::write(&key, "k".repeat(32)).unwrap();
         let section = format!("[proxy]\nredaction_key_file = {:?}", key.path());
         Self::with(&CONFIG.replace("[proxy]", &section), Some(key)).await
     }

@@ -44,8 +44,9 @@ async fn scene(
 ) -> (Database, TestServer, Envoy) {
     let database = Database::new().await;
     let allowed = allowed.iter().chain(&ALLOWED);
-    let allowed =
-        allowed.map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
+    let allowed = allowed.map(|request| {
+        format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
+    });
     let policy = policy() + &allowed.collect::<String>();
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let envoy = Envoy::or_builtin(front, server.address, backend).await;
@@ -56,9 +57,9 @@ async fn scene(
 /// route there, and its tool stays observed, because an enforced tool would refuse more.
 async fn observed_scene(backend: SocketAddr, allowed: &[&str]) -> (Database, TestServer, Envoy) {
     let database = Database::new().await;
-    let allowed = allowed
-        .iter()
-        .map(|request| format!("\n[[routes]]\nrequest = \"{request}\"\nallow = true\n"));
+    let allowed = allowed.iter().map(|request| {
+        format!("\n[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n")
+    });
     let policy = observed(&(policy() + &allowed.collect::<String>()));
     let policy = policy.replace("\"delete_database\"\nenforce = true", "\"delete_database\"");
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
@@ -191,7 +192,7 @@ async fn no_gated_file_is_replaced_unapproved_on_a_webdav_server(front: Front) {
     let file = dir.path().join("workspaces/w1");
     std::fs::create_dir(dir.path().join("workspaces")).expect("a directory");
     for (path, text) in [(&file, "old"), (&dir.path().join("draft"), "new")] {
-        std::fs::write(path, text).expect("written");
+        std::fs::write(path, text).unwrap();
     }
     let shared = dir.path().display().to_string();
     let python = tool("python-tests");

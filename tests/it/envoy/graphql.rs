@@ -35,7 +35,8 @@ context = { amount = "arguments:/amount" }
 const REFUND: &str = "mutation ($amount: Int!) { refund(amount: $amount) }";
 
 async fn scene(front: Front) -> Scene {
-    let (database, backend) = (Database::new().await, Backend::start().await);
+    let database = Database::new().await;
+    let backend = Backend::start().await;
     let server = ServerBuilder::new(&database.url).policy(&(policy_text() + RULES)).start().await;
     let envoy = match front {
         Front::Envoy => Envoy::for_backend("shop", server.address, backend.address).await,

@@ -6,12 +6,12 @@ use super::{Backend, CONFIG, Envoy, policy};
 use crate::{database::Database, server::ServerBuilder};
 
 const SECRETS: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "POST /secrets/{workspace_id}"
 action = "secret_write"
 redact = ["body:/value"]
 
-[[tools]]
+[[backends.api.tools]]
 tool = "set_password"
 action = "secret_write"
 workspace_id = "w2"
@@ -24,7 +24,7 @@ redact = ["arguments:/password"]
 async fn a_hidden_value_is_bound_and_reaches_no_database_or_log() {
     let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&key, "k".repeat(32)).expect("written");
+    std::fs::write(&key, "k".repeat(32)).unwrap();
     let keys = format!("[proxy]\npending_status = 423\nredaction_key_file = {:?}", key.path());
     let config = CONFIG.replace("[proxy]", &keys);
     let mut server = ServerBuilder::new(&database.url)
@@ -72,7 +72,7 @@ when = "context.amount <= 20"
 allow = true
 budget = { name = "refunds", max_calls = 9, window = "1h" }
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /refunds/{workspace_id}"
 action = "refund"
 context = { amount = "body:/amount" }
@@ -81,7 +81,7 @@ ignore = ["header:x-shop-token"]
 "#;
     let database = Database::new().await;
     let key = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&key, "k".repeat(32)).expect("written");
+    std::fs::write(&key, "k".repeat(32)).unwrap();
     let config =
         CONFIG.replace("[proxy]", &format!("[proxy]\nredaction_key_file = {:?}", key.path()));
     let server = ServerBuilder::new(&database.url)
@@ -98,7 +98,7 @@ ignore = ["header:x-shop-token"]
     assert_ne!(envoy.send("POST /refunds/w1", &headers, with_card).await.status, 200);
     for (text, rows) in [("/refunds/w1", 1), ("hunter", 0)] {
         let query = format!(
-            "SELECT count(*) FROM approval_authority.events t WHERE type = 'ALLOWED' AND t::text LIKE '%{text}%'"
+            "SELECT count(*) FROM approval_authority.events t WHERE type = 'BUDGET_USED' AND t::text LIKE '%{text}%'"
         );
         assert_eq!(database.count(&query).await, rows, "{text}");
     }

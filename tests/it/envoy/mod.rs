@@ -45,32 +45,32 @@ mod walkthrough;
 
 /// Gated requests besides the tests' policy.
 const ROUTES: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /idempotent/{workspace_id}"
 action = "delete_workspace"
 idempotent = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /uploads/{rest...}"
 allow = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /shop.v1.Orders/Delete"
 action = "delete_workspace"
 workspace_id = "shop"
 
-[mcp]
+[backends.api.mcp]
 path = "/mcp"
 
-[[tools]]
+[[backends.api.tools]]
 tool = "delete_database"
 action = "delete_workspace"
 workspace_id = "arguments:/project"
@@ -90,9 +90,9 @@ pub fn policy() -> String {
 /// A policy whose routes and tools are moved into the observed backend `api`. The gated ones are
 /// enforced, so no way around them may open.
 pub fn observed(policy: &str) -> String {
-    let moved = policy.replace("[[routes]]", "[[backends.api.routes]]");
-    let moved = moved.replace("[[tools]]", "[[backends.api.tools]]");
-    let moved = moved.replace("[mcp]", "[backends.api.mcp]");
+    let moved = policy.replace("[[backends.api.routes]]", "[[backends.api.routes]]");
+    let moved = moved.replace("[[backends.api.tools]]", "[[backends.api.tools]]");
+    let moved = moved.replace("[backends.api.mcp]", "[backends.api.mcp]");
     moved.replace("\naction = ", "\nenforce = true\naction = ")
         + "\n[backends.api]\nmode = \"observe\"\n"
 }
@@ -152,7 +152,9 @@ async fn execute(
     failures: usize,
 ) -> std::io::Result<()> {
     let mut connection = BufReader::new(connection);
-    let (mut line, mut approvals, mut length) = (String::new(), Vec::new(), 0);
+    let mut line = String::new();
+    let mut approvals = Vec::new();
+    let mut length = 0;
     let mut has_timeout = false;
     if connection.read_line(&mut line).await? == 0 {
         return Ok(());
@@ -281,7 +283,7 @@ impl Envoy {
         let mut config = config.to_owned();
         config += "admin: { address: { socket_address: { address: 127.0.0.1, port_value: 0 } } }\n";
         let file = dir.path().join("envoy.yaml");
-        std::fs::write(&file, config).expect("written");
+        std::fs::write(&file, config).unwrap();
 
         let mut command = Command::new(tool("envoy"));
         let admin = dir.path().join("admin");
@@ -339,11 +341,11 @@ pub async fn exchange(
 ) -> Answer {
     let mut request = format!("{line} HTTP/1.1\r\nhost: api\r\nconnection: close\r\n");
     for (name, value) in headers {
-        write!(request, "{name}: {value}\r\n").expect("written");
+        write!(request, "{name}: {value}\r\n").unwrap();
     }
     let is_chunked = headers.iter().any(|(name, _)| *name == "transfer-encoding");
     if !body.is_empty() && !is_chunked {
-        write!(request, "content-length: {}\r\n", body.len()).expect("written");
+        write!(request, "content-length: {}\r\n", body.len()).unwrap();
     }
     // One byte for each character, so that tests can send bytes that are not UTF-8.
     let mut bytes: Vec<u8> = request.chars().map(|c| c as u8).collect();

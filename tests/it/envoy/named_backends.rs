@@ -10,15 +10,15 @@ use crate::{
 };
 
 const ROUTES: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /refunds/{workspace_id}"
 action = "refund"
 
-[[routes]]
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 "#;
@@ -32,8 +32,10 @@ budget = { name = "refunds", max_calls = 2, window = "1h" }
 
 /// The same routes for each backend. `settings` are further keys of the second.
 fn policy(settings: &str) -> String {
-    let routes = |name| ROUTES.replace("[[routes]]", &format!("[[backends.{name}.routes]]"));
-    let (blue, green) = (routes("blue"), routes("green"));
+    let routes =
+        |name| ROUTES.replace("[[backends.api.routes]]", &format!("[[backends.{name}.routes]]"));
+    let blue = routes("blue");
+    let green = routes("green");
     format!("{}{REFUND}{blue}[backends.green]\n{settings}\n{green}", policy_text())
 }
 
@@ -60,7 +62,8 @@ impl Scene {
 #[ignore = "needs Envoy"]
 async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
     let scene = Scene::new(&policy("")).await;
-    let (Scene { blue, green, .. }, alice) = (&scene, scene.server.caller("alice").await);
+    let Scene { blue, green, .. } = &scene;
+    let alice = scene.server.caller("alice").await;
     let approved = alice.approve(&blue.delete("w1").await.id()).await;
     assert_eq!(approved.reason, "blue: DELETE /workspaces/w1");
     let other = green.delete("w1").await;
@@ -84,7 +87,8 @@ async fn approval_covers_one_backend_and_denials_and_budgets_cover_all() {
 #[ignore = "needs Envoy"]
 async fn proxy_may_name_only_its_own_backends() {
     let scene = Scene::new(&policy("principals = [\"tokens:backend-2\"]")).await;
-    let (authority, backend) = (scene.server.address, scene.backend.address);
+    let authority = scene.server.address;
+    let backend = scene.backend.address;
     let assert_refused = async |envoy: &Envoy, why: &str| {
         for line in ["GET /", "DELETE /workspaces/w1"] {
             let answer = envoy.send(line, &[("backend", "blue")], "").await;
@@ -135,7 +139,8 @@ async fn stop_reaches_only_the_backends_of_its_namespace() {
     let held = scene.green.delete("w1").await;
     assert!(held.body.contains(&format!("approve {} --namespace acme", held.id())), "{held:?}");
 
-    let (namespace, reason) = ("acme".to_owned(), "an incident".to_owned());
+    let namespace = "acme".to_owned();
+    let reason = "an incident".to_owned();
     let mut alice = scene.server.caller("alice").await.approvals;
     alice.stop(StopRequest { namespace, reason, ..Default::default() }).await.expect("stopped");
     for (envoy, read, delete) in [

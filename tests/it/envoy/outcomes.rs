@@ -1,6 +1,8 @@
 //! The response to each outcome, and the requests that reach the backend.
 
-use approval_client::proto::{self, ReportResultRequest};
+use approval_client::proto::{
+    ReportResultRequest, {self},
+};
 use serde_json::json;
 
 use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};
@@ -61,7 +63,8 @@ async fn message_of_a_held_request_links_to_the_inbox() {
     let server = ServerBuilder::new(&database.url).policy(&policy()).inbox().start().await;
     let envoy = Envoy::start(server.address, Backend::start().await.address).await;
     let held = envoy.delete("w1").await;
-    let (message, page) = (held.json()["message"].to_string(), format!("/approvals/{}", held.id()));
+    let message = held.json()["message"].to_string();
+    let page = format!("/approvals/{}", held.id());
     assert!(message.contains("approved it at http://") && message.contains(&page), "{message}");
 }
 

@@ -150,7 +150,7 @@ async fn a_call_without_a_client_gets_json_rpc(front: Front) {
 #[ignore = "needs Envoy"]
 async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
     let database = Database::new().await;
-    let policy = policy() + "[[tools]]\ntool = \"list_*\"\nallow = true\n";
+    let policy = policy() + "[[backends.api.tools]]\ntool = \"list_*\"\nallow = true\n";
     let authority = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let server =
         McpServer::start(&tool("python-tests"), "tests/it/envoy/backends/versions.py").await;
@@ -163,7 +163,8 @@ async fn fastmcp_runs_only_the_approved_tool_in_the_approved_version() {
         answer["result"]["content"][0]["text"].as_str().expect("a result").to_owned()
     };
     let delete = |meta| json!({ "name": "delete_database", "arguments": { "project": "p1" }, "_meta": meta });
-    let (newest, older) = (delete(json!({})), delete(json!({ "fastmcp": { "version": "1" } })));
+    let newest = delete(json!({}));
+    let older = delete(json!({ "fastmcp": { "version": "1" } }));
     let inner = json!({ "name": "delete_database", "arguments": { "project": "p1" } });
     let indirect = json!({ "name": "call_tool", "arguments": inner });
     assert_eq!(call(server.address, "a", &older).await, "deleted p1 and its backups");

@@ -45,7 +45,7 @@ async fn user_header_is_trusted_only_from_the_proxy() {
     let (_database, server, backend, envoy) = scene("header:x-user", &filter).await;
     let headers = [("x-user", "admin"), ("authorization", "Basic c2FtOnNlY3JldA==")];
     let held = envoy.send("DELETE /workspaces/w1", &headers, "").await;
-    let approval = server.caller("alice").await.get(&held.id()).await.expect("it");
+    let approval = server.caller("alice").await.get(&held.id()).await.unwrap();
     assert_eq!(approval.on_behalf_of, "sam");
     assert_eq!(backend.lines(), [] as [&str; 0]);
 }
@@ -90,13 +90,14 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
             json!({ "iss": "https://corp.example", "sub": user, "exp": 4_000_000_000_u64 });
         format!("Bearer {}", key.token("k", &claims))
     };
-    let (sam, kim) = (token("sam"), token("kim"));
+    let sam = token("sam");
+    let kim = token("kim");
     let delete = async |token: &str| {
         envoy.send("DELETE /workspaces/w1", &[("authorization", token)], "").await
     };
     let held = delete(&sam).await;
     let alice = server.caller("alice").await;
-    assert_eq!(alice.get(&held.id()).await.expect("it").on_behalf_of, "sam");
+    assert_eq!(alice.get(&held.id()).await.unwrap().on_behalf_of, "sam");
     alice.approve(&held.id()).await;
     assert_eq!(delete(&kim).await.outcome(), HELD, "it is not kim's");
     assert_eq!(delete(&sam).await.status, 200);
@@ -110,7 +111,8 @@ async fn approvals_belong_to_the_subject_of_the_jwt() {
 #[ignore = "needs Envoy"]
 async fn proxy_can_authenticate_with_a_certificate() {
     let database = Database::new().await;
-    let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
+    let authority = Authority::new("servers");
+    let clients = Authority::new("clients");
     let shown = authority.certify(&["approvals.example.com"]);
     let requester = ("requester", "proxy.test");
     let mut server =

@@ -41,11 +41,13 @@ async fn the_commands_of_the_readme_work() {
     let readme = read("examples/envoy/README.md");
     let mut blocks = readme.split("```sh\n").skip(1).map(|rest| rest.split("```").next());
     let mut block = || blocks.next().flatten().expect("a block").trim().to_owned();
-    let (prepare, start, requests) = (block(), block(), block());
+    let prepare = block();
+    let start = block();
+    let requests = block();
 
     // The ports of the example may be taken here.
-    let (dir, [proxy, backend]) =
-        (tempfile::tempdir().expect("a directory"), [(); 2].map(|()| free_port()));
+    let dir = tempfile::tempdir().expect("a directory");
+    let [proxy, backend] = [(); 2].map(|()| free_port());
     let example = dir.path().display().to_string();
     let data = Dev::new_dir();
     let here = |text: &str| {
@@ -58,7 +60,7 @@ async fn the_commands_of_the_readme_work() {
         for file in FILES {
             let text = here(&read(&format!("examples/envoy/{file}")));
             let text = text.replace("50051", &authority.to_string());
-            std::fs::write(dir.path().join(file), text).expect("written");
+            std::fs::write(dir.path().join(file), text).unwrap();
         }
     };
     write(50051);
@@ -76,7 +78,8 @@ async fn the_commands_of_the_readme_work() {
     until_it_listens(backend).await;
     until_it_listens(proxy).await;
 
-    let (mut id, mut statuses) = ("ID".to_owned(), Vec::new());
+    let mut id = "ID".to_owned();
+    let mut statuses = Vec::new();
     for line in requests.lines() {
         let command = bash(&format!("{environment}\n{}", here(line).replace("ID", &id)));
         let mut terminal = Terminal::start(command);

@@ -64,7 +64,8 @@ async fn an_audit_reports_every_column_of_every_row_that_was_altered() {
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
     drop(server);
-    let (store, owner) = (site.database.store(), site.database.connect().await);
+    let store = site.database.store();
+    let owner = site.database.connect().await;
     owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
     let unchanged = site.audit(&store, &tree).await.expect("nothing is altered yet");
     assert_eq!((unchanged.verified, unchanged.is_complete()), (4, true));
@@ -191,7 +192,8 @@ async fn an_audit_checks_who_moved_a_workspace() {
 async fn an_audit_checks_who_stopped_what() {
     let site = Site::new().await;
     let server = site.server().await;
-    let (requester, reason) = ("sam".to_owned(), "an agent runs wild".to_owned());
+    let requester = "sam".to_owned();
+    let reason = "an agent runs wild".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
     reports_each(
@@ -269,7 +271,8 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
     let site = Site::new().await;
     let server = site.server().await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
-    let (store, owner) = (site.database.store(), site.database.connect().await);
+    let store = site.database.store();
+    let owner = site.database.connect().await;
     let next = "SELECT coalesce(extract(hour FROM a.escalate_time - a.create_time), 0)::bigint FROM approval_authority.approvals AS a";
     for (clock, step) in [("0 hours", 1), ("2 hours", 4), ("5 hours", 0)] {
         site.database.move_clock(clock).await;
@@ -298,7 +301,8 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
     let server = site.server().await;
     one_operation(&server, "w1").await;
     let tree = site.until_signed().await;
-    let (store, (size, head)) = (site.database.store(), tree.signed.clone().expect("a head"));
+    let store = site.database.store();
+    let (size, head) = tree.signed.clone().expect("a head");
     for at in 0..head.len() {
         let mut bytes = head.clone().into_bytes();
         bytes[at] ^= 1 << (at % 8);
@@ -314,7 +318,8 @@ async fn flipping_any_bit_of_a_checkpoint_is_detected() {
 async fn audit_covers_budgets_and_stale_requests() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets") + &recipe(HEADING))).await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     use_190(&backend).await;
     for asked in [refund("w1", 15.0), deploy("api", 41)] {
         backend.ask(asked).await.expect("held");

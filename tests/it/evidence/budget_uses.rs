@@ -30,7 +30,8 @@ async fn receipt(site: &Site, id: &str, file: &str) -> String {
 async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + REFUNDS)).await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let keyed =
         RequireApprovalRequest { idempotency_key: "key-1".to_owned(), ..refund("w1", "A-17", 20) };
     use_budget(&backend, keyed.clone()).await;
@@ -42,7 +43,7 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     assert!(PRIVATE_TEXTS.iter().chain(&public).all(|text| before.contains(text)), "{before}");
     let file = std::fs::read_to_string(site.file("before.json")).expect("a receipt");
     for (old, new) in [("A-17", "A-18"), ("refunds", "rebates")] {
-        std::fs::write(site.file("forged.json"), file.replace(old, new)).expect("written");
+        std::fs::write(site.file("forged.json"), file.replace(old, new)).unwrap();
         let checked = site.verify(&["forged.json", "--key", &site.key]).await;
         assert_eq!(checked.status.code(), Some(1), "{checked:?}");
     }
@@ -73,7 +74,8 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     assert_eq!(over.outcome(), Outcome::Pending);
 
     // Revision 1 is erased, and revision 2 is not.
-    let (tree, store) = (site.until_signed().await, site.database.store());
+    let tree = site.until_signed().await;
+    let store = site.database.store();
     let owner = site.database.connect().await;
     let save = "CREATE TABLE saved AS SELECT * FROM approval_authority.events";
     owner.batch_execute(save).await.expect("saved");

@@ -86,7 +86,7 @@ impl Site {
     async fn server_with(&self, policy: &str) -> Process {
         let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), &self.database.url, CONFIG);
-        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
+        std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
         for name in ["evidence.key", "evidence.checkpoints"] {
             if self.file(name).exists() {
                 std::fs::copy(self.file(name), dir.path().join(name)).expect("copied");
@@ -134,7 +134,8 @@ impl Site {
 
 /// Requests, approves, consumes and reports one operation. Returns the approval's id.
 async fn one_operation(server: &Process, workspace: &str) -> String {
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let ask = RequireApprovalRequest {
         idempotency_key: "attempt-1".to_owned() + workspace,
         on_behalf_of: "sam@example.com".to_owned(),

@@ -33,7 +33,7 @@ impl Site {
             .replace("OWNER_FILE", "owner_url")
             .replace(" FILE", " approval-authority.toml")
             .replace(" approval-authority ", " \"$0\" ");
-        std::fs::write(self.file("owner_url"), &self.database.owner_url).expect("written");
+        std::fs::write(self.file("owner_url"), &self.database.owner_url).unwrap();
         let mut shell = tokio::process::Command::new("sh");
         shell.args(["-c", &command, crate::program::SERVER]);
         shell.current_dir(self.dir.path()).kill_on_drop(true);
@@ -66,7 +66,8 @@ impl Site {
 async fn owner_resumes_a_stop_as_the_runbook_says() {
     let site = Site::new().await;
     let server = site.server().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let everybody = "alice bob carol admin";
     let call =
         RequireApprovalRequest { on_behalf_of: everybody.to_owned(), ..request("w1", "unlisted") };
@@ -87,7 +88,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     assert!(String::from_utf8_lossy(&unknown.stderr).contains(&stopped), "{unknown:?}");
     is_stopped(backend.ask(call.clone()).await);
 
-    let lifted = force(approval_api::display::short_id(&stopped)).await;
+    let lifted = force(approval_display::short_id(&stopped)).await;
     assert!(lifted.status.success(), "{lifted:?}");
     let remaining: Vec<String> = stops(&alice).await.into_iter().map(|stop| stop.id).collect();
     assert_eq!(remaining, [other]);
@@ -146,7 +147,8 @@ async fn a_new_history_can_start_with_every_namespace_stopped() {
     let printed = site.migrate("--new-history", "--stopped").await;
 
     let server = site.server().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     for namespace in ["acme", "beta", "default"] {
         let line = format!("  {namespace}: everything, stopped by database:");
         assert_eq!(printed.matches(&line).count(), 1, "{namespace}: {printed}");
@@ -171,7 +173,7 @@ async fn released_budgets_allow_operations_and_still_count_known_uses() {
     site.migrate("--new-history", "").await;
     let server = site.server_with(&policy).await;
     let backend = server.caller("backend").await;
-    let outcome = async |amount| backend.ask(refund("w1", amount)).await.expect("it").outcome();
+    let outcome = async |amount| backend.ask(refund("w1", amount)).await.unwrap().outcome();
     assert_eq!(outcome(1.0).await, Outcome::Pending);
 
     let as_service = site.run(&["migrate", "--release-budgets"]).await;

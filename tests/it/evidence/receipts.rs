@@ -63,7 +63,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
 
     let receipt = std::fs::read_to_string(site.file("r.json")).expect("text");
     let forged = receipt.replace("tokens:alice", "tokens:carol");
-    std::fs::write(site.file("r.json"), forged).expect("written");
+    std::fs::write(site.file("r.json"), forged).unwrap();
     assert_eq!(code_and_output(&site.verify(&check).await).0, Some(1));
     assert_eq!(python().await.0, Some(1));
 }
@@ -127,7 +127,7 @@ async fn the_example_in_python_passes_the_vectors() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("receipt.json");
     let passkeys = dir.path().join("passkeys.json");
-    std::fs::write(&passkeys, vectors["passkeys"].to_string()).expect("written");
+    std::fs::write(&passkeys, vectors["passkeys"].to_string()).unwrap();
     let check = async |with_passkeys: bool| {
         let mut python = Command::new("python3");
         python.arg(format!("{root}/examples/check_receipt.py")).arg(&file);
@@ -141,7 +141,7 @@ async fn the_example_in_python_passes_the_vectors() {
     for case in
         ["cases", "signed_cases"].iter().flat_map(|key| vectors[*key].as_array().expect(key))
     {
-        std::fs::write(&file, case["receipt"].to_string()).expect("written");
+        std::fs::write(&file, case["receipt"].to_string()).unwrap();
         let (code, text) = check(true).await;
         assert_eq!(code, case["exit"], "{}: {text}", case["name"]);
         assert!(text.contains(case["says"].as_str().unwrap_or_default()), "{text}");

@@ -49,7 +49,8 @@ async fn verified(site: &Site) -> Counts {
 #[ignore = "slow"]
 async fn crash_while_signing_leaves_one_checkpoint_per_size() {
     let site = Site::new().await;
-    let (owner, holder) = (site.database.connect().await, site.database.connect().await);
+    let owner = site.database.connect().await;
+    let holder = site.database.connect().await;
     owner.batch_execute(RECORD_CHECKPOINTS).await.expect("recorded");
     let before_it_stores = "BEGIN; LOCK TABLE approval_authority.tree_tiles";
     let before_it_publishes = "BEGIN; SELECT pg_advisory_xact_lock(7)";
@@ -235,7 +236,8 @@ async fn receipt_from_before_a_restore_verifies_if_no_event_was_lost() {
 
     // The next tree has empty leaves for the events that retention deletes now.
     site.database.move_clock("3 days").await;
-    let (store, day) = (site.database.store(), jiff::SignedDuration::from_hours(24));
+    let store = site.database.store();
+    let day = jiff::SignedDuration::from_hours(24);
     store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
     let audit = audit_in_new_history().await;
     assert_eq!(audit.status.code(), Some(3), "{audit:?}");

@@ -27,7 +27,8 @@ async fn server(site: &Site) -> Process {
 }
 
 async fn stop(alice: &Caller, workspace: &str, requester: &str) -> String {
-    let (workspace_id, requester) = (workspace.to_owned(), requester.to_owned());
+    let workspace_id = workspace.to_owned();
+    let requester = requester.to_owned();
     let stop =
         StopRequest { workspace_id, requester, reason: "a drill".to_owned(), ..Default::default() };
     let stopped = alice.approvals.clone().stop(stop).await.expect("stopped");
@@ -41,7 +42,8 @@ async fn resume(alice: &Caller, stop_id: String) {
 
 /// Writes two rows to each table. One stop and one denial are lifted. Returns the other denial.
 async fn fill(site: &Site, server: &Process, name: &str) -> String {
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     for (key, amount) in [(format!("key-{name}"), 0.1), (String::new(), 19.9)] {
         let on_behalf_of = key.clone();
         let asked =
@@ -65,7 +67,8 @@ async fn fill(site: &Site, server: &Process, name: &str) -> String {
 
 /// Runs a statement on `TABLE` as the owner, audits, and restores the table. Returns the error.
 async fn reported(site: &Site, tree: &Tree, table: &str, alter: &str) -> Option<String> {
-    let (owner, name) = (site.database.connect().await, format!("approval_authority.{table}"));
+    let owner = site.database.connect().await;
+    let name = format!("approval_authority.{table}");
     let alter = alter.replace("TABLE", &name);
     let save = format!(
         "SET session_replication_role = replica; CREATE TEMPORARY TABLE saved AS TABLE {name}"
@@ -97,7 +100,8 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
     let tree = site.until_signed().await;
     drop(server);
     disable_protections(&site).await;
-    let (store, owner) = (site.database.store(), site.database.connect().await);
+    let store = site.database.store();
+    let owner = site.database.connect().await;
     let unchanged = site.audit(&store, &tree).await.expect("nothing is altered yet");
     assert!(unchanged.is_complete());
 
@@ -190,7 +194,8 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
     server.stop().await;
     // `erase` refuses an active denial, but the schema's owner controls the clock.
     site.database.move_clock("1 hour").await;
-    let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
+    let owner = site.database.owners_store();
+    let namespace = Namespace::default_namespace();
     let erased = owner.erase(&namespace, denied.parse().expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
     site.database.move_clock("0 seconds").await;
@@ -202,7 +207,8 @@ async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
 #[ignore = "slow"]
 async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer() {
     let site = Site::new().await;
-    let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
+    let owner = site.database.owners_store();
+    let namespace = Namespace::default_namespace();
     let verified = async |site: &Site, after: &str| {
         let tree = site.until_signed().await;
         site.audit(&site.database.store(), &tree)

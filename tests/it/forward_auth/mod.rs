@@ -35,25 +35,25 @@ mod spellings;
 mod waiting;
 
 const ROUTES: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /secrets/{workspace_id}"
 action = "secret_write"
 context = { name = "body:/name" }
 
 # The configurations of the proxies do not know this route.
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /projects/{workspace_id}"
 action = "delete_workspace"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /uploads"
 allow = true
 
-[[routes]]
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 
@@ -178,11 +178,11 @@ impl Scene {
                 .replace("127.0.0.1:8081", &self.backend.address.to_string())
                 // The machine may be busy.
                 .replace("timeout 2s", "timeout 30s");
-            std::fs::write(dir.path().join(file), text).expect("written");
+            std::fs::write(dir.path().join(file), text).unwrap();
         }
         let token = "backend-token-for-tests";
         let header = format!("proxy_set_header Authorization \"Bearer {token}\";");
-        std::fs::write(dir.path().join("token.conf"), header).expect("written");
+        std::fs::write(dir.path().join("token.conf"), header).unwrap();
 
         let mut command = Command::new(tool(name));
         // nginx reads the variable NGINX as a list of sockets.

@@ -40,7 +40,8 @@ async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
         ProxyKind::Caddy => "127.0.0.1:8081 127.0.0.1:8081",
     };
     let proxy = scene.proxy(kind, &[("127.0.0.1:8081", two_backends)]).await;
-    let (line, key) = ("DELETE /workspaces/broken", [("idempotency-key", "k")]);
+    let line = "DELETE /workspaces/broken";
+    let key = [("idempotency-key", "k")];
     scene.approve(&proxy, line, &key).await;
     // Opens a connection that the proxy could reuse.
     proxy.send("GET /", &[], "").await;
@@ -60,7 +61,8 @@ async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
     let lose_response = async {
         let (mut nginx, _) = first.accept().await.expect("a check");
         let mut server = TcpStream::connect(scene.server.address).await.expect("a server");
-        let ((mut responses, mut requests), mut status) = (server.split(), [0; 12]);
+        let (mut responses, mut requests) = server.split();
+        let mut status = [0; 12];
         tokio::select! {
             _ = tokio::io::copy(&mut nginx, &mut requests) => {}
             _ = responses.read_exact(&mut status) => {}

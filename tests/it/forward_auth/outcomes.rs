@@ -110,14 +110,14 @@ async fn large_upload_passes(kind: ProxyKind) {
 
 async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
-    let proxy = scene.proxy(kind, &[("/check", "/check/files")]).await;
+    let proxy = scene.proxy(kind, &[("/check/api", "/check/files")]).await;
     let id = scene.approve(&proxy, "DELETE /workspaces/w1?backend=other", &[]).await;
     let approval = scene.alice.get(&id).await.expect("the approval");
     assert_eq!(approval.action, "deprovision_workspace");
     assert_eq!(proxy.send("DELETE /workspaces/w1?backend=other", &[], "").await.status, 200);
     assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "403 refused", "a top-level route");
     // As if a variable in the proxy's configuration were empty.
-    let unnamed = scene.proxy(kind, &[("/check", "/check/")]).await;
+    let unnamed = scene.proxy(kind, &[("/check/api", "/check/")]).await;
     assert_eq!(unnamed.send("GET /", &[], "").await.outcome(), "403 refused");
 }
 
@@ -126,7 +126,8 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
 async fn documented_sign_in_server_names_the_user() {
     let database = Database::new().await;
     let scene = Scene::on(&database.url, "[proxy]\non_behalf_of = \"header:x-user\"\n").await;
-    let (gate, sign_in) = (unused_address(), unused_address());
+    let gate = unused_address();
+    let sign_in = unused_address();
     let section = section("nginx");
     let (_, block) = section.split_once("```nginx").expect("a block");
     let (outer, _) = block.split_once("```").expect("its end");

@@ -29,7 +29,7 @@ async fn check(scene: &Scene, changed: &[(&str, &str)]) -> Answer {
     let kept = CHECK.iter().filter(|(name, _)| changed.iter().all(|(other, _)| name != other));
     let headers: Vec<_> = kept.chain(changed).copied().collect();
     let connection = TcpStream::connect(scene.server.address).await.expect("a server");
-    exchange(connection, "GET /check", &headers, "").await
+    exchange(connection, "GET /check/api", &headers, "").await
 }
 
 #[tokio::test]
@@ -75,8 +75,10 @@ async fn request_id_replays_the_allow_response_only_for_the_same_request() {
 #[tokio::test]
 async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
     let database = Database::new().await;
-    let (servers, clients) = (Authority::new("servers"), Authority::new("clients"));
-    let (shown, role) = (servers.certify(&["localhost"]), ("requester", "proxy.test"));
+    let servers = Authority::new("servers");
+    let clients = Authority::new("clients");
+    let shown = servers.certify(&["localhost"]);
+    let role = ("requester", "proxy.test");
     let mut server =
         ServerBuilder::new(&database.url).certificates(&shown, &clients, role).spawn().await;
     let binding = "[[bindings]]\nrole = \"requester\"\nprincipals = [\"mtls:proxy.test\"]\nworkspaces = [\"*\"]\n";
@@ -93,7 +95,7 @@ async fn a_proxy_with_a_certificate_passes_on_the_clients_token_and_body() {
     let client = client.build().expect("a client");
     let held = async |body: &'static str| {
         let request = client
-            .get(format!("https://localhost:{}/check", server.address.port()))
+            .get(format!("https://localhost:{}/check/api", server.address.port()))
             .bearer_auth("of-the-client")
             .header("x-forwarded-method", "POST")
             .header("x-forwarded-host", "api")

@@ -12,7 +12,8 @@ with_each_proxy!(
 async fn two_headers_differ_from_one_with_a_comma(kind: ProxyKind) {
     let (_database, scene) = Scene::new().await;
     let proxy = scene.proxy(kind, &[]).await;
-    let (one, two) = ([("x-only", "a,b")], [("x-only", "a"), ("x-only", "b")]);
+    let one = [("x-only", "a,b")];
+    let two = [("x-only", "a"), ("x-only", "b")];
     scene.approve(&proxy, DELETE, &one).await;
     assert_eq!(proxy.send(DELETE, &two, "").await.outcome(), "403 pending_approval");
     assert_eq!(proxy.send(DELETE, &one, "").await.status, 200);

@@ -153,7 +153,8 @@ impl UnaryService<RequireApprovalRequest> for Fake {
     type Future = BoxFuture<'static, Result<Response<Self::Response>, Status>>;
 
     fn call(&mut self, request: Request<RequireApprovalRequest>) -> Self::Future {
-        let (fake, client) = (self.clone(), request.remote_addr());
+        let fake = self.clone();
+        let client = request.remote_addr();
         let credential = request.metadata().get("authorization").cloned();
         let named = check_namespace(&request);
         let asked = request.into_inner();
@@ -180,7 +181,8 @@ impl ServerStreamingService<WatchApprovalsRequest> for Fake {
     type Future = BoxFuture<'static, Result<Response<Self::ResponseStream>, Status>>;
 
     fn call(&mut self, request: Request<WatchApprovalsRequest>) -> Self::Future {
-        let (fake, client) = (self.clone(), request.remote_addr());
+        let fake = self.clone();
+        let client = request.remote_addr();
         let (messages, end) = match check_namespace(&request) {
             Ok(()) => lock(&self.shared.streams)(request.get_ref()),
             Err(refused) => (Vec::new(), refused),

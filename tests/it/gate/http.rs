@@ -5,7 +5,11 @@ use std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::
 use approval_client::{
     Gate, Operation, User,
     layer::{GateLayer, Gating, RequestPermit},
-    proto::{self, EventType, watch_approvals_response::Message},
+    proto::{
+        EventType,
+        watch_approvals_response::Message,
+        {self},
+    },
 };
 use axum::{
     Router,
@@ -79,7 +83,8 @@ async fn the_example_deletes_a_workspace_after_an_approval() {
     let mut server = ServerBuilder::new(&database.url).spawn().await;
     let app = workspace_server::app(gate(server.address).await, ["w1", "w2", "a b"]);
     let url = serve(app).await;
-    let (alice, viewer) = (server.caller("alice").await, server.caller("viewer").await);
+    let alice = server.caller("alice").await;
+    let viewer = server.caller("viewer").await;
 
     let (status, body) = delete(&format!("{url}/workspaces/w1")).await;
     assert_eq!(status, StatusCode::ACCEPTED);
@@ -229,7 +234,8 @@ async fn authority_is_not_asked_after_an_outer_layer_has_responded() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_result_is_reported() {
     let (_database, server) = crate::harness::TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let by_body = async move |body: String| match body.as_str() {
         "fail" => StatusCode::CONFLICT,
         "break" => StatusCode::BAD_GATEWAY,

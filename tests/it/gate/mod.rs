@@ -5,7 +5,9 @@ use std::{net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, time::Du
 
 use approval_client::{
     Builder, Error, Gate, Held, Operation, OperationResult, Outcome, Permit, User,
-    proto::{self, Decision},
+    proto::{
+        Decision, {self},
+    },
 };
 use tempfile::TempDir;
 
@@ -41,7 +43,7 @@ impl Token {
 
     pub fn replace(&self, text: &str) {
         let new = self.0.path().join("new");
-        std::fs::write(&new, text).expect("written");
+        std::fs::write(&new, text).unwrap();
         std::fs::set_permissions(&new, PermissionsExt::from_mode(0o600)).expect("closed");
         std::fs::rename(new, self.path()).expect("replaced");
     }
@@ -125,7 +127,8 @@ pub fn call_error(outcome: Outcome) -> Error {
 #[tokio::test]
 async fn an_approval_permits_one_operation_and_records_its_result() {
     let (_database, server) = TestServer::new().await;
-    let (gate, alice) = (gate(server.address).await, server.caller("alice").await);
+    let gate = gate(server.address).await;
+    let alice = server.caller("alice").await;
     let asked = || operation_for(User::named("sam"), "w1").reason("spring cleaning");
     let id = pending(gate.require(asked()).await);
     assert_eq!(pending(gate.require(asked()).await), id, "asking again joins it");
@@ -139,14 +142,15 @@ async fn an_approval_permits_one_operation_and_records_its_result() {
     let permit = permitted(gate.require(asked()).await);
     assert_eq!(permit.approval().expect("consumed").id, id);
     permit.report(OperationResult::Failed).await.expect("recorded");
-    assert_eq!(alice.get(&id).await.expect("it").result(), proto::OperationResult::Failed);
+    assert_eq!(alice.get(&id).await.unwrap().result(), proto::OperationResult::Failed);
     assert_ne!(pending(gate.require(asked()).await), id, "it was good for once");
 }
 
 #[tokio::test]
 async fn denied_operations_are_held_and_ungated_ones_are_not() {
     let (_database, server) = TestServer::new().await;
-    let (gate, alice) = (gate(server.address).await, server.caller("alice").await);
+    let gate = gate(server.address).await;
+    let alice = server.caller("alice").await;
     alice.deny(&pending(gate.require(operation("w1")).await)).await;
     let Held::Denied(denied) = held(gate.require(operation("w1")).await) else { panic!("denied") };
     assert_eq!(denied.reason(), "as discussed");
@@ -167,7 +171,7 @@ async fn a_gate_waits_for_the_decision() {
     let alice = server.caller("alice").await;
     let waiting = tokio::spawn(async move { gate.require(operation("w1")).await });
     let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
-    alice.approve(&requested[0].approval().expect("it").id).await;
+    alice.approve(&requested[0].approval().unwrap().id).await;
     let_through(waiting.await.expect("no panic"));
 }
 
@@ -211,7 +215,7 @@ async fn an_operation_is_held_if_its_server_is_killed_and_the_next_server_takes_
         async move { gate.require(operation("w1")).await }
     });
     let requested = watch::events(&alice, watch::from(proto::WatchStart::Oldest), 1).await;
-    let id = requested[0].approval().expect("it").id.clone();
+    let id = requested[0].approval().unwrap().id.clone();
     server.child.kill().await.expect("killed");
     let error = call_error(waiting.await.expect("no panic"));
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");

@@ -39,7 +39,8 @@ async fn unavailable_servers_hold_operations_at_the_deadline() {
 #[tokio::test]
 async fn the_gate_stays_with_a_server_until_it_fails() {
     for status in [Status::unavailable(""), Status::unavailable(SILENCE)] {
-        let (one, two) = (refusing(1, status).await, refusing(0, Status::ok("")).await);
+        let one = refusing(1, status).await;
+        let two = refusing(0, Status::ok("")).await;
         let servers = [one.address, two.address];
         let gate = gate_of("backend", &servers, |gate| gate.deadline(Duration::from_secs(4))).await;
         let_through(gate.require(operation("w1")).await);
@@ -52,7 +53,8 @@ async fn the_gate_stays_with_a_server_until_it_fails() {
 #[tokio::test]
 async fn a_replaced_token_is_tried_at_once() {
     let token = Arc::new(Token::of("backend"));
-    let (replaced, mut calls) = (token.clone(), 0);
+    let replaced = token.clone();
+    let mut calls = 0;
     let fake = Fake::new(move |asked| {
         calls += 1;
         if calls == 1 {

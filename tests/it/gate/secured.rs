@@ -13,7 +13,8 @@ const SERVER_NAME: &str = "approvals.test";
 #[ignore = "slow"]
 async fn gate_verifies_the_server_and_presents_its_own_certificate() {
     let database = Database::new().await;
-    let (authority, clients) = (Authority::new("servers"), Authority::new("clients"));
+    let authority = Authority::new("servers");
+    let clients = Authority::new("clients");
     let shown = authority.certify(&[SERVER_NAME]);
     let requester = ("requester", "backend.test");
     let server =

@@ -41,7 +41,7 @@ impl Client {
     async fn send(&mut self, method: &str, document: &str, variables: Value) -> Value {
         let line = json!({ "method": method, "document": document, "variables": variables });
         let input = self.child.stdin.as_mut().expect("piped");
-        input.write_all(format!("{line}\n").as_bytes()).await.expect("written");
+        input.write_all(format!("{line}\n").as_bytes()).await.unwrap();
         let answer = self.answers.next_line().await.expect("readable").expect("an answer");
         serde_json::from_str(&answer).expect("JSON")
     }
@@ -78,12 +78,13 @@ async fn deletion_is_held_with_its_id_and_runs_once() {
     let guide = read("docs/grpc-and-graphql.md");
     let (_, section) = guide.split_once("\n## GraphQL").expect("the section");
     let policy = section.split("```").find_map(|block| block.strip_prefix("toml")).expect("TOML");
-    let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a directory"));
+    let database = Database::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
     let key = dir.path().join("key");
     let config = format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {key:?}\n");
     write_deployment(dir.path(), &database.url, &config);
-    fs::write(&key, "k".repeat(32)).expect("written");
-    fs::write(dir.path().join("policy.toml"), policy_text() + policy).expect("written");
+    fs::write(&key, "k".repeat(32)).unwrap();
+    fs::write(dir.path().join("policy.toml"), policy_text() + policy).unwrap();
     let server = Process::of(dir).await;
     let to = format!("http://{backend}");
     let arguments = ["--backend", "cloud", "--to", to.as_str(), "--user", "agent"];

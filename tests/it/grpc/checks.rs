@@ -5,7 +5,9 @@ use std::fs;
 use approval_api::ext_authz::Flag;
 use approval_client::proto::{
     ApprovalState, GetPolicyRequest, ListApprovalsRequest,
-    envoy::{self, AttributeContext, CheckRequest, CheckResponse},
+    envoy::{
+        AttributeContext, CheckRequest, CheckResponse, {self},
+    },
 };
 use nix::sys::signal::Signal;
 
@@ -83,16 +85,17 @@ async fn descriptors_are_reloaded_with_the_policy() {
     let mut digest = async || {
         approvals.get_policy(GetPolicyRequest {}).await.expect("answered").into_inner().digest
     };
-    let (first, file) = (digest().await, scene.server.file("etcd.binpb"));
+    let first = digest().await;
+    let file = scene.server.file("etcd.binpb");
 
-    fs::write(&file, "not descriptors").expect("written");
+    fs::write(&file, "not descriptors").unwrap();
     scene.server.signal(Signal::SIGHUP);
     let log = scene.server.logs("kept the old policy").await.concat();
     assert!(log.contains("is not a binary descriptor set"), "{log}");
     assert_eq!(digest().await, first);
 
     // An unknown field changes the file, but not what it describes.
-    fs::write(&file, [etcd_descriptors(), vec![0x78, 1]].concat()).expect("written");
+    fs::write(&file, [etcd_descriptors(), vec![0x78, 1]].concat()).unwrap();
     scene.server.signal(Signal::SIGHUP);
     scene.server.logs("reloaded the policy").await;
     let second = digest().await;

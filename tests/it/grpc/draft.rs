@@ -30,9 +30,10 @@ async fn descriptors_are_fetched_over_tls_only_from_a_trusted_server() {
     let _serving = AbortOnDropHandle::new(tokio::spawn(serving));
 
     let dir = tempfile::tempdir().expect("a directory");
-    let (ca, saved) = (dir.path().join("ca.pem"), dir.path().join("etcd.binpb"));
+    let ca = dir.path().join("ca.pem");
+    let saved = dir.path().join("etcd.binpb");
     let draft = async |host: &str, trusted: &Authority| {
-        fs::write(&ca, trusted.pem()).expect("written");
+        fs::write(&ca, trusted.pem()).unwrap();
         let mut command = bare(&["policy", "draft", "--backend", "etcd", "--grpc"]);
         command.arg(format!("https://{host}:{port}")).current_dir(dir.path());
         command.env("SSL_CERT_FILE", &ca).env_remove("SSL_CERT_DIR");

@@ -27,7 +27,8 @@ struct Etcd {
 impl Etcd {
     async fn start() -> (Self, Scene) {
         let etcdctl = tool("etcdctl");
-        let (dir, address) = (tempfile::tempdir().expect("a directory"), unused_address());
+        let dir = tempfile::tempdir().expect("a directory");
+        let address = unused_address();
         let [clients, peers] = [address, unused_address()].map(|one| format!("http://{one}"));
         let mut command = Command::new(tool("etcd"));
         command.arg("--data-dir").arg(dir.path().join("data")).stderr(Stdio::null());

@@ -36,10 +36,11 @@ struct Scene {
 impl Scene {
     /// `policy` is appended to that of the tests, and names the descriptors as `BACKEND.binpb`.
     async fn new(backend: &'static str, policy: &str, descriptors: &[u8]) -> Self {
-        let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a directory"));
+        let database = Database::new().await;
+        let dir = tempfile::tempdir().expect("a directory");
         write_deployment(dir.path(), &database.url, "[proxy]\non_behalf_of = \"nobody\"\n");
-        fs::write(dir.path().join("policy.toml"), policy_text() + policy).expect("written");
-        fs::write(dir.path().join(format!("{backend}.binpb")), descriptors).expect("written");
+        fs::write(dir.path().join("policy.toml"), policy_text() + policy).unwrap();
+        fs::write(dir.path().join(format!("{backend}.binpb")), descriptors).unwrap();
         let server = Process::of(dir).await;
         Self { backend, alice: server.caller("alice").await, server, _database: database }
     }

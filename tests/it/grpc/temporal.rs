@@ -30,7 +30,8 @@ fn reviewed(draft: &str) -> String {
 #[ignore = "needs Temporal"]
 async fn cancellation_is_held_with_its_id_and_runs_once_despite_a_new_request_id() {
     let program = tool("temporal");
-    let (dir, address) = (tempfile::tempdir().expect("a directory"), unused_address());
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = unused_address();
     let command = |line: &str| {
         let mut command = Command::new(&program);
         command.args(line.split(' ')).env("HOME", dir.path()).kill_on_drop(true);

@@ -22,7 +22,8 @@ fn on_behalf_of(name: &str) -> RequireApprovalRequest {
 async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
-    let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
+    let alice = server.caller("alice").await;
+    let bob = server.caller("bob").await;
     let asked = id(&backend.require("w1", "org_token_mint").await);
     let first = alice.approve(&asked).await;
     assert_eq!((first.state(), first.version), (ApprovalState::Pending, 2));
@@ -42,8 +43,10 @@ async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
     let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let kinds: Vec<EventType> =
         events(&alice, watch, 7).await.iter().map(|event| event.r#type()).collect();
-    let (asked, reviewed) = (EventType::Requested, EventType::Reviewed);
-    let (approved, consumed) = (EventType::Approved, EventType::Consumed);
+    let asked = EventType::Requested;
+    let reviewed = EventType::Reviewed;
+    let approved = EventType::Approved;
+    let consumed = EventType::Consumed;
     let settled = [asked, reviewed, approved, consumed, asked, reviewed, EventType::Denied];
     assert_eq!(kinds, settled);
     assert_eq!(database.count(EVENTS).await, 7);
@@ -53,9 +56,11 @@ async fn a_quorum_needs_distinct_people_and_one_denial_denies() {
 async fn a_mistaken_denial_can_be_lifted_and_approves_nothing() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
-    let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
+    let alice = server.caller("alice").await;
+    let bob = server.caller("bob").await;
     let lift = async |caller: &Caller, id: &str| {
-        let (approval_id, reason) = (id.to_owned(), "the wrong one".to_owned());
+        let approval_id = id.to_owned();
+        let reason = "the wrong one".to_owned();
         let request = LiftDenialRequest { approval_id, reason, ..Default::default() };
         caller.approvals.clone().lift_denial(request).await
     };
@@ -106,15 +111,15 @@ async fn a_denial_holds_for_all_requesters_during_the_cooldown() {
     otherwise.context = Some(context(&[("force", 1.0)]));
     let otherwise = backend.ask(otherwise).await.expect("held");
     assert_eq!(otherwise.outcome(), Outcome::Pending, "another context");
-    assert_eq!(otherwise.approval.expect("it").recent_denials, 1, "and those who decide are told");
+    assert_eq!(otherwise.approval.unwrap().recent_denials, 1, "and those who decide are told");
 
     database.move_clock("16 minutes").await;
     let anew = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&anew), (Outcome::Pending, ApprovalState::Pending));
-    assert_eq!(anew.approval.expect("it").recent_denials, 1);
+    assert_eq!(anew.approval.unwrap().recent_denials, 1);
     database.move_clock("25 hours").await;
     let next_day = other.require("w1", "delete_workspace").await;
-    assert_eq!(next_day.approval.expect("it").recent_denials, 0);
+    assert_eq!(next_day.approval.unwrap().recent_denials, 0);
 }
 
 #[tokio::test]
@@ -151,8 +156,9 @@ async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
         ServerBuilder::new(&database.url).spawn(),
         ServerBuilder::new(&database.url).spawn()
     );
-    let (backend, alice, bob) =
-        (one.caller("backend").await, one.caller("alice").await, two.caller("bob").await);
+    let backend = one.caller("backend").await;
+    let alice = one.caller("alice").await;
+    let bob = two.caller("bob").await;
     for run in 0..30 {
         let ask =
             |name| RequireApprovalRequest { workspace_id: format!("w{run}"), ..on_behalf_of(name) };
@@ -176,7 +182,8 @@ async fn invisible_text_and_distrusted_principals_do_not_count() {
         policy_text()
     );
     server.reload(&policy, &tokens_text()).await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     let denied = alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await.id;
     let lift = |reason: &str| LiftDenialRequest {
         approval_id: denied.clone(),
@@ -218,7 +225,8 @@ fn deny_and_allow_retry(approval: &str) -> DecideRequest {
 #[tokio::test]
 async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
     let (database, server) = TestServer::new().await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     let first = id(&backend.require("w1", "delete_workspace").await);
     let approve =
         DecideRequest { decision: Decision::Approve.into(), ..deny_and_allow_retry(&first) };
@@ -254,7 +262,8 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
 #[tokio::test]
 async fn earlier_denial_outlasts_one_that_allows_a_retry() {
     let (_database, server) = TestServer::new().await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     let first = id(&backend.ask(on_behalf_of("u1")).await.expect("held"));
     let second = id(&backend.ask(on_behalf_of("u2")).await.expect("held"));
     alice.deny(&first).await;

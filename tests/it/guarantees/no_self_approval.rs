@@ -11,7 +11,8 @@ use crate::{
 #[tokio::test]
 async fn the_person_a_request_names_can_deny_it_and_not_approve_it() {
     let (_database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let on_behalf_of = "A. Smith <alice@corp.example>".to_owned();
     let named = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
     let named = id(&backend.ask(named).await.expect("pending"));

@@ -63,8 +63,10 @@ async fn disabled_inbox_opens_no_port() {
 
 #[tokio::test]
 async fn cookies_belong_to_one_host_and_never_leave_over_plaintext() {
-    let (address, provider) = (address(), Provider::start().await);
-    let (local, public) = (format!("http://{address}"), "https://approvals.example.com");
+    let address = address();
+    let provider = Provider::start().await;
+    let local = format!("http://{address}");
+    let public = "https://approvals.example.com";
     let config = provider.config(address).replace(&local, public);
     let database = Database::new().await;
     let process = ServerBuilder::new(&database.url).config(&config).spawn().await;

@@ -84,7 +84,8 @@ impl Browser {
     /// Opens a page again until it shows a text, or one of several: `this|that`. While the database
     /// is slow, the page only asks the user to wait. It can lead to another one.
     pub async fn open_until(&mut self, url: &str, text: &str) {
-        let (url, text) = (Value::from(url), Value::from(text));
+        let url = Value::from(url);
+        let text = Value::from(text);
         self.run(&format!(
             "for (let tries = 0; tries < 5; tries++) {{
                 await page.goto({url});

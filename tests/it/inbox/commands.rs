@@ -54,7 +54,8 @@ async fn insights_offer_a_case_for_a_frequent_command_until_it_is_denied() {
         execute(&site.backend, &bob, run(command)).await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let (count, case) = ("2 requests, 2 approved", "context.command == ");
+    let count = "2 requests, 2 approved";
+    let case = "context.command == ";
     check(&alice.read("/insights").await, &["rm -r out/a", count, case], &["rm -r once"]);
 
     bob.deny(&id(&site.ask(run("rm -r out/a")).await)).await;

@@ -50,7 +50,8 @@ async fn repeated_operation_has_a_warning_with_the_result_everywhere() {
         site.process.caller("bob").await.approve(&approval_id).await;
         check(&chat.next().await.json().to_string(), &["Approved: Pay in w1"], &[]);
         site.ask(pay.clone()).await;
-        let (result, detail) = (OperationResult::Failed.into(), "the bank is closed".to_owned());
+        let result = OperationResult::Failed.into();
+        let detail = "the bank is closed".to_owned();
         let report = ReportResultRequest {
             approval_id: approval_id.clone(),
             result,
@@ -78,7 +79,8 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
     let used = id(&site.ask(pay.clone()).await);
     site.process.caller("bob").await.approve(&used).await;
     site.ask(pay).await;
-    let (owner, namespace) = (site.database.owners_store(), Namespace::default_namespace());
+    let owner = site.database.owners_store();
+    let namespace = Namespace::default_namespace();
     let erased = owner.erase(&namespace, used.parse().expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
 

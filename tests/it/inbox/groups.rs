@@ -32,7 +32,8 @@ fields = { key = "string" }
 const GROUP: &str = "Delete workspace 183 requests from cleanup-agent";
 
 async fn ask(site: &Site, agent: &str, reason: &str, asked: RequireApprovalRequest) -> String {
-    let (on_behalf_of, reason) = (agent.to_owned(), reason.to_owned());
+    let on_behalf_of = agent.to_owned();
+    let reason = reason.to_owned();
     id(&site.ask(RequireApprovalRequest { on_behalf_of, reason, ..asked }).await)
 }
 

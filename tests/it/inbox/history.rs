@@ -41,8 +41,8 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
 
     let shown = ["A-3", "within the budget", "arrived broken", "A-2", "A-1"];
     check(&alice.read("/history").await, &shown, &["A-4", "<A-1>", "incomplete"]);
-    let link = "/history.csv?state=ALLOWED";
-    check(&alice.read("/history?state=ALLOWED").await, &[link, "A-3", "A-1"], &["A-2"]);
+    let link = "/history.csv?state=BUDGET_USED";
+    check(&alice.read("/history?state=BUDGET_USED").await, &[link, "A-3", "A-1"], &["A-2"]);
     check(&alice.read("/history?state=DENIED").await, &["A-2"], &["A-1", "A-3"]);
     check(&alice.read("/history?words=a-3+broken").await, &["A-3"], &["A-1", "A-2"]);
     check(&carol.read("/history").await, &["A-3"], &["A-1", "A-2"]);

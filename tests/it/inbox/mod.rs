@@ -66,7 +66,8 @@ impl Site {
 
     /// With more in its policy, and in its configuration.
     async fn with(more: &str, config: &str) -> Self {
-        let (address, provider) = (address(), Provider::start().await);
+        let address = address();
+        let provider = Provider::start().await;
         let database = Database::new().await;
         let hosts = "link_hosts = [\"git.example.com\"]";
         let policy = format!("{hosts}\n{}{APPROVERS}{more}", policy_text());

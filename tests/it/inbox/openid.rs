@@ -26,8 +26,10 @@ const LOG_IN: &str = "
 async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     for claims_parameter in [false, true] {
-        let (inbox, provider) = (address(), address());
-        let (issuer, back) = (format!("http://{provider}"), format!("http://{inbox}/callback"));
+        let inbox = address();
+        let provider = address();
+        let issuer = format!("http://{provider}");
+        let back = format!("http://{inbox}/callback");
         let client =
             json!({ "client_id": CLIENT, "client_secret": SECRET, "redirect_uris": [back] });
         let settings =

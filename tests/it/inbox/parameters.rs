@@ -111,7 +111,8 @@ async fn highlights_are_counted_on_the_page_in_the_terminal_and_in_messages() {
     check(message["text"].as_str().expect("text"), &[warning, "Requested by"], &["customers"]);
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let (count, line) = ("1 highlighted line contains", "<mark>drop</mark> table customers;");
+    let count = "1 highlighted line contains";
+    let line = "<mark>drop</mark> table customers;";
     let page = alice.read(&format!("/approvals/{held}")).await;
     check(
         &page,
@@ -155,8 +156,8 @@ async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one()
     let run =
         "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";
     let site = Site::with_policy(&(recipe(HEADING) + run)).await;
-    let (bob, alice) =
-        (site.process.caller("bob").await, Reader::new(&site, "alice", &["approvers"]).await);
+    let bob = site.process.caller("bob").await;
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let views = async |asked| {
         let held = id(&site.ask(asked).await);
         [alice.read(&format!("/approvals/{held}")).await, show(&site, &[&held]).await]
@@ -223,13 +224,13 @@ async fn hidden_value_is_neither_shown_in_a_diff_nor_counted() {
 diff = ["request.body.before", "request.body.after"]
 highlight = ["hunter"]
 
-[[routes]]
+[[backends.api.routes]]
 request = "PUT /configs/{workspace_id}"
 action = "configure"
 redact = ["body:/before/password", "body:/after/password"]
 "#;
     let key = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&key, "k".repeat(32)).expect("written");
+    std::fs::write(&key, "k".repeat(32)).unwrap();
     let config =
         format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
     let site = Site::with(ROUTE, &config).await;
@@ -259,8 +260,8 @@ async fn money_has_the_declared_scale_everywhere() {
         assert_eq!(site.ask(refund(1_600, "EUR")).await.outcome(), Outcome::NotRequired);
     }
     let held = id(&site.ask(refund(1_499, "EUR")).await);
-    let (title, over) =
-        ("Refund 14.99 EUR in ", "Over budget: 14.99 EUR requested, 2.00 of 50.00 left.");
+    let title = "Refund 14.99 EUR in ";
+    let over = "Over budget: 14.99 EUR requested, 2.00 of 50.00 left.";
     let message = chat.next().await.json().to_string();
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     for view in [alice.read(&format!("/approvals/{held}")).await, show(&site, &[&held]).await] {

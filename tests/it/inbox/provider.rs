@@ -51,7 +51,8 @@ impl Provider {
     pub async fn start() -> Arc<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let issuer = format!("http://{}", listener.local_addr().expect("an address"));
-        let (logins, forged) = (Mutex::default(), Mutex::new(json!({})));
+        let logins = Mutex::default();
+        let forged = Mutex::new(json!({}));
         let claims_sent = Mutex::new(json!({}));
         let provider =
             Arc::new(Self { issuer, key: Key::ec(), logins, forged, userinfo: claims_sent });
@@ -135,8 +136,8 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
         claims[claim] = value.clone();
     }
     let code = Uuid::new_v4().to_string();
-    let (challenge, redirect_uri) =
-        (asked["code_challenge"].clone(), asked["redirect_uri"].clone());
+    let challenge = asked["code_challenge"].clone();
+    let redirect_uri = asked["redirect_uri"].clone();
     provider
         .logins
         .lock()

@@ -1,7 +1,7 @@
 //! The texts of the pages. The tests fetch them without a browser, to be faster.
 
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
-use approval_core::policy::file::BUILT_IN;
+use approval_policy::file::BUILT_IN;
 use futures_util::future::join_all;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, header, redirect::Policy};
@@ -285,7 +285,8 @@ async fn late_decision_shows_the_current_state() {
 async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
     let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
     let site = Site::with_policy(payments).await;
-    let (admin, bob) = (site.process.caller("admin").await, site.process.caller("bob").await);
+    let admin = site.process.caller("admin").await;
+    let bob = site.process.caller("bob").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -325,7 +326,8 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
 
     let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
     let [before, after] = [today - 2.days(), today + 1.day()].map(|day| format!("until={day}"));
-    let (deleted, written) = ("Delete workspace <bdi>w1", "Write a secret in <bdi>w2");
+    let deleted = "Delete workspace <bdi>w1";
+    let written = "Write a secret in <bdi>w2";
     for (filter, shown, hidden) in [
         ("action=secret_write", &[written][..], &[deleted][..]),
         ("workspace=payments", &[deleted], &[written]),

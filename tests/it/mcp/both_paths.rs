@@ -3,12 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use approval_api::proto::v1alpha::{CheckToolCallRequest, ToolCallOutcome};
 use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
+    AttributeContext, CheckRequest, HeaderValueOption,
+    check_response::HttpResponse,
+    {self},
 };
 use approval_client::proto::{
-    self, ApprovalState, CheckToolCallRequest, Decision, ListApprovalsRequest, ReportResultRequest,
-    ToolCallOutcome,
+    ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest, {self},
 };
 use serde_json::{Value, json};
 
@@ -31,16 +33,16 @@ when = "context.amount > 0 && context.amount <= 20"
 allow = true
 budget = { name = "small refunds", max_calls = 6, window = "24h" }
 
-[mcp]
+[backends.api.mcp]
 path = "/mcp"
 
-[[tools]]
+[[backends.api.tools]]
 tool = "refund"
 action = "refund"
 workspace_id = "shop"
 context = { amount = "arguments:/amount" }
 
-[[tools]]
+[[backends.api.tools]]
 tool = "read"
 allow = true
 "#;
@@ -88,6 +90,7 @@ impl Side {
         match step {
             Step::Check { message, user, consume, named, id } => {
                 let request = CheckToolCallRequest {
+                    backend: "api".to_owned(),
                     message,
                     on_behalf_of: user.to_owned(),
                     consume,
@@ -99,8 +102,8 @@ impl Side {
             }
             Step::Decide(at, decision) => drop(alice.decide(&self.approvals[at], decision).await),
             Step::Report(at) => {
-                let (approval_id, result) =
-                    (self.approvals[at].clone(), proto::OperationResult::Succeeded);
+                let approval_id = self.approvals[at].clone();
+                let result = proto::OperationResult::Succeeded;
                 let report = ReportResultRequest {
                     approval_id,
                     result: result.into(),
@@ -164,6 +167,7 @@ fn as_envoy(request: CheckToolCallRequest) -> CheckRequest {
         ..Default::default()
     };
     let extensions = [
+        ("backend", request.backend),
         ("user", request.on_behalf_of),
         ("consume", request.consume.to_string()),
         ("approval_id", request.approval_id),
@@ -218,7 +222,8 @@ fn message(rng: &mut Rng) -> String {
 /// `checks`: the earlier checks, each with the approval of its answer.
 fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> Step {
     let recent = rng.pick(&checks[checks.len().saturating_sub(4)..]).cloned();
-    let (id, consume) = (checks.len(), !rng.one_in(4));
+    let id = checks.len();
+    let consume = !rng.one_in(4);
     match (rng.within(0..30), recent) {
         (0..8, _) if is_stopped => Step::Resume,
         (0, _) => Step::Stop(if rng.one_in(2) { "sam" } else { "" }),
@@ -240,10 +245,12 @@ fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> St
 #[tokio::test]
 #[ignore = "slow"]
 async fn typed_call_and_envoy_check_agree_on_random_steps() {
-    let (mut outcomes, mut events) = (BTreeSet::new(), BTreeSet::<String>::new());
+    let mut outcomes = BTreeSet::new();
+    let mut events = BTreeSet::<String>::new();
     for seed in 1..=2 {
         let (mut typed, mut envoy) = tokio::join!(Side::new(true), Side::new(false));
-        let (mut rng, mut checks) = (Rng::new(seed), Vec::new());
+        let mut rng = Rng::new(seed);
+        let mut checks = Vec::new();
         for number in 0..STEPS {
             let step = step(&mut rng, &checks, typed.stop.is_some());
             let (one, other) = tokio::join!(typed.apply(step.clone()), envoy.apply(step.clone()));
@@ -257,7 +264,7 @@ async fn typed_call_and_envoy_check_agree_on_random_steps() {
         events.extend(typed.events().await);
     }
     assert_eq!(outcomes.len(), 5, "{outcomes:?}");
-    for event in ["CONSUMED", "ALLOWED", "DENIED", "STOPPED", "RESULT_REPORTED"] {
+    for event in ["CONSUMED", "BUDGET_USED", "DENIED", "STOPPED", "RESULT_REPORTED"] {
         assert!(events.contains(event), "{event}: {events:?}");
     }
 }

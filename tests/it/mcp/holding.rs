@@ -1,6 +1,8 @@
 //! Held calls, and how they meet the other rules of the gate.
 
-use approval_client::proto::{self, ApprovalState, GetApprovalRequest, WithdrawApprovalRequest};
+use approval_client::proto::{
+    ApprovalState, GetApprovalRequest, WithdrawApprovalRequest, {self},
+};
 use serde_json::{Value, json};
 
 use super::{Peer, Scene, call, eventually, policy, text, wrapper};
@@ -146,7 +148,7 @@ async fn budget_counts_each_call_once() {
         when = "context.amount > 0 && context.amount <= 20"
         allow = true
         budget = { name = "small refunds", max_calls = 2, window = "24h" }
-        [[tools]]
+        [[backends.api.tools]]
         tool = "refund"
         action = "refund"
         workspace_id = "shop"
@@ -166,7 +168,8 @@ async fn result_is_reported_in_the_namespace_of_the_tool() {
     let scene = Scene::with_policy(&format!("{}namespace = \"acme\"\n", policy())).await;
     let mut client = scene.around_cat(&["--wait", "0s"]);
     let held = client.exchange(write(1, "a.txt")).await;
-    let (namespace, approval_id) = ("acme".to_owned(), text(&held)[9..45].to_owned());
+    let namespace = "acme".to_owned();
+    let approval_id = text(&held)[9..45].to_owned();
     let decision = proto::DecideRequest {
         namespace: namespace.clone(),
         approval_id: approval_id.clone(),
@@ -216,7 +219,7 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
         replaced["error"].to_string().contains("must not be a response to the server"),
         "{replaced}"
     );
-    let open = policy_text() + "[[tools]]\ntool = \"*\"\nallow = true\n";
+    let open = policy_text() + "[[backends.api.tools]]\ntool = \"*\"\nallow = true\n";
     scene.server.reload(&open, &tokens_text()).await;
     client.passes(&answer("accept")).await;
 }
@@ -226,7 +229,8 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
     let database = Database::new().await;
     // The configuration has no `proxy.on_behalf_of`.
     let mut server = ServerBuilder::new(&database.url).policy(&policy()).spawn().await;
-    let (admin, token) = (server.admin().await, Token::of("backend"));
+    let admin = server.admin().await;
+    let token = Token::of("backend");
     let mut client = Peer::start(wrapper(&server.address.to_string(), &token, &[], &["cat"]));
     let ping = json!({ "jsonrpc": "2.0", "id": 0, "method": "ping" });
     client.passes(&ping).await;
@@ -314,8 +318,8 @@ reason = "it is a system file"
 #[tokio::test]
 async fn held_call_says_how_many_approvals_it_has() {
     let policy = policy_text()
-        + "\n[actions.grant]\napprovals_required = 2\n[mcp]\npath = '/mcp'\n"
-        + "[[tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
+        + "\n[actions.grant]\napprovals_required = 2\n[backends.api.mcp]\npath = '/mcp'\n"
+        + "[[backends.api.tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
     let scene = Scene::with_policy(&policy).await;
     let mut peer = scene.around_cat(&["--wait", "0s"]);
     let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;

@@ -2,7 +2,9 @@
 
 use std::{process::Stdio, time::Duration};
 
-use approval_client::proto::{self, Approval, ApprovalState};
+use approval_client::proto::{
+    Approval, ApprovalState, {self},
+};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -100,7 +102,11 @@ async fn eventually<T>(mut found: impl AsyncFnMut() -> Option<T>) -> T {
 
 fn wrapper(authority: &str, token: &Token, options: &[&str], server: &[&str]) -> Command {
     let mut command = bare(&["mcp", "--server", authority, "--token-file"]);
-    command.arg(token.path()).args(options).arg("--").args(server);
+    command.arg(token.path());
+    if !options.contains(&"--backend") {
+        command.args(["--backend", "api"]);
+    }
+    command.args(options).arg("--").args(server);
     command
 }
 

@@ -2,7 +2,9 @@
 
 use std::{fs, path::Path};
 
-use approval_client::proto::{self, ApprovalState};
+use approval_client::proto::{
+    ApprovalState, {self},
+};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;
@@ -59,7 +61,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     let scene = Scene::new().await;
     let (mut client, dir) = files(&scene).await;
     let file = dir.path().join("a.txt");
-    fs::write(&file, "old").expect("written");
+    fs::write(&file, "old").unwrap();
     client.send(write(2, &file)).await;
     let approval = scene.pending("a.txt").await;
     assert_eq!((&*approval.on_behalf_of, &*approval.reason), ("sam", "MCP: the tool write_file"));
@@ -72,7 +74,7 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     assert_eq!(scene.result(&approval).await, proto::OperationResult::Succeeded);
 
     // The approval was good for one call.
-    fs::write(&file, "old").expect("written");
+    fs::write(&file, "old").unwrap();
     client.send(write(4, &file)).await;
     scene.alice.deny(&scene.pending("a.txt").await.id).await;
     assert!(text(&client.receive().await).starts_with("A person denied this call: as discussed."));
@@ -114,7 +116,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
     let scene = Scene::new().await;
     let (mut client, dir) = files(&scene).await;
     let file = dir.path().join("a.txt");
-    fs::write(&file, "old").expect("written");
+    fs::write(&file, "old").unwrap();
     let warning = "Warning: the server may ignore arguments that the tool's schema does not name: \
                    dry_run.\nMCP: the tool edit_file";
     for (id, flag, reason, content) in

@@ -24,7 +24,8 @@ async fn metric(server: std::net::SocketAddr, series: &str) -> i64 {
 #[ignore = "slow"]
 async fn a_refused_event_is_sent_again_before_all_others() {
     let database = Database::new().await;
-    let (mut receiver, mut elsewhere) = (Receiver::new().await, Receiver::new().await);
+    let mut receiver = Receiver::new().await;
+    let mut elsewhere = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let mut server = endpoint.server(&database.url).await;
     let admin = server.admin().await;
@@ -39,7 +40,8 @@ async fn a_refused_event_is_sent_again_before_all_others() {
     server.logs("the receiver returned 307").await;
     let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"audit\"}";
     assert!(metric(admin, waiting).await > 0);
-    let (second, third) = (receiver.next().await, receiver.next().await);
+    let second = receiver.next().await;
+    let third = receiver.next().await;
     assert!(third.time - second.time >= Duration::from_secs(4), "it asked for four seconds");
     for again in [&second, &third] {
         assert_eq!(again.header("webhook-id"), first.header("webhook-id"));
@@ -83,7 +85,8 @@ async fn refused_message_does_not_block_the_next() {
     let config = [INBOX, &endpoint.config].concat();
     let mut server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
-    let (admin, mut alice) = (server.admin().await, server.caller("alice").await);
+    let admin = server.admin().await;
+    let mut alice = server.caller("alice").await;
     let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
     let stopped = alice.approvals.stop(stop.clone()).await.expect("stopped").into_inner();
     let message = phone.next_taken().await.json();
@@ -116,7 +119,8 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let mut server = endpoint.server(&database.url).await;
     until_followed(&database, "chat").await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     let notified = id(&backend.require("w1", "delete_workspace").await);
     chat.next().await;
     chat.hangs_once();
@@ -163,7 +167,8 @@ async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
     until_followed(&database, "audit").await;
     server.stop().await;
     let without = ServerBuilder::new(&database.url).spawn().await;
-    let (backend, alice) = (without.caller("backend").await, without.caller("alice").await);
+    let backend = without.caller("backend").await;
+    let alice = without.caller("alice").await;
     alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await;
     backend.require("w2", "delete_workspace").await;
     without.stop().await;

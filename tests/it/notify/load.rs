@@ -47,7 +47,8 @@ const COUNT_EVENTS: &str = "SELECT count(*) FROM approval_authority.events";
 async fn write(service: Arc<Service>, call: Require, writer: usize) {
     for number in 0..=EVENTS as usize / WRITERS / 3 {
         let workspace = WorkspaceId::parse(format!("writer-{writer}-{number}")).expect("short");
-        let (action, context) = (call.operation.action.clone(), Context::from_canonical("{}"));
+        let action = call.operation.action.clone();
+        let context = Context::from_canonical("{}");
         let operation = Operation::new(workspace, action, context, principal("backend"), None);
         let call = Require { operation, ..call.clone() };
         let Ok(Permission::Pending(held)) = service.require(call.clone()).await else {
@@ -60,7 +61,8 @@ async fn write(service: Arc<Service>, call: Require, writer: usize) {
 
 /// The same through a server, until it is killed.
 async fn ask(server: SocketAddr, name: String) {
-    let (backend, alice) = (Caller::lazy(server, "backend"), Caller::lazy(server, "alice"));
+    let backend = Caller::lazy(server, "backend");
+    let alice = Caller::lazy(server, "alice");
     for number in 0.. {
         let operation = || request(&format!("{name}-{number}"), "delete_workspace");
         let Ok(held) = backend.ask(operation()).await else { return };
@@ -94,7 +96,8 @@ async fn busy(endpoint: &Endpoint, url: &str, name: &str) -> (Process, AbortOnDr
 #[ignore = "slow"]
 async fn crashes_neither_lose_nor_reorder_events() {
     let service = Arc::new(Service::new().await);
-    let (database, began) = (&service.database, Instant::now());
+    let database = &service.database;
+    let began = Instant::now();
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let mut servers = vec![busy(&endpoint, &database.url, "first").await];
@@ -120,9 +123,11 @@ async fn crashes_neither_lose_nor_reorder_events() {
     }
     drop(writing);
     servers.iter().for_each(|(_, calling)| calling.abort());
-    let (events, written) = (database.count(COUNT_EVENTS).await, began.elapsed());
+    let events = database.count(COUNT_EVENTS).await;
+    let written = began.elapsed();
 
-    let (mut known, mut repeated) = (HashSet::new(), 0);
+    let mut known = HashSet::new();
+    let mut repeated = 0;
     let mut versions: BTreeMap<String, Vec<i64>> = BTreeMap::new();
     // Events of calls that were aborted can still come.
     while (known.len() as i64) < database.count(COUNT_EVENTS).await {

@@ -55,11 +55,12 @@ struct Site {
 
 impl Site {
     async fn new(people: &[&str]) -> Self {
-        let (database, dir) = (Database::new().await, tempfile::tempdir().expect("a directory"));
+        let database = Database::new().await;
+        let dir = tempfile::tempdir().expect("a directory");
         let authority = Authority::new("mail");
         let mail = MailServer::new(dir.path(), &authority).await;
         let trusted = dir.path().join("authority.pem");
-        std::fs::write(&trusted, authority.pem()).expect("written");
+        std::fs::write(&trusted, authority.pem()).unwrap();
         let url = format!("smtp://authority:p%40ss@localhost:{}?tls=required", mail.port);
         let people = format!("from = \"Approvals <approvals@example.com>\"\nto = {people:?}");
         let endpoint = Endpoint::new("mail", "email", &url, &people);

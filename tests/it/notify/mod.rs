@@ -46,8 +46,8 @@ impl Endpoint {
     /// `more` is the rest of the section.
     pub fn new(name: &str, kind: &str, url: &str, more: &str) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("url"), format!("{url}\n")).expect("written");
-        std::fs::write(dir.path().join("keys"), KEYS.join("\n")).expect("written");
+        std::fs::write(dir.path().join("url"), format!("{url}\n")).unwrap();
+        std::fs::write(dir.path().join("keys"), KEYS.join("\n")).unwrap();
         let file = |name: &str| toml::Value::from(path(&dir.path().join(name)));
         let keys = match kind {
             "webhook" => format!("keys_file = {}\n", file("keys")),

@@ -16,10 +16,12 @@ use crate::{
 
 /// The message about a request of high severity, whose reason has 4 KB. A denial clears it.
 async fn message(options: &[&str]) -> Value {
-    let (mut ntfy, address) = (Command::new(tool("ntfy")), address());
+    let mut ntfy = Command::new(tool("ntfy"));
+    let address = address();
     ntfy.args(["serve", "--listen-http", &address.to_string()]).args(options);
     let _ntfy = listening(ntfy.stderr(Stdio::null()), address).await;
-    let (database, topic) = (Database::new().await, format!("http://{address}/on-call"));
+    let database = Database::new().await;
+    let topic = format!("http://{address}/on-call");
     let endpoint = Endpoint::new("phone", "ntfy", &topic, "");
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
     let config = [INBOX, &endpoint.config].concat();
@@ -31,7 +33,8 @@ async fn message(options: &[&str]) -> Value {
 
     let phone = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(30)).build();
     let stream = phone.expect("a client").get(format!("{topic}/json?since=all")).send().await;
-    let (mut stream, mut read) = (stream.expect("subscribed"), Vec::new());
+    let mut stream = stream.expect("subscribed");
+    let mut read = Vec::new();
     let mut is_denied = false;
     loop {
         read.extend(stream.chunk().await.expect("a message in time").expect("no end"));

@@ -28,7 +28,8 @@ const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
 #[ignore = "slow"]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let database = Database::new().await;
-    let (mut team, mut above) = (Receiver::new().await, Receiver::new().await);
+    let mut team = Receiver::new().await;
+    let mut above = Receiver::new().await;
     let url = |receiver: &Receiver| format!("http://{}/services/T0/B0/x", receiver.address);
     let of_team = Endpoint::new("team", "slack", &url(&team), "workspaces = [\"payments\"]");
     let escalated = "events = [\"ESCALATED\"]\nworkspaces = [\"org\"]";
@@ -39,7 +40,8 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
     let config = [INBOX, &of_team.config, &of_org.config, &of_program.config].concat();
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
-    let (admin, backend) = (server.caller("admin").await, server.caller("backend").await);
+    let admin = server.caller("admin").await;
+    let backend = server.caller("backend").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -91,7 +93,8 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
-    let (database, mut chat) = (Database::new().await, Receiver::new().await);
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let policy = policy_text() + "\n[actions.write]\ntitle = \"{request} on {workspace}\"\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
@@ -114,7 +117,8 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn message_names_the_dangerous_command_and_what_it_does() {
-    let (database, mut chat) = (Database::new().await, Receiver::new().await);
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let action =
         "\n[actions.run]\ntitle = '{command}, for {workspace}'\nfields = { command = 'shell' }\n";
@@ -145,7 +149,8 @@ async fn burst_is_one_message_without_decided_requests() {
     let config = [INBOX, &endpoint.config].concat();
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     phone.answers(StatusCode::BAD_GATEWAY, None);
     let requests = (0..60).map(|number| {
         let backend = backend.clone();
@@ -193,7 +198,8 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
     let server =
         ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
     until_followed(&database, "phone").await;
-    let (mut backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let mut backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let mut next_title = async || phone.next().await.json()["title"].to_string();
     let first = id(&backend.require("w1", "delete_workspace").await);
     assert!(next_title().await.contains("w1"));
@@ -271,7 +277,8 @@ async fn people_can_be_notified_of_decisions() {
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"DENIED\"]");
     let server = endpoint.server(&database.url).await;
     until_followed(&database, "phone").await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let id = id(&backend.require("w1", "delete_workspace").await);
     alice.deny(&id).await;
     assert_snapshot!("ntfy_denial", format!("{:#}", phone.next().await.json()));
@@ -290,7 +297,8 @@ async fn stop_is_notified_immediately() {
     let config = [INBOX, &endpoint.config].concat();
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
     backend.require("w2", "delete_workspace").await;
@@ -313,7 +321,8 @@ async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped
     let config = [INBOX, &endpoint.config].concat();
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "phone").await;
-    let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
+    let requester = "sam".to_owned();
+    let reason = "a drill in w1".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
     assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");

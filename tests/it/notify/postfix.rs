@@ -20,7 +20,8 @@ use crate::{
 #[ignore = "needs Python"]
 async fn a_strict_postfix_delivers_the_mail() {
     let Some(package) = optional_tool("postfix") else { return };
-    let (dir, address) = (tempfile::tempdir().expect("a directory"), address());
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = address();
     let mut postfix =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/notify/postfix.sh"));
     postfix.arg(package).arg(dir.path()).arg(address.to_string());

@@ -37,7 +37,8 @@ async fn webhook_gets_every_event_once_and_in_order() {
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let server = endpoint.server(&database.url).await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     until_followed(&database, "audit").await;
     through(&backend, &alice, "w1").await;
     through(&backend, &alice, "w2").await;
@@ -67,7 +68,7 @@ async fn webhook_gets_every_event_once_and_in_order() {
         };
         let json = received.json();
         assert_eq!(json["revision"], json!(event.revision.to_string()));
-        assert_eq!(json["approval"]["id"], json!(event.approval().expect("it").id));
+        assert_eq!(json["approval"]["id"], json!(event.approval().unwrap().id));
         assert_eq!(json["actor"].as_str().unwrap_or_default(), event.actor);
     }
     assert_eq!(received[0].json()["approval"]["title"], "Delete workspace w1");
@@ -75,7 +76,8 @@ async fn webhook_gets_every_event_once_and_in_order() {
 
 #[tokio::test]
 async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop() {
-    let (database, mut receiver) = (Database::new().await, Receiver::new().await);
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);
     let server = ServerBuilder::new(&database.url).config(&endpoint.config).spawn().await;
     until_followed(&database, "audit").await;
@@ -101,11 +103,12 @@ async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop()
 #[tokio::test]
 async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let database = Database::new().await;
-    let (mut all, mut some) = (Receiver::new().await, Receiver::new().await);
+    let mut all = Receiver::new().await;
+    let mut some = Receiver::new().await;
     let headers = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&headers, "Authorization: Splunk s3cret\n").expect("written");
+    std::fs::write(&headers, "Authorization: Splunk s3cret\n").unwrap();
     let audit = Endpoint::audit(&all);
-    let selection = "events = [\"ALLOWED\", \"RESUMED\"]\nworkspaces = [\"w2\"]";
+    let selection = "events = [\"BUDGET_USED\", \"RESUMED\"]\nworkspaces = [\"w2\"]";
     let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
     let config =
         format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
@@ -113,7 +116,8 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
-    let (backend, mut alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
     let mut admin = server.caller("admin").await;
     for workspace in ["w1", "w2"] {
         backend.ask(refund(workspace, 5.0)).await.expect("allowed");
@@ -125,12 +129,19 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     admin.workspaces.delete_workspace(delete).await.expect("deleted");
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
     let stop = alice.approvals.stop(stop).await.expect("stopped").into_inner().stop;
-    let (stop_id, reason) = (stop.expect("the stop").id, "over".to_owned());
+    let stop_id = stop.expect("the stop").id;
+    let reason = "over".to_owned();
     let resume = ResumeRequest { stop_id, reason, ..Default::default() };
     alice.approvals.resume(resume).await.expect("resumed");
 
-    let expected =
-        ["ALLOWED", "ALLOWED", "WORKSPACE_MOVED", "WORKSPACE_DELETED", "STOPPED", "RESUMED"];
+    let expected = [
+        "BUDGET_USED",
+        "BUDGET_USED",
+        "WORKSPACE_MOVED",
+        "WORKSPACE_DELETED",
+        "STOPPED",
+        "RESUMED",
+    ];
     let mut ids = BTreeSet::new();
     for (revision, kind) in (1..).zip(expected) {
         let received = all.next().await;
@@ -149,7 +160,8 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     }
 
     // A subscriber can select the same types.
-    let (start, event_types) = (WatchStart::Oldest.into(), vec![EventType::Resumed.into()]);
+    let start = WatchStart::Oldest.into();
+    let event_types = vec![EventType::Resumed.into()];
     let watch = WatchApprovalsRequest { start, event_types, ..Default::default() };
     let mut stream = alice.watch(watch).await.expect("a stream");
     loop {
@@ -165,7 +177,8 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
 #[tokio::test]
 async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() {
     let database = Database::new().await;
-    let (mut all, mut some) = (Receiver::new().await, Receiver::new().await);
+    let mut all = Receiver::new().await;
+    let mut some = Receiver::new().await;
     let audit = Endpoint::audit(&all);
     let selection = "events = [\"*\"]\nworkspaces = [\"w2\"]";
     let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
@@ -173,7 +186,8 @@ async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() 
     let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
     until_followed(&database, "audit").await;
     until_followed(&database, "some").await;
-    let (requester, reason) = ("sam".to_owned(), "a drill in w1".to_owned());
+    let requester = "sam".to_owned();
+    let reason = "a drill in w1".to_owned();
     let stop = StopRequest { requester, reason, ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
     assert_eq!(all.next().await.json()["note"], "a drill in w1");
@@ -212,7 +226,8 @@ async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
     }))
     .await;
     backend.require("after", "delete_workspace").await;
-    let (mut received, mut ids) = (BTreeSet::new(), BTreeSet::new());
+    let mut received = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     while received.len() < 21 {
         let next = receiver.next().await;
         let approval = next.json()["approval"].clone();

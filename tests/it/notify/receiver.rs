@@ -88,7 +88,8 @@ impl Receiver {
     pub async fn start(&mut self) {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.expect("a runtime");
-        let (address, desk) = (self.address, self.desk.clone());
+        let address = self.address;
+        let desk = self.desk.clone();
         let (listening, started) = tokio::sync::oneshot::channel();
         runtime.spawn(async move {
             let listener = loop {

@@ -1,6 +1,7 @@
 //! The counts of requests, and what `observed` makes of them.
 
-use approval_client::proto::{GetTrafficRequest, ListApprovalsRequest};
+use approval_api::proto::v1alpha::GetTrafficRequest;
+use approval_client::proto::ListApprovalsRequest;
 use jiff::SignedDuration;
 use tonic::Code;
 
@@ -18,8 +19,8 @@ const STORED: &str =
 #[tokio::test]
 async fn appending_the_output_of_observed_allows_reads_and_holds_writes() {
     let (database, server, proxy) = start(&observing()).await;
-    let (read, write) =
-        ("GET /sam/Secret1.git/info/refs?token=Secret2", "POST /sam/Secret1.git/push");
+    let read = "GET /sam/Secret1.git/info/refs?token=Secret2";
+    let write = "POST /sam/Secret1.git/push";
     for line in [read, write, DELETE, DELETE, "PUT /uploads/Secret3", "POST //a%0A\"[[routes]]"] {
         check_with(&proxy, line, &[("x-api-key", "Secret4")], &[]).await;
     }
@@ -77,12 +78,12 @@ async fn only_viewers_and_admins_of_the_whole_namespace_see_the_counts() {
     check(&proxy, DELETE).await;
     for subject in ["stranger", "alice", "backend"] {
         let mut caller = server.caller(subject).await;
-        let refused = caller.approvals.get_traffic(GetTrafficRequest::default()).await;
+        let refused = caller.reports.get_traffic(GetTrafficRequest::default()).await;
         assert_eq!(refused.expect_err(subject).code(), Code::PermissionDenied);
     }
     let mut viewer = server.caller("viewer").await;
     let elsewhere = GetTrafficRequest { namespace: "acme".to_owned(), ..Default::default() };
-    let elsewhere = viewer.approvals.get_traffic(elsewhere).await.expect("a response");
+    let elsewhere = viewer.reports.get_traffic(elsewhere).await.expect("a response");
     assert_eq!(elsewhere.into_inner().backends, []);
 }
 
@@ -121,7 +122,8 @@ async fn servers_add_their_counts_and_a_flood_of_paths_stays_within_the_limit() 
 #[ignore = "slow"]
 async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
     let (database, server, proxy) = start(&enforcing()).await;
-    let (owner, mut viewer) = (database.connect().await, server.caller("viewer").await);
+    let owner = database.connect().await;
+    let mut viewer = server.caller("viewer").await;
     let table = "ALTER TABLE approval_authority.request_groups";
     owner
         .batch_execute(&format!("{table} ADD CONSTRAINT fails CHECK (false)"))
@@ -140,7 +142,7 @@ async fn counts_survive_a_failed_write_and_are_stored_without_a_reader() {
     owner.batch_execute(age).await.expect("updated");
     let max_age = Some(prost_types::Duration { seconds: 86_400, nanos: 0 });
     let recent =
-        viewer.approvals.get_traffic(GetTrafficRequest { max_age, ..Default::default() }).await;
+        viewer.reports.get_traffic(GetTrafficRequest { max_age, ..Default::default() }).await;
     let recent = recent.expect("the traffic").into_inner().backends.remove(0);
     assert_eq!(outcomes(&recent), ["1 refused unlisted_route"]);
     database

@@ -2,11 +2,11 @@
 
 use std::net::SocketAddr;
 
+use approval_api::proto::v1alpha::{BackendTraffic, GetTrafficRequest};
 use approval_authority::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
     check_response::HttpResponse,
 };
-use approval_client::proto::{BackendTraffic, GetTrafficRequest};
 use tokio::net::TcpStream;
 
 use crate::{
@@ -142,7 +142,7 @@ async fn forward_auth(server: SocketAddr, line: &str, user: &str) -> u16 {
 
 /// The traffic of the policy's only backend.
 pub async fn traffic(viewer: &Caller) -> BackendTraffic {
-    let response = viewer.approvals.clone().get_traffic(GetTrafficRequest::default()).await;
+    let response = viewer.reports.clone().get_traffic(GetTrafficRequest::default()).await;
     response.expect("the traffic").into_inner().backends.remove(0)
 }
 

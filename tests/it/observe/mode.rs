@@ -54,7 +54,8 @@ async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
 #[tokio::test]
 async fn stop_still_stops_however_the_request_is_spelled() {
     let (_database, server, proxy) = start(&observing()).await;
-    let (alice, admin) = (server.caller("alice").await, server.caller("admin").await);
+    let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("team", "").await.expect("a root");
     admin.put_workspace("w1", "team").await.expect("a child");
     let lines = [DELETE, "DELETE //workspaces/w1", "DELETE /workspaces/w2", "GET /workspaces/w1"];
@@ -114,7 +115,8 @@ async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
     let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
     let mut process =
         ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
-    let (address, admin) = (process.address, process.admin().await);
+    let address = process.address;
+    let admin = process.admin().await;
     for (line, user, status) in [
         (DELETE, "sam", 200),
         (DELETE, "", 200),

@@ -12,7 +12,7 @@ const STEPS: usize = 150;
 /// Some uses in one statement, as a batch writes them.
 const APPEND_USES: &str = "
     INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
-    SELECT 'default', $1::bigint + n.ordinal, 'ALLOWED', 'w1', $2, jsonb_build_object('id', gen_random_uuid(), 'budget', 'refunds', 'amount', n.amount,
+    SELECT 'default', $1::bigint + n.ordinal, 'BUDGET_USED', 'w1', $2, jsonb_build_object('id', gen_random_uuid(), 'budget', 'refunds', 'amount', n.amount,
         'end_time', $3::timestamptz, 'request_hash', '00'), approval_authority.clock(), gen_random_uuid()
     FROM unnest($4::text[]) WITH ORDINALITY AS n (amount, ordinal)";
 
@@ -31,13 +31,15 @@ async fn set_clock(owner: &Client, now: Timestamp) {
 #[ignore = "slow"]
 async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
     let database = Database::new().await;
-    let (store, owner) = (database.store(), database.connect().await);
+    let store = database.store();
+    let owner = database.connect().await;
     let namespace = Namespace::default_namespace();
     store.create_logs(&[namespace.clone()].into()).await.expect("a log");
     let hours = |count: usize| SignedDuration::from_hours(count as i64);
     let mut rng = Rng::new(1);
     let mut now: Timestamp = "2027-01-01T00:00:00Z".parse().expect("a time");
-    let (mut revision, mut deleted_events) = (0_i64, 0);
+    let mut revision = 0_i64;
+    let mut deleted_events = 0;
     for step in 0..STEPS {
         // One step in four goes back.
         now = now + hours(rng.index(0..16)) - hours(4);

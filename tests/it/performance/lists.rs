@@ -4,8 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{digest::Context, names::Namespace};
 use approval_client::proto::{
-    self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
+    ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
     watch_approvals_response::Message,
+    {self},
 };
 use approval_core::approval::{Approval, Operation, State, gate::Permission};
 use approval_store::approvals::listing::{Filter, Selection};
@@ -223,7 +224,8 @@ async fn every_list_equals_a_simple_search() {
     let database = Database::new().await;
     held.write(&database).await;
     let server = ServerBuilder::new(&database.url).start().await;
-    let (viewer, tree) = (server.caller("viewer").await, server.caller("tree-approver").await);
+    let viewer = server.caller("viewer").await;
+    let tree = server.caller("tree-approver").await;
 
     let mut found = 0;
     for _ in 0..LISTS {
@@ -334,7 +336,9 @@ async fn only_approvals_that_fit_on_a_page_are_read() {
     }
     let all = Filter { workspaces: Selection::All, ..Filter::default() };
     let namespace = Namespace::default_namespace();
-    let (mut listed, mut pages, mut before) = (Vec::new(), Vec::new(), None);
+    let mut listed = Vec::new();
+    let mut pages = Vec::new();
+    let mut before = None;
     loop {
         let page = service.store.approvals(&namespace, &all, before, 500).await.expect("a page");
         pages.push(page.approvals.len());

@@ -55,7 +55,8 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
         INSERT INTO approval_authority.endpoint_cursors VALUES ('audit', '*', 0, 0)";
     owner.batch_execute(follow).await.expect("a cursor");
     let receiver = Receiver::new().await;
-    let (endpoint, dir) = (Endpoint::audit(&receiver), tempfile::tempdir().expect("a directory"));
+    let endpoint = Endpoint::audit(&receiver);
+    let dir = tempfile::tempdir().expect("a directory");
     write_deployment(
         dir.path(),
         &database.url,

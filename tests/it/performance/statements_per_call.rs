@@ -36,8 +36,8 @@ const CONCURRENT_CALLS: usize = 64;
 
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
-const LOCK_APPROVALS: &str = "-- lock_free_approvals()";
-const LOCK_LOGS: &str = "-- lock_free_logs()";
+const LOCK_APPROVALS: &str = "-- try_lock_approvals()";
+const LOCK_LOGS: &str = "-- try_lock_logs()";
 const HEADS_AND_TIME: &str = "-- heads_and_time()";
 
 /// The statements in a database, from PostgreSQL's log.
@@ -112,7 +112,8 @@ async fn statements_per_call_do_not_regress() {
     let database = Database::new().await;
     let mut statements = Statements::of(&database).await;
     let server = ServerBuilder::new(&database.url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     warm_up(&backend, &alice).await;
     statements.since().await;
 

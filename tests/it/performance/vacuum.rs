@@ -45,10 +45,12 @@ async fn visits(database: &Database) -> BTreeMap<String, i64> {
 /// when they end.
 async fn third(database: &Database, number: usize) -> Duration {
     let server = ServerBuilder::new(&database.url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let began = Instant::now();
     let writers = (0..WRITERS).map(|writer| {
-        let (backend, alice) = (backend.clone(), alice.clone());
+        let backend = backend.clone();
+        let alice = alice.clone();
         async move {
             for operation in 0..OPERATIONS {
                 let workspace = format!("w{number}-{writer}-{operation}");
@@ -134,7 +136,8 @@ async fn appends_do_not_slow_down_under_an_old_snapshot() {
     let events = "SELECT count(*) FROM approval_authority.events";
     assert_eq!(old.query_one(events, &[]).await.expect("a snapshot").get::<_, i64>(0), 0);
 
-    let (mut took, mut visited) = (Vec::new(), Vec::new());
+    let mut took = Vec::new();
+    let mut visited = Vec::new();
     for number in 0..3 {
         let before = visits(&database).await;
         took.push(third(&database, number).await);

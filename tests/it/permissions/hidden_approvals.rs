@@ -36,7 +36,8 @@ fn listed(list: &ListApprovalsResponse) -> Vec<&str> {
 /// of a workspace.
 async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String, EventType)> {
     let start = if after_cursor.is_empty() { WatchStart::Oldest } else { WatchStart::Unspecified };
-    let (after_cursor, start) = (after_cursor.to_owned(), start.into());
+    let after_cursor = after_cursor.to_owned();
+    let start = start.into();
     let watch = WatchApprovalsRequest { after_cursor, start, ..Default::default() };
     let mut stream = caller.watch(watch).await.expect("a stream");
     let mut events = Vec::new();
@@ -89,7 +90,8 @@ async fn a_requester_follows_its_own_requests_and_no_others() {
 #[tokio::test]
 async fn a_page_token_shows_no_hidden_approval() {
     let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let stranger = server.caller("stranger").await;
     for (workspace, action) in [
         ("mine", "delete_workspace"),
@@ -116,7 +118,8 @@ async fn a_page_token_shows_no_hidden_approval() {
 #[tokio::test]
 async fn a_page_token_shows_no_hidden_workspace() {
     let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let (admin, mut stranger) = (server.caller("admin").await, server.caller("stranger").await);
+    let admin = server.caller("admin").await;
+    let mut stranger = server.caller("stranger").await;
     for (workspace, parent) in [("above", ""), ("hidden", ""), ("mine", "above"), ("nook", "mine")]
     {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -142,7 +145,8 @@ async fn a_page_token_shows_no_hidden_workspace() {
 #[tokio::test]
 async fn a_cursor_shows_no_hidden_event() {
     let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let cursor = viewer.list(ListApprovalsRequest::default()).await.expect("a list").watch_cursor;
     for workspace in ["hidden", "mine"] {
         backend.require(workspace, "secret_write").await;
@@ -182,7 +186,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
         binding(role, "stranger", &format!("{MINE}{actions}"))
     });
     let (_, server) = with(&bindings).await;
-    let (admin, stranger) = (server.caller("admin").await, server.caller("stranger").await);
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
     for workspace in ["hidden", "mine"] {
         admin.put_workspace(workspace, "").await.expect("put");
     }
@@ -191,7 +196,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
     let Caller { approvals, workspaces, .. } = stranger.clone();
     for call in ["get", "decide", "withdraw", "revoke", "report"] {
         let says = async |approval_id: String| {
-            let (mut approvals, namespace) = (approvals.clone(), String::new());
+            let mut approvals = approvals.clone();
+            let namespace = String::new();
             let reason = "because".to_owned();
             match call {
                 "get" => error_parts(
@@ -207,7 +213,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
                     error_parts(approvals.revoke_approval(request).await)
                 }
                 _ => {
-                    let (result, detail) = (OperationResult::Failed.into(), reason);
+                    let result = OperationResult::Failed.into();
+                    let detail = reason;
                     let request = ReportResultRequest { namespace, approval_id, result, detail };
                     error_parts(approvals.report_result(request).await)
                 }
@@ -221,7 +228,8 @@ async fn hidden_and_missing_approvals_have_the_same_error() {
     // Filters and workspace calls reveal nothing either.
     for include_descendants in [false, true] {
         let list = async |workspace: &str| {
-            let (workspace_ids, page_size) = (vec![workspace.to_owned()], 1);
+            let workspace_ids = vec![workspace.to_owned()];
+            let page_size = 1;
             let request = ListApprovalsRequest {
                 workspace_ids,
                 include_descendants,
@@ -280,11 +288,12 @@ async fn only_its_requester_withdraws_a_request() {
     let everywhere = "workspaces = [\"*\"]";
     let bindings = ["requester", "viewer"].map(|role| binding(role, "stranger", everywhere));
     let (_, server) = with(&bindings).await;
-    let (backend, mut stranger) = (server.caller("backend").await, server.caller("stranger").await);
+    let backend = server.caller("backend").await;
+    let mut stranger = server.caller("stranger").await;
     let consumed = id(&backend.require("w1", "secret_write").await);
     server.caller("alice").await.approve(&consumed).await;
     backend.require("w1", "secret_write").await;
-    let pending = backend.require("w1", "secret_write").await.approval.expect("it");
+    let pending = backend.require("w1", "secret_write").await.approval.unwrap();
     let withdraw =
         WithdrawApprovalRequest { approval_id: pending.id.clone(), ..Default::default() };
     let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("another's");
@@ -299,7 +308,8 @@ async fn only_its_requester_withdraws_a_request() {
 #[tokio::test]
 async fn an_idempotency_key_is_for_its_principal_and_namespace() {
     let (_, server) = with(&[]).await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let mut attempt = request("w1", "secret_write");
     attempt.idempotency_key = "attempt 1".to_owned();
     let held = id(&backend.ask(attempt.clone()).await.expect("held"));
@@ -320,7 +330,8 @@ async fn an_idempotency_key_is_for_its_principal_and_namespace() {
 async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
     let roles = ["admin", "viewer"].map(|role| binding(role, "stranger", MINE));
     let (_, server) = with(&roles).await;
-    let (admin, stranger) = (server.caller("admin").await, server.caller("stranger").await);
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine"), ("corner", "mine")]
     {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -343,7 +354,8 @@ async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
 #[tokio::test]
 async fn rights_are_checked_again_after_a_workspace_has_moved() {
     let (database, server) = with(&[binding("admin", "stranger", MINE)]).await;
-    let (admin, stranger) = (server.caller("admin").await, server.caller("stranger").await);
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
@@ -375,7 +387,8 @@ async fn rights_are_checked_again_after_a_workspace_has_moved() {
 #[tokio::test]
 async fn a_former_parent_cannot_see_escalated_requests() {
     let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
-    let (admin, stranger) = (server.caller("admin").await, server.caller("stranger").await);
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
     for (workspace, parent) in [("mine", ""), ("nook", "mine")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }

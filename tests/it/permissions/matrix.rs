@@ -3,17 +3,22 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use approval_api::proto::v1alpha;
 use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
+    AttributeContext, CheckRequest, HttpRequest,
+    check_response::HttpResponse,
+    {self},
 };
 use approval_client::proto::{
-    self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
-    ListStopsRequest, ListWorkspacesRequest, ReportResultRequest, RequestApprovalRequest,
+    DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
+    ListStopsRequest, ListWorkspacesRequest, PrepareApprovalRequest, ReportResultRequest,
     RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    watch_approvals_response::Message,
+    {self},
 };
-use approval_core::policy::file::BUILT_IN;
 use approval_engine::auth::tokens;
+use approval_policy::file::BUILT_IN;
 use futures_util::future::join_all;
 use tonic::Status;
 
@@ -27,13 +32,12 @@ use crate::{
 /// Every call, and those about an approval once more, for one that the caller requested itself.
 const CALLS: [&str; 25] = [
     "RequireApproval",
-    "RequestApproval",
+    "PrepareApproval",
     "Decide",
     "WatchApprovals",
     "GetApproval",
     "GetApproval of its own",
     "ListApprovals",
-    "GetStats",
     "WithdrawApproval",
     "WithdrawApproval of its own",
     "RevokeApproval",
@@ -45,16 +49,17 @@ const CALLS: [&str; 25] = [
     "ListStops",
     "GetPolicy",
     "GetStatus",
-    "GetTraffic",
     "PutWorkspace",
     "ListWorkspaces",
     "DeleteWorkspace",
+    "GetStats",
+    "GetTraffic",
     "CheckToolCall",
     "Check",
 ];
 
 /// The route and the tool that the checks ask about.
-const ROUTE: &str = "\n[[routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
+const ROUTE: &str = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
      [[backends.files.tools]]\ntool = \"*\"\naction = \"delete_workspace\"\nworkspace_id = \"here\"\n";
 
 /// Where a role is bound, as seen from the workspace that a call is about.
@@ -78,7 +83,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
     let reads = role != "requester" && bound != Nowhere;
     let ok_if = |open, otherwise| if open { "ok" } else { otherwise };
     match call {
-        "RequireApproval" | "RequestApproval" | "CheckToolCall" | "Check" => {
+        "RequireApproval" | "PrepareApproval" | "CheckToolCall" | "Check" => {
             ok_if(role == "requester" && holds, "ROLE_MISSING")
         }
         "Decide" | "RevokeApproval" | "LiftDenial" => match role {
@@ -204,7 +209,8 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     for workspace in ["above", "here", "below", "elsewhere"] {
         asked(&backend, workspace, "for all to see").await;
     }
@@ -230,17 +236,17 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
 
 /// Makes a call and returns its result.
 async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
-    let Caller { mut approvals, mut workspaces, mut tool_calls, mut authorization } =
+    let Caller { mut approvals, mut workspaces, mut reports, mut tool_calls, mut authorization } =
         actor.caller.clone();
     let ok = "ok".to_owned();
     let answer: Result<String, Status> = match call {
         "RequireApproval" => actor.caller.ask(operation("here", "now")).await.map(|_| ok),
-        "RequestApproval" => {
+        "PrepareApproval" => {
             let RequireApprovalRequest { workspace_id, action, context, .. } =
                 operation("here", "later");
             let request =
-                RequestApprovalRequest { workspace_id, action, context, ..Default::default() };
-            approvals.request_approval(request).await.map(|_| ok)
+                PrepareApprovalRequest { workspace_id, action, context, ..Default::default() };
+            approvals.prepare_approval(request).await.map(|_| ok)
         }
         "Decide" => actor.caller.decide(&actor.pending, proto::Decision::Approve).await.map(|_| ok),
         "GetApproval" => actor.caller.get(&actor.pending).await.map(|_| ok),
@@ -252,12 +258,14 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             approvals.withdraw_approval(request).await.map(|_| ok)
         }
         "RevokeApproval" => {
-            let (approval_id, reason) = (actor.approved.clone(), "no longer".to_owned());
+            let approval_id = actor.approved.clone();
+            let reason = "no longer".to_owned();
             let request = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
             approvals.revoke_approval(request).await.map(|_| ok)
         }
         "LiftDenial" => {
-            let (approval_id, reason) = (actor.denied.clone(), "a mistake".to_owned());
+            let approval_id = actor.denied.clone();
+            let reason = "a mistake".to_owned();
             let request = LiftDenialRequest { approval_id, reason, ..Default::default() };
             approvals.lift_denial(request).await.map(|_| ok)
         }
@@ -269,21 +277,23 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             approvals.report_result(request).await.map(|_| ok)
         }
         "Stop" => {
-            let (requester, reason) = ("nobody".to_owned(), "a test".to_owned());
+            let requester = "nobody".to_owned();
+            let reason = "a test".to_owned();
             let request = StopRequest { requester, reason, ..Default::default() };
             approvals.stop(request).await.map(|_| ok)
         }
         "Resume" => {
-            let (stop_id, reason) = (uuid::Uuid::nil().to_string(), "a test".to_owned());
+            let stop_id = uuid::Uuid::nil().to_string();
+            let reason = "a test".to_owned();
             let request = ResumeRequest { stop_id, reason, ..Default::default() };
             approvals.resume(request).await.map(|_| ok)
         }
         "ListStops" => approvals.list_stops(ListStopsRequest::default()).await.map(|_| ok),
-        "GetStats" => approvals.get_stats(proto::GetStatsRequest::default()).await.map(|_| ok),
+        "GetStats" => reports.get_stats(v1alpha::GetStatsRequest::default()).await.map(|_| ok),
         "GetPolicy" => approvals.get_policy(GetPolicyRequest {}).await.map(|_| ok),
         "GetStatus" => approvals.get_status(proto::GetStatusRequest::default()).await.map(|_| ok),
         "GetTraffic" => {
-            approvals.get_traffic(proto::GetTrafficRequest::default()).await.map(|_| ok)
+            reports.get_traffic(v1alpha::GetTrafficRequest::default()).await.map(|_| ok)
         }
         "WatchApprovals" => watched(&actor.caller).await,
         "ListApprovals" => {
@@ -307,7 +317,7 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
         }
         "CheckToolCall" => {
             let message = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"a"}}"#;
-            let request = proto::CheckToolCallRequest {
+            let request = v1alpha::CheckToolCallRequest {
                 message: message.to_owned(),
                 backend: "files".to_owned(),
                 on_behalf_of: "sam".to_owned(),
@@ -315,16 +325,21 @@ async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
             };
             let answer = tool_calls.check_tool_call(request).await;
             answer.map(|answer| match answer.into_inner().outcome() {
-                proto::ToolCallOutcome::Pending => ok,
-                proto::ToolCallOutcome::Refused => "ROLE_MISSING".to_owned(),
+                v1alpha::ToolCallOutcome::Pending => ok,
+                v1alpha::ToolCallOutcome::Refused => "ROLE_MISSING".to_owned(),
                 other => panic!("{other:?}"),
             })
         }
         "Check" => {
-            let (method, path) = ("DELETE".to_owned(), "/here".to_owned());
+            let method = "DELETE".to_owned();
+            let path = "/here".to_owned();
             let http = Some(HttpRequest { method, path, ..Default::default() });
             let request = Some(envoy::Request { http });
-            let attributes = Some(AttributeContext { request, ..Default::default() });
+            let attributes = Some(AttributeContext {
+                request,
+                context_extensions: [("backend".into(), "api".into())].into(),
+                ..Default::default()
+            });
             let answer = authorization.check(CheckRequest { attributes }).await;
             answer.map(|answer| match answer.into_inner().http_response {
                 Some(HttpResponse::DeniedResponse(held)) => match held.status.map(|it| it.code) {
@@ -415,7 +430,7 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
         .chain(done("WithdrawApproval of its own").into_iter().map(|actor| &actor.own_pending))
         .chain(done("ReportResult of its own").into_iter().map(|actor| &actor.own_consumed));
     assert_eq!(changed, to_change.collect());
-    let requests = ["RequireApproval", "RequestApproval", "CheckToolCall", "Check"];
+    let requests = ["RequireApproval", "PrepareApproval", "CheckToolCall", "Check"];
     let requested = requests.map(|call| done(call).len()).iter().sum::<usize>();
     assert_eq!(after.len() - before.len(), requested);
 }

@@ -1,12 +1,14 @@
 //! Which roles may make which calls.
 
 use approval_authority::proto::DESCRIPTORS;
-use approval_client::proto::{self, Decision, GetPolicyRequest, ListApprovalsRequest};
-use approval_core::policy::Role;
+use approval_client::proto::{
+    Decision, GetPolicyRequest, ListApprovalsRequest, {self},
+};
 use approval_engine::auth::{
     permissions::{GrantedFor, Rpc},
     tokens,
 };
+use approval_policy::Role;
 use prost::Message;
 use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;
@@ -19,6 +21,7 @@ use crate::{
 
 mod hidden_approvals;
 mod matrix;
+mod policy_text;
 mod withdraw_revoke_report;
 mod workspaces;
 
@@ -55,7 +58,8 @@ fn rendered() -> String {
     let heads = ROLES.map(|role| format!(" {} |", role.as_str())).concat();
     let mut lines = vec![format!("| call |{heads}"), "|---|---|---|---|---|".to_owned()];
     for rpc in Rpc::ALL {
-        let (path, grants) = (rpc.path(), rpc.grants());
+        let path = rpc.path();
+        let grants = rpc.grants();
         let cells = ROLES.map(|role| {
             let reaches = grants.iter().filter(|(other, _)| *other == role);
             let words = reaches.map(|(_, reach)| match reach {
@@ -187,7 +191,8 @@ async fn a_role_allows_only_its_own_calls() {
 #[tokio::test]
 async fn a_role_is_limited_to_its_namespace_workspaces_and_actions() {
     let (_, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("tree", "").await.expect("put");
     admin.put_workspace("branch", "tree").await.expect("put");
     let inside = id(&backend.require("branch", "delete_workspace").await);
@@ -231,7 +236,7 @@ async fn nobody_approves_their_own_request() {
         assert_eq!(refusal(&refused), own, "{name}");
         server.caller("bob").await.approve(&asked).await;
     }
-    let state = alice.get(&asked).await.expect("it").state();
+    let state = alice.get(&asked).await.unwrap().state();
     assert_eq!(state, proto::ApprovalState::Pending);
 }
 

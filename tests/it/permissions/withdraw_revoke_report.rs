@@ -1,8 +1,8 @@
 //! WithdrawApproval, RevokeApproval and ReportResult: the callers and states that they accept.
 
 use approval_client::proto::{
-    self, ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, {self},
 };
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -15,7 +15,7 @@ use crate::{
 async fn withdraw(caller: &Caller, id: &str) -> Result<proto::Approval, Status> {
     let request = WithdrawApprovalRequest { approval_id: id.to_owned(), ..Default::default() };
     let answer = caller.approvals.clone().withdraw_approval(request).await?.into_inner();
-    Ok(answer.approval.expect("it"))
+    Ok(answer.approval.unwrap())
 }
 
 async fn revoke(caller: &Caller, id: &str, reason: &str) -> Result<proto::Approval, Status> {
@@ -25,7 +25,7 @@ async fn revoke(caller: &Caller, id: &str, reason: &str) -> Result<proto::Approv
         ..Default::default()
     };
     let answer = caller.approvals.clone().revoke_approval(request).await?.into_inner();
-    Ok(answer.approval.expect("it"))
+    Ok(answer.approval.unwrap())
 }
 
 async fn report(
@@ -40,7 +40,7 @@ async fn report(
         ..Default::default()
     };
     let answer = caller.approvals.clone().report_result(request).await?.into_inner();
-    Ok(answer.approval.expect("it"))
+    Ok(answer.approval.unwrap())
 }
 
 fn precondition(reason: &str) -> (Code, String) {
@@ -50,7 +50,8 @@ fn precondition(reason: &str) -> (Code, String) {
 #[tokio::test]
 async fn only_its_requester_withdraws_a_request_and_only_once() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
     let other = withdraw(&server.caller("backend-2").await, &held).await.expect_err("another");
     assert_eq!(refusal(&other), (Code::NotFound, "APPROVAL_NOT_FOUND".to_owned()));
@@ -61,14 +62,15 @@ async fn only_its_requester_withdraws_a_request_and_only_once() {
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
     let again = withdraw(&backend, &held).await.expect_err("settled");
     assert_eq!(refusal(&again), precondition("NOT_PENDING"));
-    assert_eq!(again.get_error_details().error_info().expect("it").metadata["state"], "WITHDRAWN");
+    assert_eq!(again.get_error_details().error_info().unwrap().metadata["state"], "WITHDRAWN");
     assert_ne!(id(&backend.require("w1", "secret_write").await), held, "asked anew");
 }
 
 #[tokio::test]
 async fn requester_gives_back_an_approval_until_it_is_consumed() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let unused = id(&backend.require("w1", "secret_write").await);
     alice.approve(&unused).await;
     withdraw(&server.caller("backend-2").await, &unused).await.expect_err("another's");
@@ -88,7 +90,8 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
 #[tokio::test]
 async fn an_approval_can_be_revoked_until_it_is_consumed() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
     let pending = revoke(&alice, &held, "too early").await.expect_err("pending");
     assert_eq!(refusal(&pending), precondition("NOT_APPROVED"));
@@ -106,7 +109,8 @@ async fn an_approval_can_be_revoked_until_it_is_consumed() {
 #[tokio::test]
 async fn the_consumer_reports_one_result() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
     let early = report(&backend, &held, proto::OperationResult::Failed).await.expect_err("not yet");
     assert_eq!(refusal(&early), precondition("NOT_CONSUMED"));
@@ -123,7 +127,7 @@ async fn the_consumer_reports_one_result() {
     let other =
         report(&backend, &held, proto::OperationResult::Succeeded).await.expect_err("recorded");
     assert_eq!(refusal(&other), precondition("RESULT_RECORDED"));
-    assert_eq!(other.get_error_details().error_info().expect("it").metadata["result"], "FAILED");
+    assert_eq!(other.get_error_details().error_info().unwrap().metadata["result"], "FAILED");
 
     let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let recorded: Vec<EventType> =
@@ -137,7 +141,8 @@ async fn the_consumer_reports_one_result() {
 #[tokio::test]
 async fn an_approver_settles_an_unknown_result_once() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     backend.require("w1", "secret_write").await;
@@ -160,7 +165,8 @@ async fn an_approver_settles_an_unknown_result_once() {
 #[tokio::test]
 async fn an_idempotency_key_repeats_the_response_until_the_result_is_reported() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "secret_write").await);
     alice.approve(&held).await;
     let attempt = |workspace: &str| {

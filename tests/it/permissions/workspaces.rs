@@ -1,9 +1,11 @@
 //! The tree of workspaces.
 
 use approval_client::proto::{
-    self, Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
-    WatchApprovalsRequest, WatchStart, Workspace, event::Subject,
+    Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
+    WatchApprovalsRequest, WatchStart, Workspace,
+    event::Subject,
     watch_approvals_response::Message,
+    {self},
 };
 use tonic::Code;
 
@@ -50,7 +52,8 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
 #[tokio::test]
 async fn log_records_who_moved_a_workspace_and_which_role_decided() {
     let (database, server) = TestServer::new().await;
-    let (mut admin, backend) = (server.caller("admin").await, server.caller("backend").await);
+    let mut admin = server.caller("admin").await;
+    let backend = server.caller("backend").await;
     let approver = server.caller("tree-approver").await;
     for (id, parent) in [("tree", ""), ("branch", "tree"), ("w1", "")] {
         admin.put_workspace(id, parent).await.expect("put");
@@ -124,7 +127,8 @@ async fn two_moves_at_once_make_no_cycle() {
     let (_, server) = TestServer::new().await;
     let admin = server.caller("admin").await;
     for run in 0..20 {
-        let (a, b) = (format!("a{run}"), format!("b{run}"));
+        let a = format!("a{run}");
+        let b = format!("b{run}");
         admin.put_workspace(&a, "").await.expect("put");
         admin.put_workspace(&b, "").await.expect("put");
         let (one, two) = tokio::join!(admin.put_workspace(&a, &b), admin.put_workspace(&b, &a));

@@ -65,7 +65,8 @@ async fn curl_asks_and_is_allowed_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disconnected_client_consumes_no_approval() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let mut client = database.connect().await;
@@ -86,7 +87,7 @@ async fn disconnected_client_consumes_no_approval() {
     holder.rollback().await.expect("released");
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
-    assert_eq!(alice.get(&approved).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(alice.get(&approved).await.unwrap().state(), ApprovalState::Approved);
 }
 
 #[tokio::test]
@@ -151,7 +152,7 @@ async fn official_connect_clients_work() {
     assert!(!id(&held.expect("held")).is_empty());
     let dir = tempfile::tempdir().expect("a directory");
     let descriptors = dir.path().join("approvals.bin");
-    std::fs::write(&descriptors, DESCRIPTORS).expect("written");
+    std::fs::write(&descriptors, DESCRIPTORS).unwrap();
     let url = format!("http://{}", server.address);
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/plain_http");
     let read = |output: Output| serde_json::from_slice::<Value>(&output.stdout).expect("JSON");

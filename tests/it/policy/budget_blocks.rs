@@ -1,7 +1,7 @@
 //! Budgets together with denials, revocations, stops, open requests and reloads.
 
 use approval_client::proto::{
-    ApprovalState, BudgetLimit, LiftDenialRequest, Outcome, RequireApprovalRequest,
+    ApprovalState, BudgetExcessCause, LiftDenialRequest, Outcome, RequireApprovalRequest,
     RevokeApprovalRequest, WithdrawApprovalRequest,
 };
 
@@ -37,7 +37,8 @@ impl Scene {
     async fn with_window(window: &str) -> Self {
         let database = Database::new().await;
         let server = ServerBuilder::new(&database.url).policy(&policy(window)).start().await;
-        let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
         backend.ask(refund("w1", 1.0)).await.expect("allowed");
         let pending = id(&backend.ask(the_refund()).await.expect("held"));
         Self { server, backend, alice, pending, database }
@@ -51,18 +52,22 @@ impl Scene {
     }
 
     /// Why no budget allows a call. `None`: one does. Withdraws the request that it causes.
-    async fn limit(&self, principal: &str, call: RequireApprovalRequest) -> Option<BudgetLimit> {
+    async fn cause(
+        &self,
+        principal: &str,
+        call: RequireApprovalRequest,
+    ) -> Option<BudgetExcessCause> {
         let mut caller = self.server.caller(principal).await;
         let answer = caller.ask(call).await.expect("an answer");
         let held = answer.approval?;
         let withdraw = WithdrawApprovalRequest { approval_id: held.id, ..Default::default() };
         caller.approvals.withdraw_approval(withdraw).await.expect("it was pending");
-        Some(held.budget_excess.expect("a reason").limit())
+        Some(held.budget_excess.expect("a reason").cause())
     }
 
     async fn assert_blocked(&self) {
         for principal in ["backend", "backend-2"] {
-            assert_eq!(self.limit(principal, the_refund()).await, Some(BudgetLimit::Blocked));
+            assert_eq!(self.cause(principal, the_refund()).await, Some(BudgetExcessCause::Blocked));
         }
     }
 
@@ -74,7 +79,7 @@ impl Scene {
     }
 
     async fn assert_allowed(&self) {
-        assert_eq!(self.limit("backend", the_refund()).await, None);
+        assert_eq!(self.cause("backend", the_refund()).await, None);
     }
 }
 
@@ -82,11 +87,12 @@ impl Scene {
 async fn denial_blocks_budgets_for_a_day_after_its_cooldown_even_if_it_is_lifted() {
     let mut scene = Scene::new().await;
     scene.alice.deny(&scene.pending).await;
-    let (approval_id, reason) = (scene.pending.clone(), "ask again".to_owned());
+    let approval_id = scene.pending.clone();
+    let reason = "ask again".to_owned();
     let lift = LiftDenialRequest { approval_id, reason, ..Default::default() };
     scene.alice.approvals.lift_denial(lift).await.expect("lifted");
     scene.assert_blocked().await;
-    assert_eq!(scene.limit("backend-2", refund("w1", 16.0)).await, None, "another refund");
+    assert_eq!(scene.cause("backend-2", refund("w1", 16.0)).await, None, "another refund");
     // The denial came after 6 minutes, and had a cooldown of 15.
     scene.database.move_clock("24 hours 12 minutes").await;
     scene.assert_blocked().await;
@@ -108,7 +114,8 @@ async fn block_lasts_a_whole_window_and_survives_erase_and_retention() {
 async fn revocation_blocks_budgets_until_the_operation_runs_on_an_approval() {
     let mut scene = Scene::new().await;
     scene.alice.approve(&scene.pending).await;
-    let (approval_id, reason) = (scene.pending.clone(), "fraud".to_owned());
+    let approval_id = scene.pending.clone();
+    let reason = "fraud".to_owned();
     let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
     scene.alice.approvals.revoke_approval(revoke).await.expect("revoked");
     scene.assert_blocked().await;
@@ -128,10 +135,7 @@ async fn stop_blocks_budgets_for_the_requests_that_it_ended() {
     resume(&scene.alice, &stop_id).await.expect("resumed");
     // The first call ends the request itself, unless the server has done so already.
     scene.assert_blocked().await;
-    assert_eq!(
-        scene.alice.get(&scene.pending).await.expect("it").state(),
-        ApprovalState::Cancelled
-    );
+    assert_eq!(scene.alice.get(&scene.pending).await.unwrap().state(), ApprovalState::Cancelled);
 }
 
 #[tokio::test]
@@ -141,7 +145,7 @@ async fn stop_blocks_budgets_for_the_unused_approvals_that_it_cancelled() {
     let stop_id = stop(&scene.alice, "w1", "").await.expect("stopped");
     resume(&scene.alice, &stop_id).await.expect("resumed");
     scene.assert_blocked().await;
-    let cancelled = scene.alice.get(&scene.pending).await.expect("it");
+    let cancelled = scene.alice.get(&scene.pending).await.unwrap();
     assert_eq!(cancelled.cancellation.expect("a cause").stop_id, stop_id);
 }
 
@@ -152,7 +156,7 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
     let approval_id = scene.pending.clone();
     let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
     scene.backend.approvals.withdraw_approval(withdraw).await.expect_err("the stop ends it");
-    let ended = scene.alice.get(&scene.pending).await.expect("it");
+    let ended = scene.alice.get(&scene.pending).await.unwrap();
     assert_eq!((ended.state(), &*ended.closed_by), (ApprovalState::Cancelled, "tokens:alice"));
     resume(&scene.alice, &stop_id).await.expect("resumed");
     scene.assert_blocked().await;
@@ -162,7 +166,7 @@ async fn withdrawal_before_the_sweep_does_not_avoid_the_block_of_a_stop() {
 async fn stop_blocks_the_budgets_of_other_requesters_before_the_sweep() {
     let scene = Scene::new().await;
     scene.stop_without_sweep().await;
-    assert_eq!(scene.limit("backend-2", the_refund()).await, Some(BudgetLimit::Blocked));
+    assert_eq!(scene.cause("backend-2", the_refund()).await, Some(BudgetExcessCause::Blocked));
 }
 
 #[tokio::test]
@@ -182,10 +186,10 @@ async fn expiry_and_withdrawal_start_no_block() {
 async fn open_request_holds_the_operation_for_its_principal_whoever_it_acts_for() {
     let scene = Scene::new().await;
     let for_sam = || RequireApprovalRequest { on_behalf_of: "sam".to_owned(), ..the_refund() };
-    assert_eq!(scene.limit("backend", for_sam()).await, Some(BudgetLimit::OpenRequest));
+    assert_eq!(scene.cause("backend", for_sam()).await, Some(BudgetExcessCause::OpenRequest));
     scene.alice.approve(&scene.pending).await;
-    assert_eq!(scene.limit("backend", for_sam()).await, Some(BudgetLimit::OpenRequest));
-    assert_eq!(scene.limit("backend-2", for_sam()).await, None, "it has a budget of its own");
+    assert_eq!(scene.cause("backend", for_sam()).await, Some(BudgetExcessCause::OpenRequest));
+    assert_eq!(scene.cause("backend-2", for_sam()).await, None, "it has a budget of its own");
 }
 
 #[tokio::test]

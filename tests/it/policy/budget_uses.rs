@@ -1,10 +1,11 @@
 //! Budget uses are recorded with their context, and listed beside approvals.
 
-use approval_api::{display::record::context_json, names::Namespace};
+use approval_api::names::Namespace;
 use approval_client::proto::{
     BudgetUse, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
     WatchStart, event::Subject, watch_approvals_response::Message,
 };
+use approval_display::record::context_json;
 use jiff::SignedDuration;
 use serde_json::json;
 
@@ -137,7 +138,7 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
     use_budget(&backend, refund("w1", "large", 15)).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
     for stricter in [REFUNDS.replace("<= 20", "<= 10"), REFUNDS.replace("= 50", "= 10")] {
-        std::fs::write(&file, policy_text() + &stricter).expect("written");
+        std::fs::write(&file, policy_text() + &stricter).unwrap();
         let compare = ["policy", "compare", file.path().to_str().expect("a path")];
         let out = Person::of("alice", server.address).runs(&compare).await.out;
         assert!(out.contains("Refund order large in w1  within a budget  1 approval"), "{out}");
@@ -148,7 +149,8 @@ async fn policy_compare_reports_uses_that_would_need_approval() {
 #[tokio::test]
 async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts() {
     let (database, server, backend) = start().await;
-    let (viewer, store) = (server.caller("viewer").await, database.owners_store());
+    let viewer = server.caller("viewer").await;
+    let store = database.owners_store();
     let namespace = Namespace::default_namespace();
     use_budget(&backend, refund("w1", "A-17", 20)).await;
     database.move_clock("10 days").await;

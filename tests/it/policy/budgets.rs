@@ -2,7 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    BudgetLimit, Outcome, RequestApprovalRequest, RequireApprovalRequest, ResumeRequest,
+    BudgetExcessCause, Outcome, PrepareApprovalRequest, RequireApprovalRequest, ResumeRequest,
     StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use futures_util::future::join_all;
@@ -31,7 +31,8 @@ pub fn refund(workspace: &str, amount: f64) -> RequireApprovalRequest {
 
 /// Erases a closed approval, and lets retention delete it at a later time.
 pub async fn erase_and_cut(database: &Database, approval: &str, later: &str) {
-    let (store, namespace) = (database.owners_store(), Namespace::default_namespace());
+    let store = database.owners_store();
+    let namespace = Namespace::default_namespace();
     database.move_clock(later).await;
     let erased = store.erase(&namespace, approval.parse().expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
@@ -120,12 +121,12 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     let (database, server, backend) =
         start(&policy().replace("max_calls = 50", "max_calls = 1")).await;
     let RequireApprovalRequest { workspace_id, action, context, .. } = refund("w1", 5.0);
-    let asking = RequestApprovalRequest { workspace_id, action, context, ..Default::default() };
+    let asking = PrepareApprovalRequest { workspace_id, action, context, ..Default::default() };
     let ask = async || {
         backend
             .approvals
             .clone()
-            .request_approval(asking.clone())
+            .prepare_approval(asking.clone())
             .await
             .expect("asked")
             .into_inner()
@@ -142,7 +143,7 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
         assert_eq!((reply.outcome(), reply.replayed), (Outcome::NotRequired, replayed));
         // The key comes before this request for the same.
         let excess = ask().await.and_then(|held| held.budget_excess).expect("beyond the budget");
-        assert_eq!(excess.limit(), BudgetLimit::Calls);
+        assert_eq!(excess.cause(), BudgetExcessCause::Calls);
     }
     let refused = async |asked| refusal(&backend.ask(asked).await.expect_err("refused")).1;
     assert_eq!(refused(keyed(6.0)).await, "IDEMPOTENCY_KEY_REUSED");
@@ -153,7 +154,8 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     database.move_clock("11 minutes").await;
     assert_eq!(refused(keyed(5.0)).await, "IDEMPOTENCY_KEY_SPENT");
 
-    let (mut alice, reason) = (server.caller("alice").await.approvals, "a test".to_owned());
+    let mut alice = server.caller("alice").await.approvals;
+    let reason = "a test".to_owned();
     let stop = alice.stop(StopRequest { reason: reason.clone(), ..Default::default() }).await;
     let stop_id = stop.expect("stopped").into_inner().stop.expect("a stop").id;
     let other = server.caller("backend-2").await.ask(refund("w1", 1.0)).await;
@@ -240,7 +242,7 @@ async fn after_a_restore_each_budget_is_used_up_for_one_window() {
     let backend = server.caller("backend").await;
     database.move_clock("23 hours").await;
     let held = backend.ask(refund("w1", 1.0)).await.expect("a response").approval.expect("held");
-    assert_eq!(held.budget_excess.expect("why").limit(), BudgetLimit::Restore);
+    assert_eq!(held.budget_excess.expect("why").cause(), BudgetExcessCause::Restore);
     database.move_clock("24 hours").await;
     assert_eq!(outcome(&backend, 2.0).await, Outcome::NotRequired);
 }
@@ -254,7 +256,8 @@ async fn only_retention_deletes_a_use_and_only_after_its_window() {
     thief.batch_execute("DELETE FROM approval_authority.budget_uses").await.expect_err("no right");
     let cut = async |after| {
         database.move_clock(after).await;
-        let (store, day) = (database.store(), SignedDuration::from_hours(24));
+        let store = database.store();
+        let day = SignedDuration::from_hours(24);
         let events = store.prune_log(&Namespace::default_namespace(), day).await.expect("cut");
         (events, database.count(USES).await)
     };
@@ -292,7 +295,7 @@ fn each_budget_error_is_reported() {
         ("24h", "0s", "window must be"),
         ("[actions.refund]", other, "must have the same"),
     ] {
-        let problems = approval_core::policy::file::parse(&recipe("Budgets").replace(right, wrong))
+        let problems = approval_policy::file::parse(&recipe("Budgets").replace(right, wrong))
             .expect_err(problem);
         assert!(problems.iter().any(|one| one.message.contains(problem)), "{problems:?}");
     }

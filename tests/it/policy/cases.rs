@@ -51,7 +51,8 @@ async fn first_matching_case_sets_the_terms() {
         .policy(&format!("{}{REFUND}", policy_text()))
         .start()
         .await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("prod", "").await.expect("a workspace");
     admin.put_workspace("shop", "prod").await.expect("a workspace");
     admin.put_workspace("test", "").await.expect("a workspace");
@@ -94,8 +95,8 @@ async fn small_refund_with_undeclared_fields_is_held() {
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let backend = server.caller("backend").await;
     let ask = async |more: &str| {
-        let (amount, more) =
-            (("amount", Kind::NumberValue(5.0)), (more, Kind::NumberValue(5000.0)));
+        let amount = ("amount", Kind::NumberValue(5.0));
+        let more = (more, Kind::NumberValue(5000.0));
         let currency = ("currency", Kind::StringValue("EUR".to_owned()));
         backend.ask(refund_of("test", [amount, currency, more])).await.expect("an answer").outcome()
     };
@@ -134,14 +135,15 @@ async fn another_policy_is_compared_with_past_requests() {
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
-        std::fs::write(&file, text).expect("written");
+        std::fs::write(&file, text).unwrap();
         file
     };
     let new = format!(
         "{}\n[actions.delete_workspace]\napprovals_required = 3\n",
         "unlisted_actions = \"refuse\"\n"
     );
-    let (new, token) = (write("new.toml", &new), write("token", "viewer-token-for-tests"));
+    let new = write("new.toml", &new);
+    let token = write("token", "viewer-token-for-tests");
     let mut command = approvalctl();
     command.args(["policy", "compare"]).arg(new).arg("--token-file").arg(token);
     command.args(["--server", &process.address.to_string(), "--since", "1h"]);

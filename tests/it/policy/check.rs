@@ -2,7 +2,7 @@
 
 use std::{path::Path, process::Output};
 
-use approval_core::policy::file;
+use approval_policy::file;
 
 use crate::{program::approvalctl, snapshot::assert_snapshot};
 
@@ -14,7 +14,7 @@ async fn check(file: &Path) -> Output {
 async fn check_text(text: impl AsRef<[u8]>) -> (Option<i32>, String, String) {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("policy.toml");
-    std::fs::write(&path, text).expect("written");
+    std::fs::write(&path, text).unwrap();
     let output = check(&path).await;
     let to_text = |bytes: Vec<u8>| {
         let text = String::from_utf8(bytes).expect("text");
@@ -77,7 +77,7 @@ async fn a_valid_policy_is_printed_as_a_table() {
 async fn a_policy_without_approvers_is_reported() {
     let output = check(Path::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/crates/core/src/policy/file/built_in.toml"
+        "/crates/policy/src/file/built_in.toml"
     )));
     let built_in = String::from_utf8(output.await.stdout).expect("text");
     assert_snapshot!("check_built_in_policy", built_in);
@@ -125,7 +125,7 @@ allow = true
 
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
-        std::fs::write(dir.path().join(name), text).expect("written");
+        std::fs::write(dir.path().join(name), text).unwrap();
     };
     write("policy.toml", refunds);
     write(
@@ -216,7 +216,8 @@ async fn allow_case_that_only_excludes_strings_is_reported() {
 
 #[tokio::test]
 async fn unrecorded_allow_case_in_a_series_is_reported() {
-    let (series, dev) = (format!("{ENV}\nseries_key = []"), "context.env == 'dev'");
+    let series = format!("{ENV}\nseries_key = []");
+    let dev = "context.env == 'dev'";
     let expected = "line 5: act, case 1: the case allows operations without recording them";
     assert_one_warning(&warnings(&series, &[(dev, "")]).await, expected);
     assert_eq!(warnings(&series, &[(dev, "hourly")]).await, NO_WARNINGS);

@@ -3,7 +3,7 @@
 use std::fs;
 
 use approval_api::names::Principal;
-use approval_core::policy::{
+use approval_policy::{
     Policy, file,
     routes::{HttpRequest, Settings, Treatment},
 };
@@ -22,7 +22,7 @@ async fn draft(arguments: &[&str]) -> CommandOutput {
 
 async fn draft_of_file(content: impl AsRef<[u8]>) -> CommandOutput {
     let file = tempfile::NamedTempFile::new().expect("a file");
-    fs::write(&file, content).expect("written");
+    fs::write(&file, content).unwrap();
     draft(&["--openapi", file.path().to_str().expect("UTF-8")]).await
 }
 
@@ -53,7 +53,8 @@ fn title_of(policy: &Policy, method: &str, target: &str) -> Option<String> {
 /// of operations, and the paths of the reads that are held.
 fn held_reads(policy: &Policy, description: &Value) -> (usize, Vec<String>) {
     let base = description["basePath"].as_str().unwrap_or_default();
-    let (mut count, mut held_reads) = (0, Vec::new());
+    let mut count = 0;
+    let mut held_reads = Vec::new();
     for (path, item) in description["paths"].as_object().expect("paths") {
         // `/repos/{owner}` becomes `/repos/my-owner`.
         let target = format!("{base}{}", path.replace('{', "my-").replace('}', ""));

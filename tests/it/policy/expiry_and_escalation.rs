@@ -6,8 +6,8 @@ use approval_client::proto::{
 use approval_core::{
     approval::{Decision as Verdict, State, gate::Permission},
     error::Error,
-    policy::file::BUILT_IN,
 };
+use approval_policy::file::BUILT_IN;
 
 use crate::{
     database::Database,
@@ -40,7 +40,8 @@ async fn put_tree(admin: &Caller, path: &[&str]) {
 #[tokio::test]
 async fn approvals_expire_while_nobody_calls() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -49,7 +50,7 @@ async fn approvals_expire_while_nobody_calls() {
     let [first] = &events(&alice, of_type(EventType::Expired), 1).await[..] else { panic!("one") };
     assert_eq!((&approval(first).id, approval(first).version), (&approved, 3));
     assert_eq!(first.actor, "");
-    assert_eq!(alice.get(&pending).await.expect("it").state(), ApprovalState::Pending);
+    assert_eq!(alice.get(&pending).await.unwrap().state(), ApprovalState::Pending);
 
     database.move_clock("24 hours").await;
     let lapsed = events(&alice, of_type(EventType::Expired), 2).await;
@@ -113,7 +114,8 @@ async fn background_jobs_of_two_servers_write_each_event_once() {
 #[tokio::test]
 async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
     let (database, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     put_tree(&admin, &["root", "area", "team", "leaf"]).await;
     let asked = backend.require("leaf", "delete_workspace").await;
     let climbed = |count| {
@@ -126,7 +128,7 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
     database.move_clock("241 minutes").await;
     let recorded = climbed(3).await;
     assert_eq!(recorded[2].workspace_id, "root");
-    let before = asked.approval.expect("it");
+    let before = asked.approval.unwrap();
     for (event, version) in recorded.iter().zip(2..) {
         let after = approval(event);
         assert_eq!((&after.id, after.version), (&before.id, version));
@@ -144,7 +146,8 @@ async fn a_request_escalates_up_the_tree_and_keeps_its_deadline() {
 #[tokio::test]
 async fn a_request_escalates_along_the_tree_as_it_is_now() {
     let (database, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     put_tree(&admin, &["old-root", "old-area", "team", "leaf"]).await;
     put_tree(&admin, &["new-root", "new-area"]).await;
     backend.require("leaf", "delete_workspace").await;
@@ -158,14 +161,15 @@ async fn a_request_escalates_along_the_tree_as_it_is_now() {
 #[tokio::test]
 async fn escalation_without_a_parent_notifies_the_same_workspace_again() {
     let (database, server) = TestServer::new().await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let root = id(&backend.require("root", "delete_workspace").await);
     for (clock, count) in [("61 minutes", 1), ("241 minutes", 2)] {
         database.move_clock(clock).await;
         let recorded = events(&viewer, of_type(EventType::Escalated), count).await;
         assert!(recorded.iter().all(|event| event.workspace_id == "root"), "{recorded:?}");
     }
-    let after = backend.get(&root).await.expect("it");
+    let after = backend.get(&root).await.unwrap();
     assert_eq!((after.state(), after.version), (ApprovalState::Pending, 3));
 }
 

@@ -15,7 +15,7 @@ async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String
     let dir = tempfile::tempdir().expect("a directory");
     let write = |name: &str, text: &str| {
         let file = dir.path().join(name);
-        std::fs::write(&file, text).expect("written");
+        std::fs::write(&file, text).unwrap();
         file
     };
     write("policy.toml", policy);
@@ -79,7 +79,7 @@ fields = { amount = "number" }
 [[actions.refund.cases]]
 when = "context.amount > 0 && context.amount <= 20"
 allow = true
-[[routes]]
+[[backends.api.routes]]
 request = "POST /refunds/{workspace_id}"
 action = "refund"
 context = { amount = "body:/amount" }
@@ -115,7 +115,10 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
     let plain = std::fs::read_to_string(example).expect("the example");
-    let hiding = plain.replace("[[tools]]", "[[tools]]\nredact = [\"arguments:/password\"]");
+    let hiding = plain.replace(
+        "[[backends.api.tools]]",
+        "[[backends.api.tools]]\nredact = [\"arguments:/password\"]",
+    );
     let config = dir.path().join("authority.toml");
     for (policy, more, code, words) in [
         (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.redaction_key_file"),
@@ -132,9 +135,8 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
             "(MCP server)",
         ),
     ] {
-        std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
-        std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}"))
-            .expect("written");
+        std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+        std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}")).unwrap();
         let output =
             approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
         let output = output.expect("the program");
@@ -169,16 +171,16 @@ async fn policy_given_as_the_configuration_is_recognised() {
 #[tokio::test]
 async fn policy_check_lists_the_paths_that_gated_routes_close() {
     let policy = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /repos/{workspace_id}"
 action = "delete_workspace"
-[[routes]]
+[[backends.api.routes]]
 request = "PATCH /{rest...}"
 allow = true
 "#;
     let check = async |policy: &str| {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        std::fs::write(&file, policy).expect("written");
+        std::fs::write(&file, policy).unwrap();
         let output = approvalctl().args(["policy", "check"]).arg(file.path()).output().await;
         let output = output.expect("the program");
         assert!(output.status.success(), "{output:?}");
@@ -190,7 +192,8 @@ allow = true
     let opener = "PATCH /repos/{workspace_id}";
     assert_eq!(cells, ["DELETE /repos/{workspace_id}", "PATCH /{rest...}", opener]);
     let opened =
-        check(&format!("{policy}[[routes]]\nrequest = \"{opener}\"\nallow = true\n")).await;
+        check(&format!("{policy}[[backends.api.routes]]\nrequest = \"{opener}\"\nallow = true\n"))
+            .await;
     assert!(!opened.contains("GATED ROUTE"), "{opened}");
 }
 
@@ -202,7 +205,7 @@ async fn backend_option_selects_the_routes() {
         (&["--backend", "git"][..], 0, r#""backend":"git""#),
         (&["--backend", "wiki"], 0, "allow: "),
         (&["--backend", "other"], 1, "no backend \"other\": set --backend to one of git, wiki"),
-        (&[], 1, "no top-level routes or tools: set --backend"),
+        (&[], 1, "several backends: set --backend"),
     ] {
         let (actual, text) = explain_under(policy, &[&["DELETE", "/w1"], option].concat()).await;
         assert!(actual == Some(code) && text.contains(expected), "{option:?}: {text}");

@@ -27,7 +27,8 @@ async fn outcome(caller: &Caller, call: RequireApprovalRequest) -> String {
 async fn new_refusal_overrides_approvals_and_replays() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let delete = |workspace| request(workspace, "delete_workspace");
     let attempt = RequireApprovalRequest { idempotency_key: "attempt".to_owned(), ..delete("w1") };
     alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
@@ -39,7 +40,7 @@ async fn new_refusal_overrides_approvals_and_replays() {
     server.reload(&(policy_text() + REFUSAL), &tokens_text()).await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("new.toml");
-    std::fs::write(&file, policy_text() + REFUSAL).expect("written");
+    std::fs::write(&file, policy_text() + REFUSAL).unwrap();
     let compare = ["policy", "compare", file.to_str().expect("UTF-8")];
     let compared = Person::of("alice", server.address).runs(&compare).await.out;
     assert_eq!(compared.matches("refused: only sandboxes").count(), 3, "{compared}");
@@ -55,7 +56,7 @@ async fn new_refusal_overrides_approvals_and_replays() {
     }
     assert_eq!(outcome(&backend, attempt).await, "REFUSED_AFTER_USE");
     assert_eq!(database.count(events).await, before);
-    assert_eq!(alice.get(&unused).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(alice.get(&unused).await.unwrap().state(), ApprovalState::Approved);
     assert_eq!(backend.require("sandbox", "delete_workspace").await.outcome(), Outcome::Pending);
 }
 

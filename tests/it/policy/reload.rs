@@ -7,8 +7,8 @@ use std::{
 };
 
 use approval_client::proto::{ApprovalState, GetPolicyRequest};
-use approval_core::policy::file;
 use approval_engine::auth::tokens;
+use approval_policy::file;
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -95,7 +95,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
     assert_eq!(active_digest(&backend).await, digest(&new));
     // On the connection on which it was refused.
     let held = newcomer.require("w1", "secret_write").await;
-    assert_eq!(held.approval.expect("it").policy_digest, digest(&new));
+    assert_eq!(held.approval.unwrap().policy_digest, digest(&new));
     let refused = process.caller("backend-2").await;
     let refused = refused.ask(crate::harness::request("w1", "secret_write")).await;
     assert_eq!(refusal(&refused.expect_err("bound no more")).1, "ROLE_MISSING");
@@ -105,8 +105,9 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
 async fn a_request_keeps_the_terms_of_its_policy() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
-    let before = backend.require("w1", "secret_write").await.approval.expect("it");
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
+    let before = backend.require("w1", "secret_write").await.approval.unwrap();
     assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
 
     let rule = "[actions.secret_write]\napprovals_required = 2\npending_ttl = \"5m\"";
@@ -115,12 +116,12 @@ async fn a_request_keeps_the_terms_of_its_policy() {
     process.reload().await;
 
     // A second request joins it, with the old terms.
-    let joined = backend.require("w1", "secret_write").await.approval.expect("it");
+    let joined = backend.require("w1", "secret_write").await.approval.unwrap();
     assert_eq!(joined, before);
     let approved = alice.approve(&before.id).await;
     assert_eq!(approved.state(), ApprovalState::Approved, "one is enough for it");
     // A new request has the new terms.
-    let after = backend.require("w2", "secret_write").await.approval.expect("it");
+    let after = backend.require("w2", "secret_write").await.approval.unwrap();
     assert_eq!((after.approvals_required, after.policy_digest), (2, digest(&new)));
     let lifetime =
         after.expire_time.expect("a time").seconds - after.create_time.expect("a time").seconds;
@@ -133,8 +134,10 @@ async fn approvers_need_their_role_when_they_decide() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let backend = process.caller("backend").await;
-    let (alice, bob) = (process.caller("alice").await, process.caller("bob").await);
-    let (carol, viewer) = (process.caller("carol").await, process.caller("viewer").await);
+    let alice = process.caller("alice").await;
+    let bob = process.caller("bob").await;
+    let carol = process.caller("carol").await;
+    let viewer = process.caller("viewer").await;
     let held = backend.require("w1", "secret_write").await;
     // Each of them could see it, and decide.
     for approver in [&alice, &bob, &carol] {
@@ -172,7 +175,8 @@ async fn approvers_need_their_role_when_they_decide() {
 async fn an_invalid_file_changes_nothing() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (backend, newcomer) = (process.caller("backend").await, process.caller("newcomer").await);
+    let backend = process.caller("backend").await;
+    let newcomer = process.caller("newcomer").await;
     let admin = process.admin().await;
     let series = "approval_authority_failing{component=\"policy_reload\"}";
     let good = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
@@ -261,13 +265,13 @@ async fn a_signal_during_a_reload_starts_another_one() {
     let mut pipe = read_by_the_program().await;
     process.write("policy.toml", &second);
     process.signal(Signal::SIGHUP);
-    pipe.write_all(tokens_text().as_bytes()).await.expect("written");
+    pipe.write_all(tokens_text().as_bytes()).await.unwrap();
     drop(pipe);
     let log = process.logs(RELOADED_MESSAGE).await;
     assert!(log.last().is_some_and(|line| line.contains(&digest(&first))), "{log:#?}");
 
     let mut pipe = read_by_the_program().await;
-    pipe.write_all(tokens_text().as_bytes()).await.expect("written");
+    pipe.write_all(tokens_text().as_bytes()).await.unwrap();
     drop(pipe);
     let log = process.logs(RELOADED_MESSAGE).await;
     assert!(log.last().is_some_and(|line| line.contains(&digest(&second))), "{log:#?}");
@@ -294,7 +298,8 @@ async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
 async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (admin, backend) = (process.admin().await.to_string(), process.caller("backend").await);
+    let admin = process.admin().await.to_string();
+    let backend = process.caller("backend").await;
     let reload = async |config: &Path| {
         let mut command = program();
         command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", &admin);
@@ -316,8 +321,8 @@ async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
     process.write("policy.toml", &new);
     let other = tempfile::tempdir().expect("a directory");
     let other_config = write_deployment(other.path(), &database.url, "");
-    std::fs::write(other.path().join("policy.toml"), &new).expect("written");
-    std::fs::write(other.path().join("tokens.toml"), tokens_with("guess")).expect("written");
+    std::fs::write(other.path().join("policy.toml"), &new).unwrap();
+    std::fs::write(other.path().join("tokens.toml"), tokens_with("guess")).unwrap();
     let (is_success, text) = reload(&other_config).await;
     assert!(!is_success && text.contains("kept its old policy"), "{text}");
     assert_eq!(active_digest(&backend).await, digest(&policy_text()));

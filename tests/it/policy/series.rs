@@ -1,7 +1,7 @@
 //! Series, with the example of the docs: a request is stale once another operation has run.
 
 use approval_client::proto::{
-    Approval, ApprovalState, BudgetLimit, DecideRequest, Decision, OperationResult, Outcome,
+    Approval, ApprovalState, BudgetExcessCause, DecideRequest, Decision, OperationResult, Outcome,
     ReportResultRequest, RequireApprovalRequest, WatchStart, WithdrawApprovalRequest,
     watch_approvals_response::Message,
 };
@@ -51,7 +51,7 @@ async fn approve_as_shown(approver: &Caller, shown: &Approval) -> Result<Approva
         last_run_id: shown.last_run().map(|run| run.id.clone()).unwrap_or_default(),
         ..Default::default()
     };
-    Ok(approver.approvals.clone().decide(request).await?.into_inner().approval.expect("it"))
+    Ok(approver.approvals.clone().decide(request).await?.into_inner().approval.unwrap())
 }
 
 async fn review_and_approve(approver: &Caller, id: &str) -> Approval {
@@ -83,7 +83,8 @@ impl Scene {
     async fn on(database: Database, more: &str) -> Self {
         let policy = policy_text() + &recipe(HEADING) + more;
         let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-        let (alice, bob) = (server.caller("alice").await, server.caller("bob").await);
+        let alice = server.caller("alice").await;
+        let bob = server.caller("bob").await;
         Self { backend: server.caller("backend").await, server, alice, bob, database }
     }
 
@@ -179,7 +180,8 @@ async fn run_on_an_approval_voids_every_verdict() {
 #[tokio::test]
 async fn run_on_a_budget_voids_only_verdicts_from_before_the_request_was_stale() {
     let scene = Scene::with(&[TWO_APPROVERS, BUDGET].concat()).await;
-    let (pending, approved) = (scene.request(41).await.id, scene.request(42).await.id);
+    let pending = scene.request(41).await.id;
+    let approved = scene.request(42).await.id;
     for (approver, id) in
         [(&scene.alice, &pending), (&scene.alice, &approved), (&scene.bob, &approved)]
     {
@@ -220,7 +222,8 @@ async fn stale_request_is_approved_only_by_naming_a_current_run() {
 #[tokio::test]
 async fn new_request_continues_one_that_closed_within_a_day() {
     let scene = Scene::with("").await;
-    let (expired, withdrawn) = (scene.request(40).await, scene.request(41).await);
+    let expired = scene.request(40).await;
+    let withdrawn = scene.request(41).await;
     let forgotten = scene.request(39).await;
     scene.withdraw(&forgotten.id).await;
     scene.database.move_clock("2 hours").await;
@@ -242,13 +245,13 @@ async fn no_budget_allows_a_stale_operation_even_after_erase() {
     let over_budget = scene.request(101).await.id;
     scene.run(42).await;
     scene.withdraw(&over_budget).await;
-    let (namespace, id) =
-        (approval_api::names::Namespace::default_namespace(), over_budget.parse());
+    let namespace = approval_api::names::Namespace::default_namespace();
+    let id = over_budget.parse();
     let erased = scene.database.owners_store().erase(&namespace, id.expect("an id")).await;
     assert_eq!(erased.expect("an answer"), Ok(()));
     scene.database.move_clock("2 hours").await;
     let excess = scene.request(101).await.budget_excess.expect("a reason");
-    assert_eq!(excess.limit(), BudgetLimit::Stale);
+    assert_eq!(excess.cause(), BudgetExcessCause::Stale);
     scene.expect(102, Outcome::NotRequired).await;
 }
 
@@ -360,7 +363,7 @@ async fn hotfix_revokes_an_approved_deploy_of_the_shared_series() {
 #[test]
 fn actions_of_one_series_need_the_same_series_key() {
     let policy = recipe(HEADING) + &recipe("Emergency deployments");
-    let parse = approval_core::policy::file::parse;
+    let parse = approval_policy::file::parse;
     parse(&policy).expect("the recipes agree");
     for (right, wrong, error) in [
         ("series_key = [\"service\"]   #", "series_key = []   #", "need the same series_key"),

@@ -32,7 +32,8 @@ async fn health(config: &Path, admin: SocketAddr) -> (Option<i32>, String) {
 async fn health_succeeds_while_the_server_is_ready() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (config, admin) = (process.file("approval-authority.toml"), process.admin().await);
+    let config = process.file("approval-authority.toml");
+    let admin = process.admin().await;
     // It answers a little before it is ready.
     let ready = async { while health(&config, admin).await != (Some(0), String::new()) {} };
     timeout(Duration::from_secs(60), ready).await.expect("ready");
@@ -150,7 +151,7 @@ async fn the_compose_deployment_works_with_its_tokens() {
         line.expect("printed").to_owned()
     };
     let url = dir.path().join("url");
-    std::fs::write(&url, &database.url).expect("written");
+    std::fs::write(&url, &database.url).unwrap();
     let mut command = program();
     command.arg("serve").current_dir(dir.path().join("config"));
     let variable = "APPROVAL_AUTHORITY_DATABASE__URL_FILE";

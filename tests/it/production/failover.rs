@@ -23,7 +23,8 @@ use crate::{
 fn either(pair: &Pair) -> String {
     let url = service_url(&pair.primary, "approvals");
     let host = |url: &str| url.split('\'').nth(1).expect("a host").to_owned();
-    let (one, two) = (host(&url), host(&service_url(&pair.standby, "approvals")));
+    let one = host(&url);
+    let two = host(&service_url(&pair.standby, "approvals"));
     url.replace(&one, &format!("{one},{two}")) + " target_session_attrs=read-write"
 }
 

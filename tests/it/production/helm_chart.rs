@@ -24,7 +24,7 @@ async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
     command.args(["template", "approvals", "--values", "-"]).arg(chart);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");
     let mut input = child.stdin.take().expect("piped");
-    input.write_all(values.to_string().as_bytes()).await.expect("written");
+    input.write_all(values.to_string().as_bytes()).await.unwrap();
     drop(input);
     let output = child.wait_with_output().await.expect("ended");
     serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("objects")
@@ -73,7 +73,7 @@ impl<'a> Pod<'a> {
             let dir = pod.root.path().join(text(&mount["mountPath"]).trim_start_matches('/'));
             std::fs::create_dir_all(&dir).expect("made");
             for (file, text) in files {
-                std::fs::write(dir.join(file), pod.moved(text)).expect("written");
+                std::fs::write(dir.join(file), pod.moved(text)).unwrap();
             }
         }
         pod

@@ -27,7 +27,9 @@ use crate::{
             check::check,
             client::{failure_answer, make, seen},
             outcome::read,
-            record::{self, Answer, Ask, Call, History, Row, Seen, Terms},
+            record::{
+                Answer, Ask, Call, History, Row, Seen, Terms, {self},
+            },
         },
         nothing_is_lost::check::{EventCoverage, check_log, check_stream, log},
     },

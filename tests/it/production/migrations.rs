@@ -84,7 +84,8 @@ async fn two_migrations_at_once_both_succeed() {
     for (_, sql) in reversals() {
         client.batch_execute(&sql).await.expect("reverted");
     }
-    let (one, two) = (store(&database.owner_url), store(&database.owner_url));
+    let one = store(&database.owner_url);
+    let two = store(&database.owner_url);
     let (first, second) = tokio::join!(one.migrate(), two.migrate());
     first.expect("migrated");
     second.expect("migrated");
@@ -164,13 +165,8 @@ async fn the_schema_refuses_impossible_states() {
 #[tokio::test]
 async fn a_database_that_can_lose_commits_is_refused() {
     let database = Database::new().await;
-    let name: String = database
-        .connect()
-        .await
-        .query_one("SELECT current_database()", &[])
-        .await
-        .expect("it")
-        .get(0);
+    let name: String =
+        database.connect().await.query_one("SELECT current_database()", &[]).await.unwrap().get(0);
     let forget = format!("ALTER DATABASE {name} SET synchronous_commit = off");
     database.connect().await.batch_execute(&forget).await.expect("altered");
     match database.store().schema_status().await {
@@ -183,7 +179,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
 #[tokio::test]
 async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let dir = cluster_dir();
-    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("it");
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();
     let server = ServerBuilder::new(&deploy(&cluster, "approvals").await).start().await;
     let backend = server.caller("backend").await;
     backend.require("w1", "delete_workspace").await;

@@ -24,7 +24,8 @@ struct Pooler {
 
 impl Pooler {
     async fn new(program: &str, database: &Database, settings: &str) -> Self {
-        let (dir, address) = (tempfile::tempdir().expect("a directory"), address());
+        let dir = tempfile::tempdir().expect("a directory");
+        let address = address();
         let socket = database.url.split('\'').nth(1).expect("a directory");
         let users = dir.path().join("users");
         let config = format!(
@@ -34,8 +35,8 @@ impl Pooler {
             address.port(),
             users.display(),
         );
-        std::fs::write(&users, "\"service\" \"\"\n\"authority\" \"\"\n").expect("written");
-        std::fs::write(dir.path().join("config"), config).expect("written");
+        std::fs::write(&users, "\"service\" \"\"\n\"authority\" \"\"\n").unwrap();
+        std::fs::write(dir.path().join("config"), config).unwrap();
         // PgBouncer refuses to run as root, and PostgreSQL's socket is for its own user.
         let readable = std::fs::Permissions::from_mode(0o755);
         std::fs::set_permissions(dir.path(), readable).expect("changed");
@@ -49,7 +50,8 @@ impl Pooler {
     }
 
     fn url(&self, database: &Database) -> String {
-        let (host, port) = (self.address.ip(), self.address.port());
+        let host = self.address.ip();
+        let port = self.address.port();
         format!("host={host} port={port} user=service dbname={}", database.name)
     }
 }
@@ -65,7 +67,8 @@ async fn keeps_statements() -> bool {
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn server_refuses_a_pooler_that_loses_session_state() {
-    let (database, is_new) = (Database::new().await, keeps_statements().await);
+    let database = Database::new().await;
+    let is_new = keeps_statements().await;
     let loses = if is_new { "max_prepared_statements = 0" } else { "" };
     let pooler =
         Pooler::new(&tool("pgbouncer"), &database, &format!("pool_mode = transaction\n{loses}"))
@@ -76,7 +79,7 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
     assert!(why.contains("set database.notify_url"), "{why}");
     let text = std::fs::read_to_string(&config).expect("text");
     let notify_url = format!("[database]\nnotify_url = {}\n", toml::Value::from(&database.url[..]));
-    std::fs::write(&config, text.replace("[database]\n", &notify_url)).expect("written");
+    std::fs::write(&config, text.replace("[database]\n", &notify_url)).unwrap();
     let why = refuses(dir.path()).await;
     assert!(why.contains("PgBouncer 1.21"), "{why}");
 

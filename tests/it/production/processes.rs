@@ -99,7 +99,7 @@ async fn environment_variables_can_name_files_with_the_database_urls() {
     command.arg("serve").arg("--config").arg(config);
     for (key, name) in [("URL_FILE", "works"), ("NOTIFY_URL_FILE", "listens")] {
         let url = format!("{} application_name={name}\n", database.url);
-        std::fs::write(dir.path().join(name), url).expect("written");
+        std::fs::write(dir.path().join(name), url).unwrap();
         command.env(format!("APPROVAL_AUTHORITY_DATABASE__{key}"), dir.path().join(name));
     }
     let (_child, address) = start(command).await;
@@ -124,7 +124,7 @@ async fn the_server_does_not_start_with_invalid_files() {
         let path = dir.path().join(file);
         let text = std::fs::read_to_string(&path).expect("text");
         assert!(text.contains(from), "{from}");
-        std::fs::write(path, text.replacen(from, to, 1)).expect("written");
+        std::fs::write(path, text.replacen(from, to, 1)).unwrap();
     };
     write("");
     edit("approval-authority.toml", "[admin]\nlisten", "[admin]\nlissten");
@@ -215,7 +215,8 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
     let database = Database::new().await;
     for stop in [Signal::SIGTERM, Signal::SIGINT] {
         let mut process = ServerBuilder::new(&database.url).spawn().await;
-        let (backend, viewer) = (process.caller("backend").await, process.caller("viewer").await);
+        let backend = process.caller("backend").await;
+        let viewer = process.caller("viewer").await;
         let watch =
             WatchApprovalsRequest { start: WatchStart::Unspecified.into(), ..Default::default() };
         let mut stream = viewer.watch(watch).await.expect("a stream");
@@ -225,7 +226,7 @@ async fn sigterm_and_ctrl_c_drain_the_server() {
         let event = stream.message().await.expect("a message").expect("no end yet");
         match event.message {
             Some(Message::Event(event)) => {
-                assert_eq!(event.approval().expect("it").id, id(&held), "its last event");
+                assert_eq!(event.approval().unwrap().id, id(&held), "its last event");
             }
             other => panic!("{other:?}"),
         }
@@ -285,7 +286,8 @@ async fn a_new_token_is_random_and_matches_its_entry() {
         let output = program().args(["token", "new", "ci"]).output().await.expect("the program");
         [output.stderr, output.stdout].map(|text| String::from_utf8(text).expect("text"))
     };
-    let ([token, entry], [other, _]) = (new().await, new().await);
+    let [token, entry] = new().await;
+    let [other, _] = new().await;
     assert!(token.starts_with("aa_") && token.len() > 40);
     assert_ne!(token, other);
     let token = token.trim_end();
@@ -308,10 +310,19 @@ async fn a_new_token_is_not_written_into_the_file_of_hashes() {
         let new = new.spawn().expect("the program").wait_with_output().await;
         let printed = String::from_utf8(new.expect("it ends").stderr).expect("text");
         let token = printed.lines().next().expect("a token");
-        let entries = std::fs::read_to_string(&file).expect("written");
+        let entries = std::fs::read_to_string(&file).unwrap();
         assert!(!entries.contains(token));
         let now = "2026-01-01T00:00:00Z".parse().expect("a time");
         let tokens = Tokens::parse(&entries).expect("well-formed");
         assert!(tokens.holder(&TokenHash::of(token).expect("long"), now).is_ok());
     }
+}
+
+#[tokio::test]
+async fn variables_of_a_kubernetes_service_only_get_a_warning() {
+    let database = Database::new().await;
+    let variables = [("SERVICE_HOST", "10.96.0.7"), ("PORT_50051_TCP", "tcp://10.96.0.7:50051")];
+    let mut server = ServerBuilder::new(&database.url).settings(&variables).spawn().await;
+    let warning = server.logs("APPROVAL_AUTHORITY_SERVICE_HOST").await.pop().unwrap();
+    assert!(warning.contains("WARN") && !warning.contains("10.96"), "{warning}");
 }

@@ -89,7 +89,7 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
     let owner = database.connect().await;
     let used = "GRANT SELECT, INSERT ON approval_authority.tickets TO approval_authority_service";
     owner.batch_execute(used).await.expect("granted");
-    let schema = async || -> String { owner.query_one(SCHEMA, &[]).await.expect("it").get(0) };
+    let schema = async || -> String { owner.query_one(SCHEMA, &[]).await.unwrap().get(0) };
 
     let itself = [("DATABASE__MIGRATE_ON_START", "true")];
     let server = ServerBuilder::new(&database.owner_url).settings(&itself).spawn().await;
@@ -114,5 +114,5 @@ async fn an_older_release_works_on_a_newer_schema_if_allowed() {
         assert_eq!(schema().await, before, "{flags:?}");
     }
     let alice = server.caller("alice").await;
-    assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Pending);
+    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Pending);
 }

@@ -59,7 +59,7 @@ async fn backend() -> (SocketAddr, AbortOnDropHandle<()>) {
 async fn prints_the_hold_and_then_passes(command: impl Fn(SocketAddr) -> Command) {
     let home = tempfile::tempdir().expect("a directory");
     let key = home.path().join("key");
-    std::fs::write(&key, "k".repeat(32)).expect("written");
+    std::fs::write(&key, "k".repeat(32)).unwrap();
     let config = format!("[proxy]\nredaction_key_file = {key:?}\n");
     let scene = Scene::with(&(policy_text() + POLICY), &config).await;
     let (backend, _serving) = backend().await;

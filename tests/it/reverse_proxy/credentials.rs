@@ -24,8 +24,8 @@ impl Files {
     }
 
     fn write(&self, headers: &str, token: &str) {
-        std::fs::write(self.path("headers"), headers).expect("written");
-        std::fs::write(self.path("token"), format!("{token}\n")).expect("written");
+        std::fs::write(self.path("headers"), headers).unwrap();
+        std::fs::write(self.path("token"), format!("{token}\n")).unwrap();
     }
 
     fn path(&self, name: &str) -> String {
@@ -33,7 +33,8 @@ impl Files {
     }
 
     async fn proxy(&self, scene: &Scene) -> ReverseProxy {
-        let (headers, token) = (self.path("headers"), self.path("token"));
+        let headers = self.path("headers");
+        let token = self.path("token");
         let arguments =
             ["--user", "agent", "--backend-headers", &headers, "--client-token-file", &token];
         scene.proxy_to(scene.backend.address, &arguments).await
@@ -42,12 +43,13 @@ impl Files {
 
 #[tokio::test]
 async fn only_the_backend_gets_its_credential() {
-    let (scene, files) = (Scene::new().await, Files::new());
+    let scene = Scene::new().await;
+    let files = Files::new();
     let mut proxy = files.proxy(&scene).await;
     let own = [BEARER, ("x-tenant", "own"), ("X_Tenant", "own"), ("connection", "x-tenant")];
     let held = proxy.send(DELETE, &own, "").await;
     let approval = scene.alice.approve(&held.id()).await;
-    let context = String::from_utf8_lossy(approval.context.as_ref().expect("it").as_encoded());
+    let context = String::from_utf8_lossy(approval.context.as_ref().unwrap().as_encoded());
     assert!(context.contains("/workspaces/w1") && !context.contains("tenant"), "{context}");
 
     let answer = proxy.send(DELETE, &own, "").await;
@@ -68,7 +70,8 @@ async fn only_the_backend_gets_its_credential() {
 
 #[tokio::test]
 async fn request_without_the_client_token_gets_401_and_is_not_checked() {
-    let (scene, files) = (Scene::new().await, Files::new());
+    let scene = Scene::new().await;
+    let files = Files::new();
     let proxy = files.proxy(&scene).await;
     let basic = |pair: &str| format!("Basic {}", STANDARD.encode(pair));
     for headers in [
@@ -97,10 +100,12 @@ async fn request_without_the_client_token_gets_401_and_is_not_checked() {
 
 #[tokio::test]
 async fn sighup_reloads_both_files_also_for_waiting_requests() {
-    let (mut scene, files) = (Scene::new().await, Files::new());
+    let mut scene = Scene::new().await;
+    let files = Files::new();
     let admin = scene.server.admin().await;
     let mut proxy = files.proxy(&scene).await;
-    let (rotated, new_token) = ("Authorization: Bearer secret-two", "another-token-for-tests");
+    let rotated = "Authorization: Bearer secret-two";
+    let new_token = "another-token-for-tests";
     for (headers, token, logged, status, sent) in [
         ("secret-two", new_token, "kept the old", 200, "Bearer secret-one"),
         (rotated, TOKEN, "reloaded", 200, "Bearer secret-two"),
@@ -125,7 +130,15 @@ async fn proxy_does_not_start_with_unsafe_headers_or_without_a_client_token() {
     let files = Files::new();
     let error = async |has_token: bool| {
         let mut proxy = approvalctl();
-        proxy.args(["proxy", "--to", "http://127.0.0.1:1", "--user-header", "x-user"]);
+        proxy.args([
+            "proxy",
+            "--backend",
+            "api",
+            "--to",
+            "http://127.0.0.1:1",
+            "--user-header",
+            "x-user",
+        ]);
         proxy.args(["--backend-headers", &files.path("headers")]);
         if has_token {
             proxy.args(["--client-token-file", &files.path("token")]);

@@ -99,7 +99,8 @@ async fn client_can_choose_only_among_the_kept_hosts() {
 /// A backend that does not read a body would take it for the next request on its connection.
 #[tokio::test]
 async fn connection_is_closed_after_a_body_unless_the_backend_reads_bodies() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let put = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 4\r\n\r\ntext";
     for option in [&[][..], &["--backend-reads-bodies"]] {
         let proxy = scene.proxy_to(backend.address(), &[&["--user", "a"], option].concat()).await;

@@ -85,7 +85,8 @@ struct State {
 impl Echo {
     fn start(tls: Option<ServerTlsConfig>) -> Self {
         let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port");
-        let (address, state) = (incoming.local_addr().expect("bound"), Arc::<State>::default());
+        let address = incoming.local_addr().expect("bound");
+        let state = Arc::<State>::default();
         let mut server = Server::builder().max_concurrent_streams(100_u32);
         if let Some(tls) = tls {
             server = server.tls_config(tls).expect("valid");
@@ -151,8 +152,8 @@ impl Client {
     where
         S: futures_util::Stream<Item = String> + Send + 'static,
     {
-        let (mut client, codec) =
-            (Grpc::new(self.0.clone()), ProstCodec::<String, String>::default());
+        let mut client = Grpc::new(self.0.clone());
+        let codec = ProstCodec::<String, String>::default();
         client.ready().await.expect("a connection");
         let response = client.streaming(request, PathAndQuery::from_static(method), codec).await?;
         Ok(response.into_inner())
@@ -186,7 +187,8 @@ async fn scene() -> Scene {
 
 /// With a backend, a proxy and a client that use no TLS.
 async fn cleartext() -> (Scene, Echo, ReverseProxy, Client) {
-    let (scene, backend) = (scene().await, Echo::start(None));
+    let scene = scene().await;
+    let backend = Echo::start(None);
     let proxy = scene.proxy_to(backend.address, &["--user", "agent"]).await;
     let client = Client::connect(&proxy).await;
     (scene, backend, proxy, client)
@@ -298,13 +300,14 @@ async fn wait_ends_before_the_deadline_and_the_backend_gets_the_rest() {
     let late = [GRPC, ("grpc-timeout", "1n")];
     let late = Http2::connect(&proxy).await.send("POST /test.Echo/Delete", &late, MESSAGE).await;
     assert_eq!(late.headers()["grpc-status"], "4");
-    assert_eq!(scene.alice.get(&id).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(scene.alice.get(&id).await.unwrap().state(), ApprovalState::Approved);
 }
 
 #[tokio::test]
 async fn cancelled_call_stops_waiting_and_leaves_its_approval_unused() {
     let (mut scene, backend, proxy, _) = cleartext().await;
-    let (admin, client) = (scene.server.admin().await, Http2::connect(&proxy).await);
+    let admin = scene.server.admin().await;
+    let client = Http2::connect(&proxy).await;
     let (_response, mut body) = client.open("POST /test.Echo/Wait", &[GRPC]).await;
     body.send_data(MESSAGE.into(), true).expect("sent");
     until_waiting(admin, 1).await;
@@ -319,7 +322,8 @@ async fn cancelled_call_stops_waiting_and_leaves_its_approval_unused() {
 
 #[tokio::test]
 async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
-    let (scene, backend) = (scene().await, RawBackend::start().await);
+    let scene = scene().await;
+    let backend = RawBackend::start().await;
     let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
     let client = Client::connect(&proxy).await;
     let id = client.approve(&scene, DELETE, "payload").await;
@@ -350,16 +354,18 @@ async fn http1_backend_gets_no_call_and_an_approved_one_is_not_retried() {
 #[tokio::test]
 async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
     let scene = scene().await;
-    let (authority, dir) = (Authority::new("servers"), tempfile::tempdir().expect("a directory"));
+    let authority = Authority::new("servers");
+    let dir = tempfile::tempdir().expect("a directory");
     let certified = authority.certify(&["localhost"]);
     let file = |name: &str, text: &str| {
-        std::fs::write(dir.path().join(name), text).expect("written");
+        std::fs::write(dir.path().join(name), text).unwrap();
         dir.path().join(name).display().to_string()
     };
     let identity = Identity::from_pem(&certified.cert, &certified.key);
     let backend = Echo::start(Some(ServerTlsConfig::new().identity(identity)));
     let to = format!("https://localhost:{}", backend.address.port());
-    let (cert, key) = (file("cert", &certified.cert), file("key", &certified.key));
+    let cert = file("cert", &certified.cert);
+    let key = file("key", &certified.key);
     let headers = file("headers", "Authorization: Bearer secret");
     let token = file("token", "client-token-for-tests");
     for (ca, is_trusted) in [(Authority::new("other").pem(), false), (authority.pem(), true)] {
@@ -383,7 +389,7 @@ async fn calls_pass_over_tls_on_both_sides_with_the_backends_credential() {
         request.metadata_mut().insert("authorization", bearer);
         match client.start(READ, request).await {
             Ok(mut replies) => {
-                assert_eq!(replies.message().await.expect("it").as_deref(), Some("a"))
+                assert_eq!(replies.message().await.unwrap().as_deref(), Some("a"))
             }
             Err(status) => {
                 assert!(!is_trusted && status.message().contains("not sent"), "{status:?}")

@@ -102,7 +102,8 @@ async fn approved_request_runs_once_with_exactly_its_body() {
 #[tokio::test]
 async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() {
     let scene = Scene::new().await;
-    let (fixed, to) = (scene.proxy().await, scene.backend.address);
+    let fixed = scene.proxy().await;
+    let to = scene.backend.address;
     Http2::connect(&fixed).await.send("GET http://other/", &[("host", "third")], b"").await;
     assert_eq!(scene.backend.last().headers()["host"], to.to_string());
 
@@ -156,7 +157,8 @@ async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
     assert!(!sent.is_ok_and(|response| response.status() != 431));
     assert_eq!(scene.backend.count(), 1);
 
-    let (mut responses, mut bodies) = (Vec::new(), Vec::new());
+    let mut responses = Vec::new();
+    let mut bodies = Vec::new();
     for _ in 0..33 {
         let client = Http2::connect(&proxy).await;
         for _ in 0..128 {
@@ -172,7 +174,8 @@ async fn streams_and_headers_are_limited_and_http1_clients_still_pass() {
 
 #[tokio::test]
 async fn to_http2_sends_all_requests_over_one_connection() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--to-http2", "--keep-host", "api"];
     let proxy = scene.proxy_to(backend.address(), &arguments).await;
     tokio::spawn(async move {
@@ -213,7 +216,8 @@ async fn respond_after_goaway(backend: &RawBackend, count: usize) -> Vec<SendStr
 
 #[tokio::test]
 async fn open_streams_finish_after_goaway_and_later_requests_get_a_new_connection() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     let client = Http2::connect(&proxy).await;
     let open = async |count: usize| {
@@ -247,7 +251,8 @@ async fn get(client: &Http2, number: usize) -> RecvStream {
 #[tokio::test]
 async fn approved_request_is_not_sent_again_after_goaway() {
     const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let proxy = scene.proxy_to(backend.address(), &["--user", "agent", "--to-http2"]).await;
     // With 0, the backend claims that it has not processed the request, which invites a retry.
     for last_stream in [0, 1] {

@@ -24,12 +24,13 @@ use crate::{
 #[tokio::test]
 async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
     let scene = Scene::new().await;
-    let (authority, dir) = (Authority::new("servers"), tempfile::tempdir().expect("a directory"));
+    let authority = Authority::new("servers");
+    let dir = tempfile::tempdir().expect("a directory");
     let certified = authority.certify(&["localhost"]);
     certified.write(dir.path());
     let file = |name: &str| dir.path().join(name).display().to_string();
-    std::fs::write(file("ca.pem"), authority.pem()).expect("written");
-    std::fs::write(file("other.pem"), Authority::new("other").pem()).expect("written");
+    std::fs::write(file("ca.pem"), authority.pem()).unwrap();
+    std::fs::write(file("other.pem"), Authority::new("other").pem()).unwrap();
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
     let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
 
@@ -41,7 +42,8 @@ async fn proxy_speaks_tls_to_both_sides_and_verifies_the_backend() {
     client.alpn_protocols = vec![b"http/1.1".to_vec()];
     let client = TlsConnector::from(Arc::new(client));
     let to = format!("https://localhost:{}", backend.address.port());
-    let (cert, key) = (file("server.pem"), file("server.key"));
+    let cert = file("server.pem");
+    let key = file("server.key");
     for (ca, status) in [("other.pem", "502 not_sent"), ("ca.pem", "200")] {
         let ca = file(ca);
         let tls = ["--to-ca", &ca, "--tls-cert", &cert, "--tls-key", &key];
@@ -62,7 +64,7 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
     let scene = Scene::new().await;
     let mut proxy = scene.proxy().await;
     let token = proxy.dir.path().join("token");
-    std::fs::write(&token, "revoked").expect("written");
+    std::fs::write(&token, "revoked").unwrap();
     while proxy.send("GET /", &[], "").await.status == 200 {
         poll::pause().await;
     }
@@ -70,7 +72,7 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
     assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "503 unavailable");
     assert_eq!(scene.backend.count(), passed);
     until(&mut proxy.log, "the authority refused the call").await;
-    std::fs::write(&token, "backend-token-for-tests").expect("written");
+    std::fs::write(&token, "backend-token-for-tests").unwrap();
     assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
 }
 
@@ -101,12 +103,13 @@ async fn shutdown_waits_for_open_requests_and_for_the_result_of_an_abandoned_one
     read_until(&mut client, "done").await;
     approved.write_all(response).await.expect("sent");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::OperationResult::Succeeded);
+    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Succeeded);
 }
 
 #[tokio::test]
 async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_period() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--drain-grace", "100ms"];
     let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
     let id = scene.approve(&proxy, DELETE).await;
@@ -119,12 +122,13 @@ async fn shutdown_ends_streams_and_reports_unanswered_requests_after_the_grace_p
     proxy.signal(Signal::SIGTERM);
     assert!(!read_to_close(&mut client).await.contains("0\r\n\r\n"), "it must not look complete");
     assert!(proxy.child.wait().await.expect("an exit").success());
-    assert_eq!(scene.alice.get(&id).await.expect("it").result(), proto::OperationResult::Unknown);
+    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unknown);
 }
 
 #[tokio::test]
 async fn requests_are_logged_and_counted_and_sighup_does_not_end_the_proxy() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let arguments = ["--user", "agent", "--admin-listen", "127.0.0.1:0", "--drain-grace", "1h"];
     let mut proxy = scene.proxy_to(backend.address(), &arguments).await;
     let admin = admin_of(&mut proxy.log).await;

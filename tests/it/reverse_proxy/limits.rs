@@ -9,7 +9,8 @@ const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 2500
 
 #[tokio::test]
 async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     // This leaves room for 16 connections.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]);
@@ -44,7 +45,8 @@ async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
 async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
     let scene = Scene::new().await;
     let proxy = scene.proxy().await;
-    let (unfinished, mut uploads) = (UPLOAD.to_owned() + &"x".repeat(249_999), JoinSet::new());
+    let unfinished = UPLOAD.to_owned() + &"x".repeat(249_999);
+    let mut uploads = JoinSet::new();
     // Together they have more than 64 MiB.
     for _ in 0..300 {
         let mut client = proxy.open(&unfinished).await;

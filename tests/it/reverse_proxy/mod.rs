@@ -94,7 +94,7 @@ pub struct ReverseProxy {
 }
 
 impl ReverseProxy {
-    /// For the top-level routes, and the user `agent`.
+    /// For the backend `api`, and the user `agent`.
     pub async fn start(authority: SocketAddr, backend: SocketAddr) -> Self {
         Self::with(authority, &["--to", &format!("http://{backend}"), "--user", "agent"]).await
     }
@@ -106,8 +106,11 @@ impl ReverseProxy {
     async fn run(mut command: Command, authority: SocketAddr, arguments: &[&str]) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let token = dir.path().join("token");
-        std::fs::write(&token, "backend-token-for-tests").expect("written");
+        std::fs::write(&token, "backend-token-for-tests").unwrap();
         command.args(["proxy", "--server", &authority.to_string(), "--token-file"]).arg(token);
+        if !arguments.contains(&"--backend") {
+            command.args(["--backend", "api"]);
+        }
         if !arguments.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
@@ -250,7 +253,8 @@ impl Scene {
     async fn with(policy: &str, config: &str) -> Self {
         let database = Database::new().await;
         let server = ServerBuilder::new(&database.url).policy(policy).config(config).spawn().await;
-        let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
+        let backend = Backend::start(None).await;
+        let alice = server.caller("alice").await;
         Self { server, backend, alice, database }
     }
 

@@ -2,7 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_client::proto::{self, ApprovalState};
+use approval_client::proto::{
+    ApprovalState, {self},
+};
 use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
@@ -38,7 +40,7 @@ async fn consume(
     let id = scene.approve(proxy, DELETE).await;
     relay.pause(true);
     let client = proxy.open(&format!("{DELETE} HTTP/1.1\r\nhost: api\r\n{ending}")).await;
-    while scene.alice.get(&id).await.expect("it").state() != ApprovalState::Consumed {
+    while scene.alice.get(&id).await.unwrap().state() != ApprovalState::Consumed {
         poll::pause().await;
     }
     (client, id)
@@ -92,7 +94,8 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
     let mut server =
         ServerBuilder::new(&commits.url).policy(&(policy_text() + ROUTES)).spawn().await;
     let admin = server.admin().await;
-    let (backend, alice) = (Backend::start(None).await, server.caller("alice").await);
+    let backend = Backend::start(None).await;
+    let alice = server.caller("alice").await;
     let scene = Scene { server, backend, alice, database };
     let relayed = relayed(&scene).await;
     let unknown = async || numbers(admin).await["approval_authority_unknown_outcomes_total"];
@@ -132,12 +135,13 @@ async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_
 
 #[tokio::test]
 async fn untrusted_certificate_is_reported_as_not_sent() {
-    let (scene, dir) = (Scene::new().await, tempfile::tempdir().expect("a directory"));
+    let scene = Scene::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
     let certified = Authority::new("servers").certify(&["localhost"]);
     let config = tls::server(certified.cert.as_bytes(), certified.key.as_bytes(), None);
     let backend = Backend::start(Some(Arc::new(config.expect("valid")).into())).await;
     let ca = dir.path().join("other.pem").display().to_string();
-    std::fs::write(&ca, Authority::new("other").pem()).expect("written");
+    std::fs::write(&ca, Authority::new("other").pem()).unwrap();
     let to = format!("https://localhost:{}", backend.address.port());
     let arguments = ["--backend", "api", "--user", "agent", "--to", &to, "--to-ca", &ca];
     let proxy = ReverseProxy::with(scene.server.address, &arguments).await;
@@ -167,15 +171,13 @@ async fn refused_connection_is_reported_as_not_sent_unless_another_request_can_p
     // It makes all its reports before it exits.
     proxy.signal(Signal::SIGTERM);
     proxy.child.wait().await.expect("an exit");
-    assert_eq!(
-        scene.alice.get(&id).await.expect("it").result(),
-        proto::OperationResult::Unspecified
-    );
+    assert_eq!(scene.alice.get(&id).await.unwrap().result(), proto::OperationResult::Unspecified);
 }
 
 #[tokio::test]
 async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key() {
-    let (scene, backend) = (Scene::new().await, RawBackend::start().await);
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
     let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
     let line = "DELETE /idempotent/w1";
     let id = scene.approve(&proxy, line).await;

@@ -12,7 +12,7 @@ async fn client_cannot_choose_another_user_than_the_fixed_one() {
     let scene = Scene::with(&(policy_text() + ROUTES), config).await;
     let proxy = scene.proxy().await;
     let held = proxy.send(DELETE, &[("x-user", "admin")], "").await;
-    assert_eq!(scene.alice.get(&held.id()).await.expect("it").on_behalf_of, "agent");
+    assert_eq!(scene.alice.get(&held.id()).await.unwrap().on_behalf_of, "agent");
 
     let arguments = ["--user", "agent", "--user-header", "X-User"];
     let proxy = scene.proxy_to(scene.backend.address, &arguments).await;
@@ -31,7 +31,8 @@ async fn client_cannot_choose_another_user_than_the_fixed_one() {
 async fn approval_belongs_to_the_user_in_the_header() {
     let scene = Scene::new().await;
     let proxy = scene.proxy_to(scene.backend.address, &["--user-header", HEADER]).await;
-    let (sam, kim) = ((HEADER, "sam"), (HEADER, "kim"));
+    let sam = (HEADER, "sam");
+    let kim = (HEADER, "kim");
     let held = proxy.send(DELETE, &[sam], "").await;
     assert_eq!(scene.alice.approve(&held.id()).await.on_behalf_of, "sam");
     assert_eq!(proxy.send(DELETE, &[kim], "").await.outcome(), HELD);

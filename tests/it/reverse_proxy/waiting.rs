@@ -2,7 +2,9 @@
 
 use std::net::SocketAddr;
 
-use approval_client::proto::{self, Approval, ApprovalState};
+use approval_client::proto::{
+    Approval, ApprovalState, {self},
+};
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, task::JoinHandle};
 
@@ -16,35 +18,35 @@ use crate::{
 };
 
 const ROUTES: &str = r#"
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /workspaces/{workspace_id}"
 action = "delete_workspace"
 wait = "50s"
 
-[[routes]]
+[[backends.api.routes]]
 request = "DELETE /brief/{workspace_id}"
 action = "delete_workspace"
 wait = "100ms"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /tokens/{workspace_id}"
 action = "org_token_mint"
 wait = "100ms"
 
-[[routes]]
+[[backends.api.routes]]
 request = "POST /rpc"
 action = "delete_workspace"
 workspace_id = "rpc"
 wait = "50s"
 
-[[routes]]
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 
-[mcp]
+[backends.api.mcp]
 path = "/mcp"
 
-[[tools]]
+[[backends.api.tools]]
 tool = "*"
 allow = true
 "#;

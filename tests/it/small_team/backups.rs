@@ -54,13 +54,15 @@ impl Installation {
         script: &str,
         arguments: &[&str],
     ) -> CommandOutput {
-        let (real, bin) = (installation().bin().to_owned(), TempDir::new().expect("a directory"));
+        let real = installation().bin().to_owned();
+        let bin = TempDir::new().expect("a directory");
         fs::set_permissions(bin.path(), PermissionsExt::from_mode(0o755)).expect("opened");
         for name in ["initdb", "postgres", "pg_ctl", "pg_dump", "pg_restore", "psql"] {
-            let (file, real) = (bin.path().join(name), real.join(name));
+            let file = bin.path().join(name);
+            let real = real.join(name);
             let script = if name == program { script } else { r#"exec "$real" "$@""# };
             let script = format!("#!/bin/sh\nreal='{}'\n{script}\n", real.display());
-            fs::write(&file, script).expect("written");
+            fs::write(&file, script).unwrap();
             fs::set_permissions(file, PermissionsExt::from_mode(0o755)).expect("executable");
         }
         let mut command = self.command(arguments);
@@ -104,7 +106,8 @@ async fn restore_notices_a_server_whose_database_was_set_aside() {
     let site = Installation::new(&[]).await;
     let (server, _) = site.serve().await;
     site.succeeds(&["backup", ARCHIVE]).await;
-    let (postgres, aside) = (site.dir.join("postgres"), site.dir.join("postgres.old"));
+    let aside = site.dir.join("postgres.old");
+    let postgres = site.dir.join("postgres");
     fs::rename(&postgres, &aside).expect("renamed");
     assert_refused(&site.run(&["restore", ARCHIVE]).await, "stop the server first");
     assert!(!postgres.exists());
@@ -116,7 +119,8 @@ async fn restore_notices_a_server_whose_database_was_set_aside() {
 #[ignore = "slow"]
 async fn failed_backup_keeps_the_last_archive() {
     let (site, _) = Installation::backed_up().await;
-    let (archive, backup) = (site.archive(), ["backup", ARCHIVE]);
+    let archive = site.archive();
+    let backup = ["backup", ARCHIVE];
     let truncated = r#""$real" "$@" | head -c -100"#;
     for (script, why) in [("exit 1", "pg_dump failed"), (truncated, "cannot read the new dump")] {
         assert_refused(&site.run_with_stub("pg_dump", script, &backup).await, why);
@@ -153,7 +157,7 @@ async fn failed_backup_keeps_the_last_archive() {
 async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
     let (site, _) = Installation::backed_up().await;
     let policy = site.read("policy.toml") + "# newer\n";
-    fs::write(site.dir.join("policy.toml"), &policy).expect("written");
+    fs::write(site.dir.join("policy.toml"), &policy).unwrap();
     fs::remove_file(site.dir.join("viewer.token")).expect("removed");
     assert_refused(&site.run(&["restore", ARCHIVE]).await, "not empty");
     assert!(!site.dir.join("viewer.token").exists());
@@ -166,7 +170,7 @@ async fn missing_database_is_not_replaced_and_restore_keeps_newer_files() {
         assert!(!site.dir.join("postgres").exists(), "{command:?}");
     }
     let archive = site.archive();
-    fs::write(site.dir.join("cut"), &archive[..archive.len() - 4]).expect("written");
+    fs::write(site.dir.join("cut"), &archive[..archive.len() - 4]).unwrap();
     assert_refused(&site.run(&["restore", "cut"]).await, "cannot read cut as an archive");
 
     let printed = site.succeeds(&["restore", ARCHIVE]).await;
@@ -189,7 +193,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
 
     // The command reads this file after it has loaded the dump.
     let heads = site.dir.join("evidence.checkpoints");
-    fs::write(&heads, "damaged\n").expect("written");
+    fs::write(&heads, "damaged\n").unwrap();
     assert_refused(&site.run(&restore).await, "the restore is unfinished");
     fs::remove_file(&heads).expect("removed");
     for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
@@ -209,7 +213,7 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
     let site = Installation::new(&[]).await;
     let config =
         site.read("approval-authority.toml").replace("\"redaction-key", "\"../redaction-key");
-    fs::write(site.dir.join("approval-authority.toml"), config).expect("written");
+    fs::write(site.dir.join("approval-authority.toml"), config).unwrap();
     let key = site.dir.join("../redaction-key");
     fs::rename(site.dir.join("redaction-key"), &key).expect("moved");
     site.succeeds(&["migrate"]).await;
@@ -230,9 +234,10 @@ async fn file_outside_the_directory_is_saved_but_not_written_back() {
 async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     let site = Installation::new(&[]).await;
     let backend = "\n[backends.etcd]\nmode = 'observe'\ndescriptors = 'etcd.binpb'\n";
-    fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).expect("written");
-    let (file, descriptors) = (site.dir.join("etcd.binpb"), crate::grpc::etcd_descriptors());
-    fs::write(&file, &descriptors).expect("written");
+    fs::write(site.dir.join("policy.toml"), site.read("policy.toml") + backend).unwrap();
+    let file = site.dir.join("etcd.binpb");
+    let descriptors = crate::grpc::etcd_descriptors();
+    fs::write(&file, &descriptors).unwrap();
     let (server, _) = site.serve().await;
     let audit = site.run(&["audit"]).await;
     assert!(audit.err.contains("there are no events"), "it must read the policy: {audit:?}");

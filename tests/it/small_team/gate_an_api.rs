@@ -76,7 +76,7 @@ impl Reader<'_> {
             ['-', '+'].map(|mark| lines(mark).map(|line| format!("{line}\n")).collect::<String>());
         let policy = self.policy();
         assert_eq!(policy.matches(&old).count(), 1, "{old}");
-        fs::write(self.home.join("gate/policy.toml"), policy.replace(&old, &new)).expect("written");
+        fs::write(self.home.join("gate/policy.toml"), policy.replace(&old, &new)).unwrap();
     }
 
     fn policy(&self) -> String {
@@ -97,7 +97,8 @@ async fn states(approver: &Caller) -> Vec<ApprovalState> {
 #[ignore = "needs Gitea"]
 async fn gate_an_api_guide_works() {
     let [authority, inbox, proxy] = [(); 3].map(|()| unused_address());
-    let (gitea, home) = (Gitea::start(proxy).await, private_home());
+    let gitea = Gitea::start(proxy).await;
+    let home = private_home();
     let guide = read("docs/gate-an-api.md")
         .replace("127.0.0.1:3000", &gitea.address.to_string())
         .replace("127.0.0.1:8081", &proxy.to_string())
@@ -151,7 +152,7 @@ async fn gate_an_api_guide_works() {
     reader.wait_until(&format!("[ $(grep -c 'listening on {proxy}' {SCREEN}) = 2 ]")).await;
     reader.follow(&["sh", "console"]).await;
     assert_eq!(reader.blocks.next(), None);
-    let token = fs::read_to_string(home.path().join("agent.token")).expect("written");
+    let token = fs::read_to_string(home.path().join("agent.token")).unwrap();
     let create = async |token: &str| {
         let url = format!("http://{}/api/v1/user/repos", gitea.address);
         let request =
@@ -179,7 +180,7 @@ async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
     let draft = ["policy", "draft", "--backend", "shop", "--workspace", "alice", "--self-approval"];
     policy += &installation.ctl(&draft).await.out;
     policy += &installation.ctl(&["policy", "draft", "--backend", "billing"]).await.out;
-    fs::write(installation.dir.join("policy.toml"), policy).expect("written");
+    fs::write(installation.dir.join("policy.toml"), policy).unwrap();
     let checked =
         installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
     assert!(checked.code == Some(0) && !checked.out.contains("nobody may"), "{checked:?}");

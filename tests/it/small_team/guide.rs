@@ -67,12 +67,13 @@ fn isolate(dir: &Path) {
     let mut texts = files.clone().map(|file| fs::read_to_string(file).expect("written by init"));
     let config: toml::Table = texts[0].parse().expect("TOML");
     for section in ["server", "admin", "inbox"] {
-        let (old, new) = (config[section]["listen"].as_str().expect("set"), unused_address());
+        let old = config[section]["listen"].as_str().expect("set");
+        let new = unused_address();
         texts = texts.map(|text| text.replace(old, &new.to_string()));
     }
     let options = format!("admin off\n\tskip_install_trust\n\thttp_port {}", free_port());
     for (file, text) in files.iter().zip(texts) {
-        fs::write(file, text.replace("admin off", &options)).expect("written");
+        fs::write(file, text.replace("admin off", &options)).unwrap();
     }
 }
 
@@ -80,7 +81,8 @@ fn isolate(dir: &Path) {
 async fn notification_link(topic: &str, title: &str) -> String {
     let phone = reqwest::Client::builder().no_proxy().timeout(Duration::from_secs(90)).build();
     let stream = phone.expect("a client").get(format!("{topic}/json?since=all")).send().await;
-    let (mut stream, mut read) = (stream.expect("subscribed"), Vec::new());
+    let mut stream = stream.expect("subscribed");
+    let mut read = Vec::new();
     loop {
         read.extend(stream.chunk().await.expect("a message in time").expect("no end"));
         let mut events = serde_json::Deserializer::from_slice(&read).into_iter::<Value>().flatten();
@@ -105,8 +107,8 @@ fn installed_hook(home: &Path) -> String {
         "hook_event_name": "PreToolUse", "session_id": "s1", "tool_use_id": "t1", "cwd": home,
         "tool_name": "Bash", "tool_input": {"command": COMMAND},
     });
-    fs::write(home.join("call.json"), call.to_string()).expect("written");
-    fs::write(home.join("hook"), format!("exec {hook}")).expect("written");
+    fs::write(home.join("call.json"), call.to_string()).unwrap();
+    fs::write(home.join("hook"), format!("exec {hook}")).unwrap();
     "sh hook <call.json".to_owned()
 }
 
@@ -118,13 +120,18 @@ async fn small_team_guide_works() {
         return;
     };
     phone.add_authenticator().await;
-    let (mut ntfy, ntfy_address) = (Command::new(ntfy), address());
+    let mut ntfy = Command::new(ntfy);
+    let ntfy_address = address();
     ntfy.args(["serve", "--listen-http", &ntfy_address.to_string()]).stderr(Stdio::null());
     let _ntfy = listening(&mut ntfy, ntfy_address).await;
-    let (ntfy_url, host) = (format!("http://{ntfy_address}"), format!("localhost:{}", free_port()));
+    let ntfy_url = format!("http://{ntfy_address}");
+    let host = format!("localhost:{}", free_port());
     let url = format!("https://{host}");
-    let ((_programs, path), home, laptop_home) = (programs(), private_home(), private_home());
-    let (dir, pg_bin) = (home.path().join("approvals"), installation().bin().display().to_string());
+    let (_programs, path) = programs();
+    let home = private_home();
+    let laptop_home = private_home();
+    let dir = home.path().join("approvals");
+    let pg_bin = installation().bin().display().to_string();
     let mut server = Shell::start(home.path(), &[("PATH", &path), ("PG_BIN", &pg_bin)]);
 
     // Five commands. The three after `init` are pasted together.
@@ -146,7 +153,8 @@ async fn small_team_guide_works() {
     let mut laptop = Shell::start(laptop_home.path(), &variables);
     let line = blocks("Connect an agent").concat().replace(URL, &url);
     assert!(printed.contains(&line), "the guide shows what `init` prints: {printed}");
-    let (token, topic) = (dir.join("alice-agent.token"), word(&printed, &ntfy_url));
+    let token = dir.join("alice-agent.token");
+    let topic = word(&printed, &ntfy_url);
     laptop.run(&format!("mkdir .claude; {line} --yes <{} >connected &", token.display())).await;
     phone.sign_in_with_passkey(&notification_link(topic, "is connected").await).await;
     approve(&mut phone).await;
@@ -180,7 +188,7 @@ async fn small_team_guide_works() {
     let pending = format!("APPROVAL_AUTHORITY_CA={ca} {pending} --server {url}");
     let second = format!("until {pending} | grep '\"id\"' >second; do sleep 0.1; done");
     server.run(&second).await;
-    let second = fs::read_to_string(dir.join("second")).expect("written");
+    let second = fs::read_to_string(dir.join("second")).unwrap();
     let second = second.split_once("\"id\"").and_then(|(_, rest)| rest.split('"').nth(1));
     let second = format!("{url}/approvals/{}", second.expect("an id"));
     assert_ne!(second, link);
@@ -197,8 +205,7 @@ async fn small_team_guide_works() {
     let third = format!("APPROVAL_AUTHORITY_CA={ca} approvalctl require w1 deploy --server {url}");
     let third = format!("{third} --token-file backend.token --output json >third || true");
     server.run(&third).await;
-    let held: Value =
-        serde_json::from_slice(&fs::read(dir.join("third")).expect("written")).expect("JSON");
+    let held: Value = serde_json::from_slice(&fs::read(dir.join("third")).unwrap()).expect("JSON");
     carol.open(held["url"].as_str().expect("a link")).await;
     approve(&mut carol).await;
     drop(carol);

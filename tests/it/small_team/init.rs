@@ -46,7 +46,7 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
 #[tokio::test]
 async fn init_overwrites_nothing() {
     let installation = Installation::empty();
-    fs::write(installation.dir.join("Caddyfile"), "mine").expect("written");
+    fs::write(installation.dir.join("Caddyfile"), "mine").unwrap();
     fs::create_dir(installation.dir.join("postgres")).expect("created");
     std::os::unix::fs::symlink("elsewhere", installation.dir.join("redaction-key"))
         .expect("linked");

@@ -65,8 +65,9 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
         [actions.shared]\nseverity = \"high\"\n\n\
         [actions.slow]\nself_approval = true\nseverity = \"high\"\nescalate_after = [\"1s\"]\n";
     let policy = format!("{}\n{actions}", installation.read("policy.toml"));
-    fs::write(installation.dir.join("policy.toml"), policy).expect("written");
-    let (before, admin) = (FILES.map(|file| installation.read(file)), unused_address());
+    fs::write(installation.dir.join("policy.toml"), policy).unwrap();
+    let before = FILES.map(|file| installation.read(file));
+    let admin = unused_address();
     let person = |change| run(with_admin(&installation, admin, &["person", change, "carol"]));
     let (_server, address) = start(with_admin(&installation, admin, &["serve"])).await;
 
@@ -134,7 +135,7 @@ async fn added_person_gets_their_own_notifications_until_they_are_removed() {
 async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
     let installation = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
     let topics = installation.read("ntfy-topics.toml").replace("\"bob\"", "\"passkeys:Bob\"");
-    fs::write(installation.dir.join("ntfy-topics.toml"), topics).expect("written");
+    fs::write(installation.dir.join("ntfy-topics.toml"), topics).unwrap();
     let admin = unused_address();
     let (_server, address) = start(with_admin(&installation, admin, &["serve"])).await;
     let agent = installation.caller(address, "bob-agent").await;
@@ -181,7 +182,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
     new.caller(address, "bob-agent").await.ask(own).await.expect("held");
     assert_eq!(ntfy.next().await.json()["topic"], topics[1]);
 
-    fs::write(new.dir.join("ntfy-topics.toml"), "\n").expect("written");
+    fs::write(new.dir.join("ntfy-topics.toml"), "\n").unwrap();
     let empty = new.run(&["notify", "test", "phone"]).await;
     assert!(empty.code == Some(1) && empty.err.contains("notifies nobody"), "{empty:?}");
 }
@@ -190,7 +191,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
 async fn no_file_changes_if_one_has_an_unknown_form() {
     let installation = Installation::new(&["--ntfy", "https://ntfy.example.com"]).await;
     let inline = "topics = [{ person = \"bob\", topic = \"b\" }]\n";
-    fs::write(installation.dir.join("ntfy-topics.toml"), inline).expect("written");
+    fs::write(installation.dir.join("ntfy-topics.toml"), inline).unwrap();
     let before = (installation.files(), FILES.map(|file| installation.read(file)));
     for arguments in [["person", "add", "carol"], ["person", "remove", "bob"]] {
         let refused = installation.run(&arguments).await;
@@ -209,7 +210,8 @@ fn connect(home: &Path, server: SocketAddr) -> Terminal {
 #[tokio::test]
 #[ignore = "slow"]
 async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
-    let (installation, home) = (Installation::new(&[]).await, private_home());
+    let installation = Installation::new(&[]).await;
+    let home = private_home();
     let (_server, address) = installation.serve().await;
     for agent in [".claude", ".codex"] {
         fs::create_dir(home.path().join(agent)).expect("created");
@@ -243,7 +245,8 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
 
 #[tokio::test]
 async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
-    let (installation, home) = (Installation::new(&[]).await, private_home());
+    let installation = Installation::new(&[]).await;
+    let home = private_home();
     let (_server, address) = installation.serve().await;
     let mut command = bare(&["connect", &format!("http://{address}"), "--yes", "--wait=1h"]);
     command.args(["--workspace=alice", "--user=bob"]).env_clear().env("HOME", home.path());

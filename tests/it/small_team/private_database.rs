@@ -105,7 +105,8 @@ async fn owners_commands_work_before_beside_and_after_serve() {
 #[tokio::test]
 async fn serve_does_not_take_over_another_directory() {
     let installation = Installation::new(&[]).await;
-    let (data_dir, other) = (installation.dir.join("postgres"), installation.dir.join("other"));
+    let data_dir = installation.dir.join("postgres");
+    let other = installation.dir.join("other");
     fs::create_dir(&other).expect("created");
     let before = mode(&other);
     std::os::unix::fs::symlink(&other, &data_dir).expect("linked");
@@ -113,7 +114,7 @@ async fn serve_does_not_take_over_another_directory() {
         let refused = installation.run(&["serve"]).await;
         assert!(refused.err.contains("symbolic link"), "{refused:?}");
     }
-    fs::write(other.join("notes.txt"), "").expect("written");
+    fs::write(other.join("notes.txt"), "").unwrap();
     fs::remove_file(&data_dir).expect("removed");
     fs::rename(&other, &data_dir).expect("renamed");
     let refused = installation.run(&["serve"]).await;
@@ -133,7 +134,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
     let status = installation.run(&["migrate", "--status"]).await;
     assert!(status.out.starts_with("changed"), "only dev drops a database: {status:?}");
 
-    fs::write(installation.dir.join("postgres/data/PG_VERSION"), "12\n").expect("written");
+    fs::write(installation.dir.join("postgres/data/PG_VERSION"), "12\n").unwrap();
     let refused = installation.run(&["serve"]).await;
     assert_eq!(refused.code, Some(1));
     assert!(refused.err.contains("contains data from PostgreSQL 12"), "{refused:?}");

@@ -1,7 +1,9 @@
 //! A shell into which a test pastes commands, as a reader does. Background jobs keep running.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     path::{Path, PathBuf},
     process::Stdio,
     time::{Duration, Instant},

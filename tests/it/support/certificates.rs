@@ -60,8 +60,8 @@ impl Authority {
 impl Certified {
     /// Writes both as `server.pem` and `server.key`.
     pub fn write(&self, dir: &Path) {
-        std::fs::write(dir.join("server.pem"), &self.cert).expect("written");
-        std::fs::write(dir.join("server.key"), &self.key).expect("written");
+        std::fs::write(dir.join("server.pem"), &self.cert).unwrap();
+        std::fs::write(dir.join("server.key"), &self.key).unwrap();
     }
 }
 

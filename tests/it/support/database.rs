@@ -55,7 +55,8 @@ impl Database {
 
     /// An existing database on the test's own cluster.
     pub fn of(cluster: &Cluster, name: &str) -> Self {
-        let (url, owner_url) = (service_url(cluster, name), cluster.url(name));
+        let url = service_url(cluster, name);
+        let owner_url = cluster.url(name);
         Self { url, owner_url, name: name.to_owned() }
     }
 

@@ -22,7 +22,8 @@ pub struct Gitea {
 impl Gitea {
     /// `public`: the address of the proxy in front of it, for the URLs that Gitea returns.
     pub async fn start(public: SocketAddr) -> Self {
-        let (dir, address) = (tempfile::tempdir().expect("a directory"), unused_address());
+        let dir = tempfile::tempdir().expect("a directory");
+        let address = unused_address();
         let port = address.port();
         let config = format!(
             "I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
@@ -39,7 +40,7 @@ impl Gitea {
             [log]
             LEVEL = Error\n"
         );
-        std::fs::write(dir.path().join("app.ini"), config).expect("written");
+        std::fs::write(dir.path().join("app.ini"), config).unwrap();
         run(dir.path(), "migrate").await;
         let create = "admin user create --username agent --password agent-password \
                       --email agent@example.com --must-change-password=false --access-token";

@@ -62,7 +62,8 @@ impl Proxy {
     pub async fn new(url: &str) -> Self {
         let config: Config = url.parse().expect("a URL");
         let [Host::Unix(dir)] = config.get_hosts() else { panic!("one socket: {url}") };
-        let (user, name) = (config.get_user(), config.get_dbname());
+        let user = config.get_user();
+        let name = config.get_dbname();
         let shared = Arc::new(Shared {
             socket: dir.join(".s.PGSQL.5432"),
             actions: Mutex::new(Box::new(|| CommitAction::Passed)),

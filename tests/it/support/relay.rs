@@ -42,7 +42,8 @@ impl Relay {
     pub async fn new(server: SocketAddr, delay: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let (room, connections) = (AtomicUsize::new(usize::MAX), AtomicUsize::new(0));
+        let room = AtomicUsize::new(usize::MAX);
+        let connections = AtomicUsize::new(0);
         let shared = Arc::new(Shared {
             server,
             delay,
@@ -93,7 +94,8 @@ impl Relay {
 async fn listen(listener: TcpListener, shared: Arc<Shared>, cut: watch::Receiver<usize>) {
     while let Ok((caller, _)) = listener.accept().await {
         shared.connections.fetch_add(1, Ordering::AcqRel);
-        let (shared, mut cut) = (shared.clone(), cut.clone());
+        let shared = shared.clone();
+        let mut cut = cut.clone();
         cut.mark_unchanged();
         tokio::spawn(async move {
             let Ok(server) = TcpStream::connect(shared.server).await else { return };

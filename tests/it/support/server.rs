@@ -12,17 +12,21 @@ use approval_authority::{
     config::PublicUrl,
     ext_authz::Proxy,
     inbox::{
-        self,
         auth::login::{LoginMethod, OneTimeLink},
+        {self},
     },
     server::{Drained, Server},
     transport::limits::Limits,
 };
-use approval_core::policy::file::{self, BUILT_IN};
 use approval_engine::auth::{
     Access,
     jwt::Issuers,
-    tokens::{self, Tokens},
+    tokens::{
+        Tokens, {self},
+    },
+};
+use approval_policy::file::{
+    BUILT_IN, {self},
 };
 use approval_runtime::admin::Readiness;
 use jiff::SignedDuration;
@@ -97,7 +101,8 @@ struct ProcessOptions {
 impl ServerBuilder {
     /// A server on the database at `url`, with [`policy_text`] and [`tokens_text`].
     pub fn new(url: &str) -> Self {
-        let (policy, tokens) = (policy_text(), tokens_text());
+        let policy = policy_text();
+        let tokens = tokens_text();
         Self { url: url.to_owned(), policy, tokens, ..Self::default() }
     }
 
@@ -214,7 +219,7 @@ impl ServerBuilder {
         write_deployment(dir.path(), &self.url, &config);
         files.extend([("policy.toml", self.policy + &bindings), ("tokens.toml", self.tokens)]);
         for (name, text) in files {
-            std::fs::write(dir.path().join(name), text).expect("written");
+            std::fs::write(dir.path().join(name), text).unwrap();
         }
         let mut command = max_memory_mib.map_or_else(program, program_with_max_memory);
         command.envs(variables);
@@ -307,7 +312,7 @@ impl Process {
 
     /// Replaces one of the deployment's files.
     pub fn write(&self, file: &str, text: &str) {
-        std::fs::write(self.file(file), text).expect("written");
+        std::fs::write(self.file(file), text).unwrap();
     }
 
     /// One of the deployment's files.
@@ -420,14 +425,14 @@ pub async fn until(log: &mut mpsc::UnboundedReceiver<String>, words: &str) -> Ve
 
 /// Writes the files of a deployment. Returns the path of the configuration.
 pub fn write_deployment(dir: &Path, url: &str, more: &str) -> PathBuf {
-    std::fs::write(dir.join("tokens.toml"), tokens_text()).expect("written");
-    std::fs::write(dir.join("policy.toml"), policy_text()).expect("written");
+    std::fs::write(dir.join("tokens.toml"), tokens_text()).unwrap();
+    std::fs::write(dir.join("policy.toml"), policy_text()).unwrap();
     let url = toml::Value::from(url);
     let config = format!(
         "[server]\nlisten = \"127.0.0.1:0\"\n[admin]\nlisten = \"127.0.0.1:0\"\n[database]\nurl = {url}\n\
          [auth.tokens]\nfile = \"tokens.toml\"\n[policy]\nfile = \"policy.toml\"\n{more}"
     );
     let file = dir.join("approval-authority.toml");
-    std::fs::write(&file, config).expect("written");
+    std::fs::write(&file, config).unwrap();
     file
 }

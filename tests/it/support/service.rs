@@ -12,12 +12,14 @@ use approval_core::{
         transition::Command,
     },
     error::Error,
-    policy::{
-        Requirement,
-        file::{self, BUILT_IN},
-    },
 };
 use approval_engine::{auth::commit_rights::CommitRights, executor::Executor, feed::Feed};
+use approval_policy::{
+    Requirement,
+    file::{
+        BUILT_IN, {self},
+    },
+};
 use approval_store::Store;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -95,7 +97,8 @@ impl Service {
             signature: None,
             passkeys: Vec::new(),
         };
-        let (namespace, rights) = (Namespace::default_namespace(), CommitRights::default());
+        let namespace = Namespace::default_namespace();
+        let rights = CommitRights::default();
         self.executor.command(&namespace, id, verdict, rights).await
     }
 }

@@ -4,10 +4,14 @@
 use std::{
     cell::RefCell,
     env,
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     os::unix::process::{CommandExt, parent_id},
     path::{Path, PathBuf},
-    process::{self, Command, Stdio},
+    process::{
+        Command, Stdio, {self},
+    },
     sync::{OnceLock, mpsc},
     thread,
 };

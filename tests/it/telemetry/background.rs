@@ -54,8 +54,8 @@ async fn pending_approvals_count_until_they_are_settled() {
     fill(&database, which).await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
-    let (pending, oldest) =
-        ("approval_authority_pending_approvals", "approval_authority_pending_oldest_seconds");
+    let pending = "approval_authority_pending_approvals";
+    let oldest = "approval_authority_pending_oldest_seconds";
     until_page(admin, |page| page.get(pending) == Some(&3.0)).await;
     let waited = numbers(admin).await[oldest] - 3.0 * 86_400.0;
     let range = 0.0..=began.elapsed().as_secs_f64();

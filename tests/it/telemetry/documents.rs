@@ -25,13 +25,14 @@ async fn used_page() -> String {
     new_key(dir.path()).await;
     // So does a token that expires.
     let tokens = tokens_text() + "expires = 2099-01-01T00:00:00Z\n";
-    std::fs::write(dir.path().join("tokens.toml"), tokens).expect("written");
+    std::fs::write(dir.path().join("tokens.toml"), tokens).unwrap();
     // And an observed backend.
     let policy = policy_text() + "[backends.shop]\nmode = \"observe\"\n";
-    std::fs::write(dir.path().join("policy.toml"), policy).expect("written");
+    std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
     let mut process = Process::of(dir).await;
     let admin = process.admin().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&held).await;
     backend.require("w1", "delete_workspace").await;
@@ -99,12 +100,12 @@ async fn promtool(arguments: &[&str], input: &str) -> String {
 async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     let page = used_page().await;
     let exposed = metrics_in(&page);
-    let (documented, table) = (read("docs/metrics.md"), reference_table(&page));
+    let documented = read("docs/metrics.md");
+    let table = reference_table(&page);
     let (prose, _) = documented.split_once(GENERATED).expect("the notice");
     let generated = format!("{prose}{GENERATED}{table}");
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(crate::documents::root().join("docs/metrics.md"), generated)
-            .expect("written");
+        std::fs::write(crate::documents::root().join("docs/metrics.md"), generated).unwrap();
     } else {
         assert_eq!(documented, generated, "run `make update-docs`");
     }

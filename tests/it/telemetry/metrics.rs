@@ -26,7 +26,7 @@ async fn write_elsewhere(database: &Database) {
         INSERT INTO approval_authority.events
         SELECT (jsonb_populate_record(e, jsonb_build_object('revision', e.revision + 1, 'version', e.version + 1))).*
         FROM approval_authority.events AS e ORDER BY e.revision DESC LIMIT 1";
-    database.connect().await.batch_execute(write).await.expect("written");
+    database.connect().await.batch_execute(write).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,7 +34,8 @@ async fn outcomes_events_and_decisions_are_counted() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
 
     // All numbers differ, so that the test finds metrics that are mixed up.
     let ask = async |workspace: &str| id(&backend.require(workspace, "delete_workspace").await);
@@ -104,7 +105,8 @@ async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
     let limits = [("LIMITS__CALLS", "2"), ("LIMITS__CALLS_PER_PRINCIPAL", "1")];
     let mut process = ServerBuilder::new(&database.url).settings(&limits).spawn().await;
     let admin = process.admin().await;
-    let (alice, bob) = (process.caller("alice").await, process.caller("bob").await);
+    let alice = process.caller("alice").await;
+    let bob = process.caller("bob").await;
     let carol = process.caller("carol").await;
     let _streams = [alice.watch(Default::default()).await, bob.watch(Default::default()).await];
     for (subscriber, code) in [
@@ -128,7 +130,8 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let began = Instant::now();
     let admin = process.admin().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
     let mut asked = Vec::new();
     for workspace in ["w1", "w2", "w3"] {
         asked.push(id(&backend.require(workspace, "delete_workspace").await));
@@ -172,8 +175,8 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
     backend.require("w2", "delete_workspace").await;
     assert_eq!(found(&numbers(admin).await), [1.0, 1.0, 0.0]);
     // A repeated verdict writes no event, so its commit leaves nothing to find.
-    let (held, alice) =
-        (id(&backend.require("w3", "delete_workspace").await), process.caller("alice").await);
+    let held = id(&backend.require("w3", "delete_workspace").await);
+    let alice = process.caller("alice").await;
     alice.approve(&held).await;
     proxy.each(|| CommitAction::Lost);
     let refused = alice.decide(&held, Decision::Approve).await.expect_err("unknown");
@@ -189,7 +192,8 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
     let in_namespace = |number: usize, workspace: &str| {
         let mut asked = request(workspace, "delete_workspace");
         asked.namespace = format!("n{number}");
@@ -204,7 +208,8 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     held.execute(lock, &[]).await.expect("locked");
     let asked: Vec<_> = (0..10)
         .map(|number| {
-            let (backend, asked) = (backend.clone(), in_namespace(number, "w2"));
+            let backend = backend.clone();
+            let asked = in_namespace(number, "w2");
             tokio::spawn(async move { backend.ask(asked).await })
         })
         .collect();

@@ -155,7 +155,8 @@ async fn calls_are_counted_by_method_and_status() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let admin = process.admin().await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
     let nobody = process.caller("").await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);

@@ -60,7 +60,8 @@ async fn refused_database_login_is_reported_as_such() {
 async fn full_disk_is_reported_to_callers_and_in_status() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).spawn().await;
-    let (backend, alice) = (server.caller("backend").await, Person::of("alice", server.address));
+    let backend = server.caller("backend").await;
+    let alice = Person::of("alice", server.address);
     let warns = async || alice.runs(&["status"]).await.out.contains("out of disk space");
     assert!(!warns().await);
     let fill = "CREATE FUNCTION public.fail() RETURNS trigger LANGUAGE plpgsql AS
@@ -94,7 +95,8 @@ async fn server_reports_clock_skew() {
 
 #[tokio::test]
 async fn server_reports_that_nobody_can_log_in() {
-    let (database, inbox) = (Database::new().await, address());
+    let database = Database::new().await;
+    let inbox = address();
     let config = provider::config("http://127.0.0.1:1", inbox);
     let mut process = ServerBuilder::new(&database.url).config(&config).spawn().await;
     let browser = reqwest::Client::builder().no_proxy().build().expect("a client");
@@ -110,7 +112,8 @@ async fn server_reports_lost_events() {
     let database = Database::new().await;
     let backup = database.copy().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (admin, backend) = (process.admin().await, process.caller("backend").await);
+    let admin = process.admin().await;
+    let backend = process.caller("backend").await;
     let lost = async || numbers(admin).await["approval_authority_lost_histories_total"];
     backend.require("w1", "delete_workspace").await;
     backend.require("w2", "delete_workspace").await;
@@ -127,7 +130,8 @@ async fn server_reports_lost_events() {
 async fn server_reports_that_a_subscribers_events_were_lost() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
-    let (viewer, backend) = (process.caller("viewer").await, process.caller("backend").await);
+    let viewer = process.caller("viewer").await;
+    let backend = process.caller("backend").await;
     let mut stream = viewer.watch(Default::default()).await.expect("a stream");
     let mut cursor = stream.message().await.expect("a message").expect("a bookmark").cursor;
     for workspace in ["w1", "w2"] {

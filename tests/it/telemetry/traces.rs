@@ -172,7 +172,8 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
         .variables(&[EXPORT_ON_DRAIN])
         .spawn()
         .await;
-    let (backend, alice) = (process.caller("backend").await, process.caller("alice").await);
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
     let held = id(&backend.require("w0", "delete_workspace").await);
 
     let mut other = database.connect().await;
@@ -185,8 +186,8 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
         .map(|number| {
             let flags = if number % 2 == 0 { "-00" } else { "-01" };
             let parent = parent(number).replace("-01", flags);
-            let (backend, it) =
-                (backend.clone(), request(&format!("w{number}"), "delete_workspace"));
+            let backend = backend.clone();
+            let it = request(&format!("w{number}"), "delete_workspace");
             tokio::spawn(async move { ask(&backend, it, &[("traceparent", parent)]).await })
         })
         .collect();
@@ -238,7 +239,7 @@ async fn an_internal_error_is_logged_with_the_trace_id_of_its_call() {
     assert_eq!(attempt.code(), Code::Internal, "{attempt:?}");
     assert!(attempt.message().contains(&trace(1)), "{attempt:?}");
     let log = process.logs("internal error").await;
-    assert!(log.last().expect("it").contains(&format!("trace_id={}", trace(1))), "{log:?}");
+    assert!(log.last().unwrap().contains(&format!("trace_id={}", trace(1))), "{log:?}");
     process.stop().await;
     let spans = collector.spans();
     for name in [&format!("{SERVICE}/RequireApproval"), "executor.commit"] {

@@ -1,13 +1,15 @@
 //! `history list --output csv`: writes each page as it arrives, so memory does not grow with the
 //! export.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{
+    IsTerminal, Write, {self},
+};
 
-use approval_api::display::{
+use approval_client::proto::ListApprovalsRequest;
+use approval_display::{
     export,
     record::{Record, retention_warning},
 };
-use approval_client::proto::ListApprovalsRequest;
 
 use crate::{authority::Authority, exit::CommandFailure, output::print_stderr};
 

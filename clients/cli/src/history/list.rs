@@ -1,22 +1,23 @@
 //! `pending` and `history list`.
 
 use std::{
-    io::{self, IsTerminal},
+    io::{
+        IsTerminal, {self},
+    },
     num::NonZeroUsize,
     time::Duration,
 };
 
-use approval_api::display::short_id;
-use approval_api::{
-    display::{
-        self,
-        record::{self, Record},
-        requester,
-    },
-    escape::{Sentence, quoted},
-};
+use approval_api::escape::{Sentence, quoted};
 use approval_client::proto::{
     Approval, ApprovalState, BudgetUse, BudgetUses, ListApprovalsRequest,
+};
+use approval_display as display;
+use approval_display::{
+    record::{
+        Record, {self},
+    },
+    requester, short_id,
 };
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
@@ -280,7 +281,8 @@ fn pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 
 /// The same for an approval in any state, and who closed it, when and why.
 fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
-    let (state, style) = (display::state_word(approval.state()), colour(approval.state()));
+    let state = display::state_word(approval.state());
+    let style = colour(approval.state());
     let operation = format!("{style}{state:9}{style:#}  {}", heading(approval));
     let time = times::date(approval.create_time);
     let requested = format!("requested {time} by {}", requester(approval));
@@ -299,7 +301,8 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 
 /// The same for a budget use. `show` takes approvals only, so the context is here too.
 fn budget_use(used: &BudgetUse) -> Vec<String> {
-    let (state, style) = ("allowed", colour(ApprovalState::Consumed));
+    let state = "allowed";
+    let style = colour(ApprovalState::Consumed);
     let context = match record::is_erased(used) {
         true => display::ERASED.to_owned(),
         false => record::context_json(used.context.as_ref()).unwrap_or_default(),

@@ -1,13 +1,16 @@
 //! `history stats`.
 
 use approval_api::{
-    display::{
-        record::parse_time,
-        stats::{ACTION_HEADINGS, action_cells, duration, period, warnings},
-    },
     escape::{Sentence, quoted},
+    proto::{
+        v1alpha,
+        v1alpha::{GetStatsRequest, GetStatsResponse},
+    },
 };
-use approval_client::proto::{self, GetStatsRequest, GetStatsResponse};
+use approval_display::{
+    record::parse_time,
+    stats::{ACTION_HEADINGS, action_cells, duration, period, warnings},
+};
 use clap::Args;
 use jiff::Timestamp;
 
@@ -53,7 +56,7 @@ impl Stats {
             start_time: self.since.map(time),
             end_time: self.until.map(time),
         };
-        let stats = authority.call(request, async |mut api, it| api.get_stats(it).await).await?;
+        let stats = authority.report(request, async |mut api, it| api.get_stats(it).await).await?;
         output.print(&stats, || describe(&stats))?;
         warnings(&stats).iter().for_each(|warning| print_stderr(warning));
         Ok(())
@@ -65,8 +68,11 @@ fn describe(stats: &GetStatsResponse) -> String {
         return format!("{}: no requests\n", period(stats));
     }
     let total = stats.total.unwrap_or_default();
-    let proto::Stats { requests, approved, denied, expired, cancelled, pending, .. } = total;
-    let (median, p90) = (duration(total.decision_median), duration(total.decision_p90));
+    let v1alpha::Stats {
+        requests, approved, denied, expired, withdrawn, cancelled, pending, ..
+    } = total;
+    let median = duration(total.decision_median);
+    let p90 = duration(total.decision_p90);
     let headings = ACTION_HEADINGS.map(str::to_uppercase);
     let mut table = Table::new(headings.each_ref().map(String::as_str));
     let mut hints = String::new();
@@ -78,7 +84,7 @@ fn describe(stats: &GetStatsResponse) -> String {
     let gap = if hints.is_empty() { "" } else { "\n" };
     format!(
         "{}\n\
-        requests: {requests} ({approved} approved, {denied} denied, {expired} expired, {cancelled} cancelled, {pending} pending)\n\
+        requests: {requests} ({approved} approved, {denied} denied, {expired} expired, {withdrawn} withdrawn, {cancelled} cancelled, {pending} pending)\n\
         time to a decision: median {median}, 90th percentile {p90}\n\n\
         {table}{gap}{hints}",
         period(stats)

@@ -2,10 +2,7 @@
 
 use std::io;
 
-use approval_api::{
-    display::{self, requester},
-    escape::quoted,
-};
+use approval_api::escape::quoted;
 use approval_client::{
     proto::{
         Approval, BudgetUse, Event, EventType, Stop, WatchApprovalsRequest, WatchApprovalsResponse,
@@ -13,6 +10,8 @@ use approval_client::{
     },
     subscribe::{Message, SubscriptionError},
 };
+use approval_display as display;
+use approval_display::requester;
 use clap::{Args, ValueEnum, builder::NonEmptyStringValueParser};
 use jiff::Timestamp;
 
@@ -21,10 +20,11 @@ use crate::{
     exit::{CommandFailure, Exit},
     history::list::WorkspaceFilter,
     output::{
-        self, LABEL, Output, colour,
+        LABEL, Output, colour,
         describe::{abbreviate, operation},
         json, print_stderr, times,
         wrap::wrapped,
+        {self},
     },
 };
 
@@ -80,7 +80,8 @@ impl Watch {
             include_descendants,
             event_types: Vec::new(),
         });
-        let (mut was_connected, mut is_interrupted) = (false, false);
+        let mut was_connected = false;
+        let mut is_interrupted = false;
         loop {
             match subscription.next_or_interruption().await? {
                 Ok((message, cursor)) => {
@@ -151,7 +152,8 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
         (false, "") => ("moved", "to the root, ".to_owned()),
         (false, parent) => ("moved", format!("below {}, ", quoted(parent))),
     };
-    let (time, workspace) = (times::date(event.time), quoted(&event.workspace_id));
+    let time = times::date(event.time);
+    let workspace = quoted(&event.workspace_id);
     let by = by(&event.actor);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  workspace {workspace}  {to}{by}\n")
 }
@@ -159,15 +161,17 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
 fn stop_line(event: &Event, stop: &Stop) -> String {
     let kind = if event.r#type() == EventType::Resumed { "resumed" } else { "stopped" };
     let details = with_note(by(&event.actor), &event.note);
-    let (time, what) =
-        (times::date(event.time), display::stopped(&stop.workspace_id, &stop.requester));
+    let time = times::date(event.time);
+    let what = display::stopped(&stop.workspace_id, &stop.requester);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  {what}  {details}\n")
 }
 
 fn allowed_line(event: &Event, used: &BudgetUse) -> String {
     let [action, workspace, amount, budget] =
         [&used.action, &used.workspace_id, &used.amount, &used.budget].map(|name| quoted(name));
-    let (time, kind, by) = (times::date(event.time), "allowed", by(&event.actor));
+    let time = times::date(event.time);
+    let kind = "allowed";
+    let by = by(&event.actor);
     format!(
         "{LABEL}{time:>12}{LABEL:#}  {kind:15}  {action} in {workspace}  {by}: {amount} of the budget {budget}\n"
     )
@@ -212,7 +216,8 @@ fn line(
     approval: &Approval,
     details: &str,
 ) -> String {
-    let (time, style) = (times::date(time), colour(approval.state()));
+    let time = times::date(time);
+    let style = colour(approval.state());
     let line = format!(
         "{LABEL}{time:>12}{LABEL:#}  {style}{kind:15}{style:#}  {}  {details}",
         operation(approval)

@@ -165,7 +165,8 @@ impl Agent {
     }
 
     fn handler(self, line: &HookLine, options: &[(&str, Value)]) -> Value {
-        let (command, seconds) = (&line.command, (line.wait + TIMEOUT_MARGIN).as_secs());
+        let command = &line.command;
+        let seconds = (line.wait + TIMEOUT_MARGIN).as_secs();
         let mut handler = match self {
             Self::Claude | Self::Codex => {
                 json!({ "type": "command", "command": command, "timeout": seconds })

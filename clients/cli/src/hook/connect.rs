@@ -2,7 +2,9 @@
 //! request.
 
 use std::{
-    fs::{self, DirBuilder},
+    fs::{
+        DirBuilder, {self},
+    },
     io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -11,7 +13,9 @@ use std::{
 
 use approval_api::escape::Visible;
 use approval_client::{
-    answer::{self, Answer},
+    answer::{
+        Answer, {self},
+    },
     is_loopback,
     proto::{ApprovalState, WithdrawApprovalRequest},
 };
@@ -172,7 +176,8 @@ async fn send_test_request(
         operation.reason("A test from `approvalctl connect`. Nothing runs.").validate()?;
     let response = authority.gate.require_with_key(&request, &key).await;
     let response = response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
-    let (url, obstacle) = (response.url.clone(), response.obstacle.clone());
+    let url = response.url.clone();
+    let obstacle = response.obstacle.clone();
     let Answer::Pending(approval) = answer::validate(&request, response)? else {
         return Ok(plain("Connected. The policy decided the test request without a person.\n")?);
     };

@@ -1,14 +1,18 @@
 //! Before a tool: asks the authority whether the call may run.
 
 use std::{
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
     os::unix::process::parent_id,
     time::Duration,
 };
 
 use approval_client::{
     Held, Operation, Outcome, User,
-    answer::{self, Answer},
+    answer::{
+        Answer, {self},
+    },
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -18,7 +22,9 @@ use uuid::Uuid;
 use super::{
     changes::Changes,
     message,
-    payload::{self, ToolCall, ToolEvent},
+    payload::{
+        ToolCall, ToolEvent, {self},
+    },
     reason, secrets,
     selection::{Selection, regex},
     session::{Running, Session},
@@ -69,7 +75,8 @@ impl GateArgs {
     /// Most calls need no approval, so the runtime and the connection start only after that is
     /// known.
     pub(super) fn run(self, connection: ConnectionArgs) -> Result<Verdict, CommandFailure> {
-        let (deadline, parent) = (Instant::now() + self.wait, parent_id());
+        let deadline = Instant::now() + self.wait;
+        let parent = parent_id();
         let event: ToolEvent = payload::read()?;
         if !EVENTS.contains(&event.name.as_str()) {
             return Err(payload::invalid(format!("{:?} is not a pre-tool event", event.name)));
@@ -106,7 +113,8 @@ impl GateArgs {
             Ok(response) => response,
             Err(error) => return Err(authority.request_failure(error).await),
         };
-        let (url, obstacle) = (response.url.clone(), response.obstacle.clone());
+        let url = response.url.clone();
+        let obstacle = response.obstacle.clone();
         let answer = match answer::validate(&request, response)? {
             Answer::Pending(approval) if !obstacle.is_empty() => {
                 return Ok(Verdict::Refuse(message::unapprovable(&approval, &obstacle)));

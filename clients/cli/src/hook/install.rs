@@ -3,8 +3,12 @@
 use std::{
     cell::Cell,
     env,
-    fs::{self, OpenOptions},
-    io::{self, Write},
+    fs::{
+        OpenOptions, {self},
+    },
+    io::{
+        Write, {self},
+    },
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
@@ -70,7 +74,8 @@ pub(super) struct Uninstall {
 
 impl Install {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let (agent, entries) = (self.agent, self.entries()?);
+        let agent = self.agent;
+        let entries = self.entries()?;
         if self.print {
             let setting = agent.format().replace("", &entries, &|_| false);
             plain(&setting.map_err(|why| CommandFailure::new(Exit::Failure, why))?)?;
@@ -96,7 +101,8 @@ impl Install {
             return Err(CommandFailure::new(Exit::Usage, why));
         }
         self.gate.validate()?;
-        let (binary, connection) = (binary()?, self.connection.to_arguments()?);
+        let binary = binary()?;
+        let connection = self.connection.to_arguments()?;
         let line = |subcommand: &str, options: &[String], wait: Duration| {
             let words = connection.iter().chain(options).map(|word| shell::quote(word));
             let words = words.collect::<Vec<_>>().join(" ");

@@ -1,12 +1,12 @@
 //! The messages that the model reads.
 
-use std::io::{self, Write};
-
-use approval_api::{
-    display,
-    escape::{Sentence, Visible, is_blank, prose},
+use std::io::{
+    Write, {self},
 };
+
+use approval_api::escape::{Sentence, Visible, is_blank, prose};
 use approval_client::proto::{Approval, Decision, context::context};
+use approval_display as display;
 use serde_json::json;
 
 use super::secrets::has_placeholder;

@@ -2,11 +2,8 @@
 
 use std::{io, sync::mpsc, thread};
 
-use approval_api::{
-    escape::is_blank,
-    json,
-    shell::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL},
-};
+use approval_api::{escape::is_blank, json};
+use approval_shell::field::{DIRECTORY_ARGUMENTS, POWERSHELL_TOOL};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 

@@ -3,7 +3,9 @@
 //! An approval does not cover the reason, so these facts inform approvers and permit nothing.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     io::Read,
     path::Path,
 };
@@ -87,11 +89,11 @@ mod tests {
             ("any other file", None),
             ("ref: refs/heads/sam/login\n", Some("branch sam/login")),
         ] {
-            fs::write(path(".git/HEAD"), head).expect("written");
+            fs::write(path(".git/HEAD"), head).unwrap();
             assert_eq!(git_head(&path("src/deep")).as_deref(), expected, "{head}");
         }
-        fs::write(path("fix/.git"), "gitdir: ../.git/worktrees/fix\n").expect("written");
-        fs::write(path(".git/worktrees/fix/HEAD"), "ref: refs/heads/fix\n").expect("written");
+        fs::write(path("fix/.git"), "gitdir: ../.git/worktrees/fix\n").unwrap();
+        fs::write(path(".git/worktrees/fix/HEAD"), "ref: refs/heads/fix\n").unwrap();
         assert_eq!(git_head(&path("fix")).as_deref(), Some("branch fix"));
     }
 }

@@ -1,12 +1,16 @@
 //! After a tool: reports the result of an approved call.
 
-use approval_client::proto::{self, ReportResultRequest};
+use approval_client::proto::{
+    ReportResultRequest, {self},
+};
 use clap::Args;
 
 use super::{
     agent::Agent,
     message,
-    payload::{self, ToolCall, ToolEvent},
+    payload::{
+        ToolCall, ToolEvent, {self},
+    },
     session::Session,
 };
 use crate::{authority::ConnectionArgs, exit::CommandFailure, runtime::on_this_thread};

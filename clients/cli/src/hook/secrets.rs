@@ -1,8 +1,12 @@
 //! Masks the secrets of a call before it leaves this machine.
 
 use std::{
-    fs::{self, DirBuilder, OpenOptions},
-    io::{self, Write},
+    fs::{
+        DirBuilder, OpenOptions, {self},
+    },
+    io::{
+        Write, {self},
+    },
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
 };
@@ -103,7 +107,8 @@ mod tests {
     #[test]
     fn concurrent_hooks_share_one_private_key() {
         let home = tempfile::tempdir().expect("a directory");
-        let (one, other) = (home.path().join("one"), home.path().join("other"));
+        let one = home.path().join("one");
+        let other = home.path().join("other");
         let lines = thread::scope(|scope| {
             let hooks = [(); 8].map(|()| scope.spawn(|| sent(SECRET, Some(&one)).expect("masked")));
             hooks.map(|hook| hook.join().expect("no panic"))
@@ -118,7 +123,7 @@ mod tests {
     #[test]
     fn only_a_secret_needs_the_key() {
         let state = tempfile::tempdir().expect("a directory");
-        fs::write(state.path().join(KEY_FILE), "").expect("written");
+        fs::write(state.path().join(KEY_FILE), "").unwrap();
         for (state_dir, problem) in [(None, "HOME"), (Some(state.path()), "damaged")] {
             assert_eq!(sent("terraform apply", state_dir).expect("unchanged"), "terraform apply");
             let failure = sent(SECRET, state_dir).expect_err("no key");

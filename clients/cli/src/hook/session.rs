@@ -4,7 +4,9 @@
 //! are ignored: without the files, calls are still gated, but not resumed or reported.
 
 use std::{
-    fs::{self, DirBuilder},
+    fs::{
+        DirBuilder, {self},
+    },
     os::unix::fs::DirBuilderExt,
     path::PathBuf,
     time::Duration,

@@ -42,9 +42,11 @@ struct Installed {
 
 impl Status {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
-        let (mut has_hook, mut has_problem) = (false, false);
+        let mut has_hook = false;
+        let mut has_problem = false;
         for &agent in Agent::value_variants() {
-            let (name, file) = (agent.name(), agent.settings_file()?);
+            let name = agent.name();
+            let file = agent.settings_file()?;
             let mut lines = Vec::new();
             let state = match inspect(agent, &file, &mut lines).await {
                 Ok(false) if !agent.is_on_this_machine() => continue,

@@ -74,7 +74,8 @@ impl Wake {
         // after every turn, and the newest one waits.
         let mut waiter = None;
         loop {
-            let (mut messages, mut problem) = (Vec::new(), None);
+            let mut messages = Vec::new();
+            let mut problem = None;
             for id in session.pending() {
                 match find(&authority, &id).await {
                     Ok(None) => {

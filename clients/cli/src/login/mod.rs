@@ -9,7 +9,8 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{display::letters, escape::Sentence};
+use approval_api::escape::Sentence;
+use approval_display::letters;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use clap::Args;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};

@@ -2,7 +2,9 @@
 //! running commands notice a new one.
 
 use std::{
-    fs::{self, DirBuilder},
+    fs::{
+        DirBuilder, {self},
+    },
     io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},

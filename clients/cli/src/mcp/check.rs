@@ -5,9 +5,12 @@ use std::time::Duration;
 use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
-    proto::{self, CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
+    proto::{
+        v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
+        {self},
+    },
 };
-use approval_client::{Error, proto::tool_call_service_client::ToolCallServiceClient};
+use approval_client::Error;
 use approval_core::approval::gate::Consumes;
 use tonic::codegen::Bytes;
 use uuid::Uuid;
@@ -16,6 +19,7 @@ use super::log;
 use crate::{
     authority::Authority,
     check_call::{ConsumedApproval, with_namespace},
+    v1alpha::tool_call_service_client::ToolCallServiceClient,
 };
 
 /// A line that needs a check must be shorter. The authority accepts requests of 512 KiB.
@@ -24,7 +28,7 @@ pub(super) const MAX_MESSAGE_BYTES: usize = 500 * 1024;
 pub(super) struct Checker {
     authority: Authority,
     user: OnBehalfOf,
-    backend: Option<String>,
+    backend: String,
 }
 
 /// The authority's decision about a line. Each `message` tells a model why its call did not run.
@@ -58,7 +62,7 @@ pub(super) fn not_executed(why: impl std::fmt::Display) -> String {
 }
 
 impl Checker {
-    pub(super) fn new(authority: Authority, user: OnBehalfOf, backend: Option<String>) -> Self {
+    pub(super) fn new(authority: Authority, user: OnBehalfOf, backend: String) -> Self {
         Self { authority, user, backend }
     }
 
@@ -77,7 +81,7 @@ impl Checker {
         let request_id = Uuid::new_v4();
         let request = |wait: Duration| CheckToolCallRequest {
             message: message.to_owned(),
-            backend: self.backend.clone().unwrap_or_default(),
+            backend: self.backend.clone(),
             on_behalf_of: self.user.to_string(),
             consume: consumes.may_consume(),
             approval_id: consumes.named().map(|id| id.to_string()).unwrap_or_default(),

@@ -5,9 +5,11 @@
 use std::sync::Arc;
 
 use approval_api::{escape::Sentence, json};
-use approval_core::policy::routes::StdioMessage;
+use approval_policy::routes::StdioMessage;
 use serde_json::{Value, json, value::RawValue};
-use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::io::{
+    AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader, {self},
+};
 
 use super::{
     backlog::MAX_LINE_BYTES,
@@ -50,7 +52,8 @@ enum Line {
 }
 
 async fn next_line(input: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Line> {
-    let (mut line, mut is_too_long) = (Vec::new(), false);
+    let mut line = Vec::new();
+    let mut is_too_long = false;
     loop {
         let length = (&mut *input).take(MAX_LINE_BYTES as u64).read_until(b'\n', &mut line).await?;
         if line.pop_if(|last| *last == b'\n').is_some() || length < MAX_LINE_BYTES {
@@ -87,7 +90,8 @@ fn dispatch(session: &Arc<Session>, to_server: &ToServer, line: Vec<u8>) {
                 Ok(room) => room.fill(line),
                 Err(why) => return envelope.refuse(session, to_server, &why),
             };
-            let (session, to_server) = (session.clone(), to_server.clone());
+            let session = session.clone();
+            let to_server = to_server.clone();
             tokio::spawn(async move {
                 match session.check_answer(line.clone()).await {
                     Ok(()) => drop(to_server.send(line)),
@@ -164,7 +168,8 @@ mod tests {
         let input = format!("a\r\n{longest}\n{longest}x\n{longest}x{longest}xb\nc");
         let mut input = input.as_bytes();
         let complete = |text: &str| Line::Complete(text.into());
-        let (first, last) = (complete("a\r"), complete("c"));
+        let first = complete("a\r");
+        let last = complete("c");
         for expected in [first, complete(&longest), Line::TooLong, Line::TooLong, last, Line::End] {
             assert!(next_line(&mut input).await.expect("read") == expected);
         }

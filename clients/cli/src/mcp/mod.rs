@@ -10,7 +10,9 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, BufReader, Write},
+    io::{
+        BufReader, Write, {self},
+    },
     os::unix::process::ExitStatusExt,
     process::{ExitCode, ExitStatus, Stdio},
     sync::Arc,
@@ -59,20 +61,20 @@ const FINISH_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(clap::Args)]
 #[command(after_help = "\
-Put this command in front of the server's command in your MCP client's settings. The policy's \
-[[tools]] define which calls need approval. Give it a requester's token; it never uses the \
+Put this command in front of the server's command in your MCP client's settings. The backend's \
+tools in the policy define which calls need approval. Give it a requester's token; it never uses the \
 token from `login`. It exits with the server's exit code.
 
 Examples:
-  approvalctl mcp --token-file agent.token \\
+  approvalctl mcp --backend files --token-file agent.token \\
     -- npx -y @modelcontextprotocol/server-filesystem /srv/shop")]
 pub(super) struct McpArgs {
     /// The person that the client acts for [default: the system user]
     #[arg(long, value_name = "NAME", value_parser = |name: &str| OnBehalfOf::parse(name))]
     user: Option<OnBehalfOf>,
-    /// The policy's backend whose tools apply [default: the top-level tools]
+    /// The policy's backend whose tools apply
     #[arg(long, value_name = "NAME")]
-    backend: Option<String>,
+    backend: String,
     /// How long a held call waits for a decision. The client's own timeout must be 15 s longer.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "45s")]
     wait: Duration,

@@ -71,7 +71,8 @@ impl<'a> Search<'a> {
         let all = |keyword: &str| -> Vec<&'a Value> {
             schemas.iter().filter_map(|&schema| schema.get(keyword)).collect()
         };
-        let (items, properties) = (all("items"), all("properties"));
+        let items = all("items");
+        let properties = all("properties");
         if !items.is_empty() {
             for (index, item) in json::items(value).into_iter().flatten().enumerate() {
                 self.visit(items.clone(), item, &format!("{path}[{index}]"));

@@ -5,7 +5,9 @@
 use std::{
     collections::HashMap,
     fmt,
-    io::{self, BufRead, BufReader, Read, Write},
+    io::{
+        BufRead, BufReader, Read, Write, {self},
+    },
 };
 
 use approval_api::{json, proto};
@@ -241,7 +243,8 @@ mod tests {
             (r#"{"id":1,"result":{"mean":NaN}}"#, Some(Unknown)),
         ];
         let output: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
-        let (mut client, mut results) = (tempfile::tempfile().expect("a file"), Vec::new());
+        let mut client = tempfile::tempfile().expect("a file");
+        let mut results = Vec::new();
         copy(output.as_bytes(), || &client, |seen| results.push(seen.result)).expect("copied");
         assert_eq!(results, lines.iter().filter_map(|(_, result)| *result).collect::<Vec<_>>());
         client.rewind().expect("a file");

@@ -2,7 +2,9 @@
 
 use std::{
     collections::HashMap,
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -11,7 +13,9 @@ use approval_api::{ext_authz::tool_error, names::Text, proto};
 use approval_core::approval::gate::Consumes;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
-    sync::{self, mpsc, oneshot},
+    sync::{
+        mpsc, oneshot, {self},
+    },
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -140,7 +144,8 @@ impl Session {
 
     /// Records a server response before the client has received all of it.
     pub(super) fn observe(&self, Response { id, result, tools }: Response) {
-        let (mut state, key) = (self.state(), key(&id));
+        let mut state = self.state();
+        let key = key(&id);
         state.schemas.extend(tools);
         if state.calls.get(&key).is_some_and(|call| call.result.is_some())
             && let Some(OpenCall { result: Some(sender), .. }) = state.calls.remove(&key)

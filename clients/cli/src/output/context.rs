@@ -1,14 +1,12 @@
 //! Formats an approval's context for a terminal.
 
 use anstyle::{AnsiColor, Style};
-use approval_api::{
-    digest::Context,
-    display::{
-        block::Block,
-        parameters::{Change, FieldDiff, Line, Parameters, Row},
-    },
-};
+use approval_api::digest::Context;
 use approval_client::proto::ActionPolicy;
+use approval_display::{
+    block::Block,
+    parameters::{Change, FieldDiff, Line, Parameters, Row},
+};
 use serde_json::{Map, Value};
 
 use super::{LABEL, json::escaped};
@@ -32,7 +30,8 @@ pub(super) fn full(context: &Context, rule: &ActionPolicy, unchanged: Unchanged)
     let Parameters { rows, diff } = Parameters::new(context, rule);
     let mut lines = Vec::new();
     for Row { name, line, block: value } in &rows {
-        let (flag, style) = (if line.is_highlighted { "! " } else { "" }, style(line));
+        let flag = if line.is_highlighted { "! " } else { "" };
+        let style = style(line);
         let space = if value.is_none() { " " } else { "" };
         lines.push(format!("{style}{flag}{name}:{space}{}{style:#}", line.text));
         lines.extend(value.iter().map(|value| block(value, Unchanged::Shown)));
@@ -59,7 +58,8 @@ pub(super) fn block(block: &Block, unchanged: Unchanged) -> String {
                 Change::Added => '+',
             };
             let flag = if line.is_highlighted { '!' } else { ' ' };
-            let (bar, style) = (if line.is_verbatim() { "| " } else { "" }, style(line));
+            let bar = if line.is_verbatim() { "| " } else { "" };
+            let style = style(line);
             format!("{style}{sign}{flag}{}{bar}{}{style:#}", line.indent(), line.text)
         }));
     }
@@ -81,7 +81,8 @@ fn style(line: &Line) -> Style {
 pub(super) fn summary(context: &Context, required: &[String]) -> String {
     // This binary encoded it, so it always parses.
     let context: Map<String, Value> = serde_json::from_str(context.as_str()).unwrap_or_default();
-    let (mut members, mut length) = (Vec::new(), 0);
+    let mut members = Vec::new();
+    let mut length = 0;
     let (first, rest): (Vec<_>, Vec<_>) =
         context.iter().partition(|(name, _)| required.contains(name));
     for (name, value) in first.into_iter().chain(rest) {

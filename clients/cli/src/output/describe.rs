@@ -2,20 +2,24 @@
 
 use std::fmt::Write;
 
-use approval_api::display::short_id;
 use approval_api::{
     digest::{Context, RequestHash},
-    display::{self, Line, comparison::Comparison, requester},
     escape::{Sentence, Visible, prose},
     names::{Action, WorkspaceId},
 };
-use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState};
-use approval_core::policy::unshown::Unshown;
+use approval_client::proto::{
+    ActionPolicy, Approval, ApprovalState, {self},
+};
+use approval_display as display;
+use approval_display::{Line, comparison::Comparison, requester, short_id};
+use approval_policy::unshown::Unshown;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
     LABEL, TITLE, colour,
-    context::{self, Unchanged},
+    context::{
+        Unchanged, {self},
+    },
     times,
     wrap::INDENT,
 };
@@ -80,7 +84,8 @@ pub(crate) fn full(
     if let Some(Comparison { heading, time, summary, changes, .. }) = comparison {
         let time = time.map(|time| times::moment(Some(time))).unwrap_or_default();
         let changes = changes.as_ref().map(|block| context::block(block, unchanged));
-        let (time, changes) = (after(", ", &time), after("\n", &changes.unwrap_or_default()));
+        let time = after(", ", &time);
+        let changes = after("\n", &changes.unwrap_or_default());
         lines.add("history", &format!("{heading}{time}: {summary}{changes}"));
     }
     if is_open {
@@ -169,8 +174,9 @@ pub(crate) fn verify_hash(approval: &Approval) -> Result<(), CommandFailure> {
     }
     let context = canonical(approval)?;
     let hash = || {
-        let workspace = WorkspaceId::parse(&approval.workspace_id)?;
-        let action = Action::parse(&approval.action)?;
+        let workspace =
+            WorkspaceId::parse(&approval.workspace_id).map_err(|error| error.to_string())?;
+        let action = Action::parse(&approval.action).map_err(|error| error.to_string())?;
         Ok::<_, String>(RequestHash::of(&workspace, &action, &context))
     };
     match hash() {
@@ -196,14 +202,16 @@ pub(crate) struct Lines(pub(crate) String);
 impl Lines {
     /// Adds the state and the approvals.
     fn add_state(&mut self, approval: &Approval) {
-        let (state, style) = (display::state(approval, Timestamp::now()), colour(approval.state()));
+        let state = display::state(approval, Timestamp::now());
+        let style = colour(approval.state());
         let time = match state.time {
             None => format!("until {}", times::moment(approval.expire_time)),
             time => times::moment(time),
         };
         let format_line =
             |line: &Line, time: &str| statement(line, time, &Visible(&line.reason).to_string());
-        let (word, rest) = (state.word, format_line(&state, &time));
+        let word = state.word;
+        let rest = format_line(&state, &time);
         self.add("state", &format!("{style}{word} {rest}{style:#}"));
         for line in display::approvals(approval).chain(display::follow_up(approval)) {
             self.add(line.word, &format_line(&line, &times::moment(line.time)));
@@ -213,7 +221,8 @@ impl Lines {
     /// Adds a value, unless it is empty. All its lines are indented, so that none looks like ours.
     pub(crate) fn add(&mut self, label: &str, value: &str) {
         if !value.is_empty() {
-            let (width, value) = (INDENT.len(), value.replace('\n', &format!("\n{INDENT}")));
+            let width = INDENT.len();
+            let value = value.replace('\n', &format!("\n{INDENT}"));
             // Writing to a String cannot fail.
             let _ = writeln!(self.0, "{LABEL}{label:width$}{LABEL:#}{value}");
         }

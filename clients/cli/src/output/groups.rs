@@ -2,10 +2,11 @@
 
 use approval_api::{
     digest::Context,
-    display::{self, groups},
     escape::{Visible, quoted},
 };
 use approval_client::proto::Approval;
+use approval_display as display;
+use approval_display::groups;
 use jiff::Timestamp;
 
 use super::{
@@ -62,7 +63,8 @@ pub(crate) fn text(group: &[&Approval], is_abridged: bool, listing: &Listing) ->
         }
     }
     if is_abridged && ordinary > MAX_ORDINARY_LINES {
-        let (others, action) = (ordinary - MAX_ORDINARY_LINES, Visible(&first.action));
+        let others = ordinary - MAX_ORDINARY_LINES;
+        let action = Visible(&first.action);
         text += &format!("{INDENT}and {others} more: list them with --action {action}\n");
     }
     text

@@ -27,7 +27,8 @@ fn to_json<M: Message + Name>(message: &M, formatter: impl Formatter) -> io::Res
         DESCRIPTOR_POOL.as_ref().and_then(|all| all.get_message_by_name(&M::full_name()));
     let descriptor = descriptor.ok_or_else(|| io::Error::other("not in the contract"))?;
     let message = DynamicMessage::decode(descriptor, &*message.encode_to_vec());
-    let (mut json, formatter) = (Vec::new(), IntegerFormatter(formatter));
+    let mut json = Vec::new();
+    let formatter = IntegerFormatter(formatter);
     let message = message.map_err(io::Error::other)?;
     message.serialize(&mut Serializer::with_formatter(&mut json, formatter))?;
     String::from_utf8(json).map(|json| escaped(&json)).map_err(io::Error::other)
@@ -85,8 +86,9 @@ pub(crate) fn escaped(json: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use approval_client::proto::Event;
+
+    use super::*;
 
     #[test]
     fn control_characters_are_escaped_without_changing_the_json() {

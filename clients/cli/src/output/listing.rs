@@ -2,11 +2,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use approval_api::{
-    digest::Context,
-    display::{difference::differences, groups},
-};
+use approval_api::digest::Context;
 use approval_client::proto::{ActionPolicy, Approval, ApprovalState, context::context};
+use approval_display::{difference::differences, groups};
 
 use super::describe::after;
 use crate::authority::Authority;

@@ -1,6 +1,8 @@
 //! Output on stdout: text for people, or protobuf JSON.
 
-use std::io::{self, Write};
+use std::io::{
+    Write, {self},
+};
 
 use anstyle::{AnsiColor, Style};
 use approval_client::proto::ApprovalState;

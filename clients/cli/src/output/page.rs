@@ -1,7 +1,9 @@
 //! Prints long output one screen at a time, so that nothing scrolls away unread.
 
 use std::{
-    io::{self, IsTerminal, Write},
+    io::{
+        IsTerminal, Write, {self},
+    },
     os::fd::AsFd,
 };
 

@@ -31,7 +31,8 @@ pub(crate) fn wrapped(text: &str, stream: impl AsFd) -> String {
 fn wrap(text: &str, columns: usize) -> String {
     let columns = columns.max(MIN_COLUMNS);
     let mut output = String::with_capacity(text.len());
-    let (mut column, mut in_style) = (0, false);
+    let mut column = 0;
+    let mut in_style = false;
     // The position after the last space of the line, and its column.
     let mut space = None;
     for c in text.chars() {

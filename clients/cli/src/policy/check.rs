@@ -3,10 +3,13 @@
 use std::{fmt, io::Write, path::Path};
 
 use anyhow::{Context, Result, ensure};
-use approval_api::names::{Action, Principal};
+use approval_api::{
+    names::{Action, Principal},
+    selector::Selector,
+};
 use approval_command::files;
-use approval_core::policy::{
-    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, Selector,
+use approval_policy::{
+    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule,
     backend::{Backend, Mode},
     file,
     routes::{ClosedPath, GateRule, RefuseRule, Routes},
@@ -119,8 +122,8 @@ fn describe(policy: &Policy) -> String {
     };
     let mut people = Table::new(["PERSON", "PRINCIPALS", "ALIASES"]);
     for person in &policy.people().listed {
-        let (principals, aliases) =
-            (person.principals.iter().map(name), person.aliases.iter().map(name));
+        let principals = person.principals.iter().map(name);
+        let aliases = person.aliases.iter().map(name);
         people.row([person.name.to_string(), list(principals), list(aliases)]);
     }
     let people = match policy.people().listed.as_slice() {
@@ -128,7 +131,8 @@ fn describe(policy: &Policy) -> String {
         _ => format!("\n{people}"),
     };
     let distrusted = list(policy.people().distrusted.iter().map(name));
-    let (digest, unlisted) = (policy.digest(), policy.unlisted_actions().as_str());
+    let digest = policy.digest();
+    let unlisted = policy.unlisted_actions().as_str();
     format!(
         "digest            {digest}\nunlisted actions  {unlisted}\ndistrusted        {distrusted}\n\n\
          {rules}{cases}\n{bindings}{people}{}",
@@ -152,13 +156,9 @@ fn tight_quorums(policy: &Policy) -> String {
 fn backend(backend: &Backend) -> String {
     let Backend { name, mode, namespace, principals, routes, .. } = backend;
     let mode = if *mode == Mode::Observe { ", only observed" } else { "" };
-    let heading = name.as_ref().map(|name| {
-        format!(
-            "\nbackend {name}: namespace {namespace}, principals {}{mode}",
-            selector(principals)
-        )
-    });
-    heading.unwrap_or_default() + &requests(routes)
+    let principals = selector(principals);
+    format!("\nbackend {name}: namespace {namespace}, principals {principals}{mode}")
+        + &requests(routes)
 }
 
 /// The routes and tools, in the order in which they are tried.
@@ -321,7 +321,7 @@ fn duration(duration: &SignedDuration) -> String {
 
 fn selector<T: fmt::Display>(selector: &Selector<T>) -> String {
     match selector {
-        Selector::All(_) => "*".to_owned(),
+        Selector::All => "*".to_owned(),
         Selector::Some(names) => list(names.iter().map(name)),
     }
 }

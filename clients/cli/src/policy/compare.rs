@@ -2,19 +2,17 @@
 
 use std::{fmt::Write, path::PathBuf, time::SystemTime};
 
-use approval_api::display::short_id;
 use approval_api::{
-    display::record::Record,
     escape::Sentence,
     names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
-    proto::{self, BudgetUses, ListApprovalsRequest},
+    proto::{
+        BudgetUses, ListApprovalsRequest, {self},
+    },
 };
 use approval_command::files;
-use approval_core::{
-    approval::{Operation, budget::Usage},
-    parse::duration,
-    policy::{Case, CaseTerms, Policy, Requirement, file},
-};
+use approval_core::approval::{Operation, budget::Usage};
+use approval_display::{record::Record, short_id};
+use approval_policy::{Case, CaseTerms, Policy, Requirement, file, parse::duration};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
@@ -53,7 +51,8 @@ impl Compare {
             ..Default::default()
         };
         let mut table = Table::new(["ID", "REQUEST", "RECORDED", "NEW POLICY"]);
-        let (mut compared, mut different) = (0, 0);
+        let mut compared = 0;
+        let mut different = 0;
         loop {
             let page = authority.page(&request, PAGE_SIZE).await?;
             for record in Record::all(&page) {
@@ -65,7 +64,8 @@ impl Compare {
                 let now = recorded.under(&policy);
                 if recorded.treatment != now {
                     different += 1;
-                    let (id, title) = (short_id(record.id()), Sentence(recorded.title));
+                    let id = short_id(record.id());
+                    let title = Sentence(recorded.title);
                     table.row([id.to_owned(), title.to_string(), recorded.treatment, now]);
                 }
             }
@@ -183,7 +183,7 @@ impl<'a> Recorded<'a> {
             if let Some(why) = policy.route_refusal(&operation) {
                 return Ok(Requirement::Refused(why));
             }
-            let reason = Text::parse(self.reason)?;
+            let reason = Text::parse(self.reason).map_err(|error| error.to_string())?;
             policy.gating(&operation, &reason, None).map_err(|error| error.to_string())
         });
         match required {
@@ -208,10 +208,11 @@ impl<'a> Recorded<'a> {
 
     fn operation(&self) -> Result<Operation, String> {
         Ok(Operation::new(
-            WorkspaceId::parse(self.workspace)?,
-            Action::parse(self.action)?,
-            proto::context::context(&self.context.cloned().unwrap_or_default())?,
-            Principal::parse(self.requester)?,
+            WorkspaceId::parse(self.workspace).map_err(|error| error.to_string())?,
+            Action::parse(self.action).map_err(|error| error.to_string())?,
+            proto::context::context(&self.context.cloned().unwrap_or_default())
+                .map_err(|error| error.to_string())?,
+            Principal::parse(self.requester).map_err(|error| error.to_string())?,
             OnBehalfOf::parse(self.person).ok(),
         ))
     }

@@ -9,8 +9,10 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use approval_api::names::Principal;
-use approval_command::files::{self, FileErrors};
-use approval_core::{parse::document, policy::proxy_config::ProxyConfig};
+use approval_command::files::{
+    FileErrors, {self},
+};
+use approval_policy::{parse::document, proxy_config::ProxyConfig};
 use serde::{Deserialize, de::IgnoredAny};
 
 /// Top-level keys that a policy has and a configuration does not.

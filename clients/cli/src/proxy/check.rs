@@ -10,9 +10,12 @@ use approval_api::{
 };
 use approval_client::{
     Error,
-    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
+    proto::envoy::{
+        AttributeContext, CheckRequest, CheckResponse, OkHttpResponse, {self},
+    },
 };
-use approval_core::{approval::gate::Consumes, policy::backend::extensions::Extensions};
+use approval_core::approval::gate::Consumes;
+use approval_policy::backend::extensions::Extensions;
 use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};
@@ -28,7 +31,9 @@ use super::{
 };
 use crate::{
     authority::Authority,
-    check_call::{self, ConsumedApproval, Decision, approval_id, header},
+    check_call::{
+        ConsumedApproval, Decision, approval_id, header, {self},
+    },
 };
 
 /// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.
@@ -79,11 +84,11 @@ pub(super) enum Checked {
 impl Checker {
     pub(super) fn new(
         authority: Authority,
-        backend: Option<BackendName>,
+        backend: BackendName,
         user_header: Option<&HeaderName>,
     ) -> Self {
         let extensions = Extensions {
-            backend: backend.map(|name| name.to_string()),
+            backend: Some(backend.to_string()),
             user_header: user_header.map(ToString::to_string),
             separate_wait: true,
             ..Extensions::default()
@@ -173,9 +178,11 @@ impl Checker {
         let send = |channel, message| check_call::send(&self.authority, channel, message);
         let answer = self.authority.gate.call_service_once(timeout, message, send).await;
         match &answer {
-            Ok(_) => self.outage.works(),
-            Err(error @ Error::Unavailable(_)) => self.outage.fails(Sentence(&error.to_string())),
-            Err(error) => self.outage.refuses(Sentence(&error.to_string())),
+            Ok(_) => self.outage.record_success(),
+            Err(error @ Error::Unavailable(_)) => {
+                self.outage.record_failure(Sentence(&error.to_string()))
+            }
+            Err(error) => self.outage.record_refusal(Sentence(&error.to_string())),
         }
         answer
     }

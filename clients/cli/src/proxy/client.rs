@@ -101,7 +101,8 @@ impl Client {
         if self.is_http2() {
             return Poll::Pending;
         }
-        let (mut shared, mut bytes) = (self.shared(), [0; 16 * 1024]);
+        let mut shared = self.shared();
+        let mut bytes = [0; 16 * 1024];
         while shared.discarded_bytes <= MAX_DISCARDED_BYTES {
             let mut buffer = ReadBuf::new(&mut bytes);
             let read = ready!(Pin::new(&mut shared.connection).poll_read(cx, &mut buffer));

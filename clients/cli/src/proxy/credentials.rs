@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_core::policy::routes::changes_request;
+use approval_policy::routes::changes_request;
 use approval_runtime::{telemetry::outage::failing, token::TokenHash};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -81,7 +81,7 @@ impl Credentials {
 /// password of Basic authentication.
 fn has_token(value: &HeaderValue, token: TokenHash) -> bool {
     let Ok(value) = value.to_str() else { return false };
-    let is_token = |text: &str| TokenHash::of(text.trim()).is_ok_and(|hash| hash == token);
+    let is_token = |text: &str| TokenHash::of(text.trim()) == Some(token);
     let after = |separator: char| value.split_once(separator).map(|(_, rest)| rest);
     let basic = || {
         let (_, encoded) =
@@ -105,9 +105,10 @@ impl Files {
             })?;
 
         let token = read("--client-token-file", &self.client_token)?;
-        let (token, file) = (token.trim(), self.client_token.display());
+        let token = token.trim();
+        let file = self.client_token.display();
         let is_one_word = token.bytes().all(|byte| byte.is_ascii_graphic());
-        let Some(client_token) = TokenHash::of(token).ok().filter(|_| is_one_word) else {
+        let Some(client_token) = TokenHash::of(token).filter(|_| is_one_word) else {
             bail!("--client-token-file {file} must hold one token of at least 16 ASCII characters");
         };
         if values.iter().any(|value| has_token(value, client_token)) {
@@ -124,7 +125,9 @@ fn parse_headers(
     text: &str,
     user_header: Option<&HeaderName>,
 ) -> Result<(Vec<HeaderName>, Vec<HeaderValue>), String> {
-    let (mut names, mut values, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut values = Vec::new();
+    let mut problems = Vec::new();
     let lines = (1..).zip(text.lines().map(str::trim));
     for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
         match parse_header(line) {

@@ -22,12 +22,15 @@ use super::{
     client::{Busy, Client},
     graphql::Answer,
     grpc,
-    record::{self, METRICS, Record},
+    pool::Connection,
+    record::{
+        METRICS, Record, {self},
+    },
     rejection::Rejection,
     request::{Prepared, Rules},
     response::{ResponseBody, Watcher},
     result::Outcome,
-    upstream::{Connection, Failure, Upstream},
+    upstream::{Failure, Upstream},
 };
 use crate::check_call::ConsumedApproval;
 
@@ -67,7 +70,8 @@ enum Step {
 
 impl Gateway {
     pub(super) fn new(rules: Rules, checker: Checker, upstream: Upstream) -> Self {
-        let (draining, closing) = (CancellationToken::new(), CancellationToken::new());
+        let draining = CancellationToken::new();
+        let closing = CancellationToken::new();
         Self { rules, checker, upstream, tasks: TaskTracker::new(), draining, closing }
     }
 

@@ -20,9 +20,11 @@ use std::{
 
 use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
-use approval_core::parse::duration;
+use approval_policy::parse::duration;
 use approval_runtime::{
-    admin::{self, Phase, Readiness},
+    admin::{
+        Phase, Readiness, {self},
+    },
     process::{open_files, stop_signal},
     tls::TlsConfig,
     tls_reload,
@@ -52,6 +54,7 @@ mod gateway;
 mod graphql;
 mod grpc;
 mod headers;
+mod limits;
 mod pool;
 mod record;
 mod rejection;
@@ -75,9 +78,9 @@ Examples:
   approvalctl proxy --backend gitea --to http://127.0.0.1:3000 --user agent-7 \\
     --token-file backend.token")]
 pub struct ProxyArgs {
-    /// The policy's backend whose routes apply [default: the top-level routes]
+    /// The policy's backend whose routes apply
     #[arg(long, value_name = "NAME", value_parser = |name: &str| BackendName::parse(name))]
-    backend: Option<BackendName>,
+    backend: BackendName,
     /// The backend's URL, without a path.
     #[arg(long, value_name = "URL", value_parser = Origin::parse)]
     to: Origin,
@@ -130,7 +133,8 @@ pub struct ProxyArgs {
 }
 
 fn parse_grace(text: &str) -> Result<Duration, String> {
-    Duration::try_from(duration::parse(text)?).map_err(|_| "must not be negative".to_owned())
+    Duration::try_from(duration::parse(text).map_err(|error| error.to_string())?)
+        .map_err(|_| "must not be negative".to_owned())
 }
 
 impl ProxyArgs {

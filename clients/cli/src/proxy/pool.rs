@@ -28,8 +28,7 @@ use tonic::codegen::Service;
 
 use super::{
     body::RequestBody,
-    server::{MAX_BUFFER_BYTES, MAX_HEADER_BYTES, STREAM_WINDOW_BYTES},
-    upstream::{CONNECT_TIMEOUT, Connection},
+    limits::{CONNECT_TIMEOUT, MAX_BUFFER_BYTES, MAX_HEADER_BYTES, STREAM_WINDOW_BYTES},
 };
 
 /// Servers should allow at least this many on a connection (RFC 9113, section 6.5.2).
@@ -37,6 +36,14 @@ const MAX_STREAMS: usize = 100;
 
 /// A connection. Each of its open streams holds a clone.
 pub(super) type Lease = Arc<SendRequest<RequestBody>>;
+
+/// Whether a request may use a connection that an earlier one has left open.
+#[derive(Clone, Copy)]
+pub(super) enum Connection {
+    Pooled,
+    /// An approval must not be lost on a connection that the backend is about to close.
+    New,
+}
 
 /// The context of an error that occurred before any of the request was sent.
 #[derive(Debug)]

@@ -10,15 +10,12 @@ use prometheus::{
 };
 use uuid::Uuid;
 
-use super::grpc;
+use super::{grpc, rejection::ABANDONED};
 
 /// The outcome of a request that needs no approval. It is the only one that is not logged.
 pub(super) const ALLOWED: &str = "allowed";
 pub(super) const APPROVED: &str = "approved";
 pub(super) const WEBSOCKET: &str = "websocket";
-
-/// The outcome of a request whose client has disconnected before it had another one.
-pub(super) const ABANDONED: &str = "abandoned";
 
 /// The outcomes that are exported before their first request, so that an alert sees them rise.
 const OUTCOMES: [&str; 15] = [
@@ -108,7 +105,8 @@ pub(super) struct Record {
 impl Record {
     pub(super) fn new<B>(request: &Request<B>) -> Self {
         METRICS.open_requests.inc();
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         let grpc_type = grpc::content_type(request.headers()).cloned();
         Self {
             method,

@@ -10,7 +10,8 @@ use tonic::{Code, Status, codegen::Bytes};
 use tonic_types::{ErrorDetails, StatusExt};
 use uuid::Uuid;
 
-use super::record::ABANDONED;
+/// The outcome of a request whose client has disconnected before it had another one.
+pub(super) const ABANDONED: &str = "abandoned";
 
 const BACKEND_FAILED: &str = "backend_failed";
 

@@ -89,7 +89,9 @@ impl Watcher {
 impl Drop for ResponseBody {
     fn drop(&mut self) {
         if let Some(watcher) = self.watcher.take() {
-            let (rest, kept, lease) = (self.rest.take(), self.kept.take(), self.lease.take());
+            let rest = self.rest.take();
+            let kept = self.kept.take();
+            let lease = self.lease.take();
             drop(watcher.send(Self { rest, seen: self.seen, kept, watcher: None, lease }));
         }
     }

@@ -25,6 +25,7 @@ use tonic::codegen::Bytes;
 use super::{
     client::{Busy, Client, MAX_STREAMS_PER_CONNECTION},
     gateway::{Gateway, ReplyBody},
+    limits::{MAX_BUFFER_BYTES, MAX_HEADER_BYTES, STREAM_WINDOW_BYTES},
 };
 
 /// Also the idle timeout. It is longer than the 60 s of common load balancers, so that they close
@@ -33,15 +34,6 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// How long a client may refuse to read.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The headers and the buffered body must fit into one check.
-pub(super) const MAX_HEADER_BYTES: usize = 64 * 1024;
-
-/// The limit of each connection's buffers. hyper's default is about 400 KiB.
-pub(super) const MAX_BUFFER_BYTES: usize = 128 * 1024;
-
-/// How much an HTTP/2 stream may send before the proxy has passed it on.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 
 /// An HTTP/2 stream may be silent for hours, so only a ping finds a client that has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(60);
@@ -64,7 +56,8 @@ pub(super) async fn accept(
 }
 
 async fn serve_http1(client: Client, gateway: Arc<Gateway>) {
-    let (draining, closing) = (gateway.draining.clone(), gateway.closing.clone());
+    let draining = gateway.draining.clone();
+    let closing = gateway.closing.clone();
     let stream = TokioIo::new(client.clone());
     let service = service_fn(move |request| respond(request, client.clone(), gateway.clone()));
     let connection = http1::Builder::new()
@@ -84,7 +77,8 @@ async fn serve_http1(client: Client, gateway: Arc<Gateway>) {
 
 /// It does not offer WebSockets (RFC 8441), so clients open them with HTTP/1.1.
 async fn serve_http2(client: Client, gateway: Arc<Gateway>) {
-    let (draining, closing) = (gateway.draining.clone(), gateway.closing.clone());
+    let draining = gateway.draining.clone();
+    let closing = gateway.closing.clone();
     let stream = TokioIo::new(client.clone());
     let service = service_fn(move |request| respond(request, client.clone(), gateway.clone()));
     let connection = http2::Builder::new(TokioExecutor::new())

@@ -12,7 +12,11 @@ use http::{
 use http_body::Body;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
-    client::legacy::{self, Client, connect::HttpConnector},
+    client::legacy::{
+        Client,
+        connect::HttpConnector,
+        {self},
+    },
     rt::{TokioExecutor, TokioTimer},
 };
 use rustls::{ClientConfig, RootCertStore, crypto::aws_lc_rs};
@@ -21,13 +25,12 @@ use super::{
     body::RequestBody,
     check::RECOVERY_TIME,
     headers::{remove_hop_by_hop, websocket_upgrade},
-    pool::{NotConnected, Pool},
+    limits::CONNECT_TIMEOUT,
+    pool::{Connection, NotConnected, Pool},
     rejection::Rejection,
     request::Prepared,
     response::ResponseBody,
 };
-
-pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Shorter than the 5 s after which Node.js, uvicorn and Apache close an idle connection. A request
 /// that races with their close fails, and is not retried.
@@ -58,14 +61,6 @@ impl Origin {
             _ => Err(expected),
         }
     }
-}
-
-/// Whether a request may use a connection that an earlier one has left open.
-#[derive(Clone, Copy)]
-pub(super) enum Connection {
-    Pooled,
-    /// An approval must not be lost on a connection that the backend is about to close.
-    New,
 }
 
 /// Why the backend has not responded.
@@ -156,7 +151,7 @@ impl Upstream {
         };
         let error = match sent {
             Ok(mut response) => {
-                self.outage.works();
+                self.outage.record_success();
                 // A backend's version must not end the client's keep-alive.
                 *response.version_mut() = Version::HTTP_11;
                 return Ok(response);
@@ -170,7 +165,7 @@ impl Upstream {
             false => cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_user),
         });
         if !is_only_this_request {
-            self.outage.fails(format_args!("{error:#}"));
+            self.outage.record_failure(format_args!("{error:#}"));
         }
         // Connecting includes the TLS handshake.
         let is_unsent = error.is::<NotConnected>()

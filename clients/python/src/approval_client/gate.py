@@ -168,14 +168,14 @@ class Gate(_Gate):
         response = self._call(request, self._servers.wait)
         return Permit(self, operation, validate_response(request, request_hash, response))
 
-    def request_approval(self, operation: Operation) -> proto.RequestApprovalResponse:
+    def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Requests approval for an operation that you want to execute later. Raises Held.
 
         This alone never permits the operation: call `require` with the approval's id first. The
         response has no approval if none is needed.
         """
         request, request_hash = request_for(operation)
-        response: proto.RequestApprovalResponse = self.call(approval_request_for(request))
+        response: proto.PrepareApprovalResponse = self.call(approval_request_for(request))
         if response.HasField("approval"):
             check_operation(request, request_hash, response.approval)
         return response
@@ -221,10 +221,10 @@ class AsyncGate(_Gate):
         response = await self._call(request, self._servers.wait)
         return AsyncPermit(self, operation, validate_response(request, request_hash, response))
 
-    async def request_approval(self, operation: Operation) -> proto.RequestApprovalResponse:
-        """Like `Gate.request_approval`."""
+    async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
+        """Like `Gate.prepare_approval`."""
         request, request_hash = request_for(operation)
-        response: proto.RequestApprovalResponse = await self.call(approval_request_for(request))
+        response: proto.PrepareApprovalResponse = await self.call(approval_request_for(request))
         if response.HasField("approval"):
             check_operation(request, request_hash, response.approval)
         return response

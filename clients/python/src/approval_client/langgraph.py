@@ -25,11 +25,11 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
         assert isinstance(gate, Gate)
 
         @task
-        def request_approval() -> str:
-            return gate.request_approval(operation).approval.id
+        def prepare_approval() -> str:
+            return gate.prepare_approval(operation).approval.id
 
         while True:
-            approval_id = request_approval().result()
+            approval_id = prepare_approval().result()
             try:
                 while True:
                     try:
@@ -44,11 +44,11 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
         assert isinstance(gate, AsyncGate)
 
         @task
-        async def request_approval() -> str:
-            return (await gate.request_approval(operation)).approval.id
+        async def prepare_approval() -> str:
+            return (await gate.prepare_approval(operation)).approval.id
 
         while True:
-            approval_id = await request_approval()
+            approval_id = await prepare_approval()
             try:
                 while True:
                     try:

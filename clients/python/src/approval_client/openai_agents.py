@@ -84,7 +84,7 @@ def gated(
             pending_approvals = _pending_approvals()
             try:
                 args, kwargs = schema.to_call_args(schema.params_pydantic_model(**arguments))
-                response = await gate.request_approval(build_operation(*([context] if schema.takes_context else []), *args, **kwargs))
+                response = await gate.prepare_approval(build_operation(*([context] if schema.takes_context else []), *args, **kwargs))
             except (Held, ValidationError, ModelBehaviorError):
                 return False  # The call below tells the model why.
             pending_approvals[call_id] = response.approval.id

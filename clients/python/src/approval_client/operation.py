@@ -42,9 +42,9 @@ class Operation:
     """The namespace, if the authority serves several."""
 
 
-def approval_request_for(request: proto.RequireApprovalRequest) -> proto.RequestApprovalRequest:
+def approval_request_for(request: proto.RequireApprovalRequest) -> proto.PrepareApprovalRequest:
     """The request that only asks for approval, without consuming it."""
-    return proto.RequestApprovalRequest(
+    return proto.PrepareApprovalRequest(
         namespace=request.namespace,
         workspace_id=request.workspace_id,
         action=request.action,

@@ -17,7 +17,7 @@ from google.rpc import error_details_pb2, status_pb2
 
 from . import proto
 from .held import Closed, InvalidOperation, Refused, Unavailable
-from .proto import approval_service_pb2, tool_calls_pb2, workspaces_pb2
+from .proto import approval_service_pb2, workspaces_pb2
 
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
@@ -40,7 +40,7 @@ CHANNEL_OPTIONS = [
 
 METHODS = {
     method.input_type.full_name: (f"/{service.full_name}/{method.name}", message_factory.GetMessageClass(method.output_type))
-    for module in (approval_service_pb2, tool_calls_pb2, workspaces_pb2)
+    for module in (approval_service_pb2, workspaces_pb2)
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
 }

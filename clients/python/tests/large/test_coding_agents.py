@@ -185,7 +185,7 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     machine = Machine(kind, tmp_path)
     # These agents pass the call's id on to the server, and most models choose a new one each time.
     machine.agent.model.call_id = lambda: f"call_{uuid4().hex}"
-    wrapper = ["mcp", "--server", RUN["authority"], "--token-file", str(machine.token), "--wait", "0s", "--"]
+    wrapper = ["mcp", "--backend", "api", "--server", RUN["authority"], "--token-file", str(machine.token), "--wait", "0s", "--"]
     server = [sys.executable, str(Path(__file__).with_name("note_server.py")), str(machine.log)]
     machine.agent.add_mcp_server("notes", str(machine.binary), wrapper + server)
     add_note = ("mcp__notes__add_note", {"workspace": machine.workspace})

@@ -19,6 +19,43 @@ pub const CONTEXT_LEVELS: usize = 32;
 /// section 2.2).
 pub const LARGEST_INTEGER: f64 = 9_007_199_254_740_991.0;
 
+/// Why parameters are not a [`Context`]. The message continues a sentence that starts with the name
+/// of the field.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ContextError {
+    #[error("is larger than 64 KiB in canonical form")]
+    TooLarge,
+    #[error("is more than {CONTEXT_LEVELS} levels deep")]
+    TooDeep,
+    #[error("contains {0}; numbers must be within +/-(2^53 - 1), so send it as a string")]
+    NumberOutOfRange(String),
+    #[error("has a field named {RAW_VALUE_KEY}")]
+    ReservedField,
+    #[error("has two fields with the same name")]
+    DuplicateField,
+    #[error("has a value that is not set")]
+    ValueNotSet,
+    #[error("has a value that is set twice")]
+    ValueSetTwice,
+    #[error("cannot be decoded")]
+    Malformed,
+    /// An error in a nested value, with a path such as `items[2].name`. The caller chooses the
+    /// names in it, so the message cuts it off.
+    #[error("{error}, at {path:.300}")]
+    At { path: String, error: Box<Self> },
+}
+
+/// Why a value is not a [`RequestHash`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum HashError {
+    #[error("a request hash of {0} bytes")]
+    Length(usize),
+    #[error("must be 64 lower-case hexadecimal digits")]
+    NotHex,
+}
+
 /// The parameters of an operation in their canonical form: the exact bytes that are hashed, stored
 /// and shown.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -27,13 +64,16 @@ pub struct Context(Arc<str>);
 impl Context {
     /// Canonicalises the parameters.
     ///
-    /// Fails if they are too long or too deep, or if a number would change in JSON.
-    pub fn new(parameters: Map<String, Value>) -> Result<Self, String> {
+    /// # Errors
+    ///
+    /// If they have more than [`CONTEXT_BYTES`] or [`CONTEXT_LEVELS`], a number beyond
+    /// [`LARGEST_INTEGER`], or a field name that JSON parsers reserve.
+    pub fn new(parameters: Map<String, Value>) -> Result<Self, ContextError> {
         let value = Value::Object(parameters);
         check(&value, 1)?;
-        let text = canonical(&value)?;
+        let text = canonical(&value).map_err(|_| ContextError::Malformed)?;
         if text.len() > CONTEXT_BYTES {
-            return Err(TOO_LONG_MESSAGE.to_owned());
+            return Err(ContextError::TooLarge);
         }
         Ok(Self(text.into()))
     }
@@ -135,17 +175,25 @@ impl RequestHash {
     }
 
     /// Parses a stored hash.
-    pub fn from_bytes(bytes: &[u8]) -> Result<Self, String> {
-        bytes.try_into().map(Self).map_err(|_| format!("a request hash of {} bytes", bytes.len()))
+    ///
+    /// # Errors
+    ///
+    /// Unless there are exactly 32 bytes.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, HashError> {
+        bytes.try_into().map(Self).map_err(|_| HashError::Length(bytes.len()))
     }
 
     /// Reads 64 hexadecimal digits, lower-case as the API writes them.
-    pub fn parse(hex_digits: &str) -> Result<Self, String> {
+    ///
+    /// # Errors
+    ///
+    /// On any other string.
+    pub fn parse(hex_digits: &str) -> Result<Self, HashError> {
         let mut bytes = [0; 32];
         let lower = !hex_digits.bytes().any(|b| b.is_ascii_uppercase());
         match hex::decode_to_slice(hex_digits, &mut bytes) {
             Ok(()) if lower => Ok(Self(bytes)),
-            _ => Err("must be 64 lower-case hexadecimal digits".to_owned()),
+            _ => Err(HashError::NotHex),
         }
     }
 
@@ -181,10 +229,13 @@ impl fmt::Debug for RequestHash {
     }
 }
 
-/// The RFC 8785 form of a value. Fails on what JSON cannot express; a `serde_json::Value` always
-/// can.
-pub fn canonical(value: &Value) -> Result<String, String> {
-    serde_json_canonicalizer::to_string(value).map_err(|e| format!("has no canonical form: {e}"))
+/// The RFC 8785 form of a value.
+///
+/// # Errors
+///
+/// Fails on what JSON cannot express; a `serde_json::Value` always can.
+pub fn canonical(value: &Value) -> serde_json::Result<String> {
+    serde_json_canonicalizer::to_string(value)
 }
 
 /// Lower-case hex of the SHA-256 of some bytes.
@@ -192,10 +243,7 @@ pub fn sha256_hex(bytes: impl AsRef<[u8]>) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-/// The error for a context longer than [`CONTEXT_BYTES`].
-pub(crate) const TOO_LONG_MESSAGE: &str = "is larger than 64 KiB in canonical form";
-
-fn check(value: &Value, level: usize) -> Result<(), String> {
+fn check(value: &Value, level: usize) -> Result<(), ContextError> {
     match value {
         Value::Object(members) => {
             check_level(level)?;
@@ -218,25 +266,25 @@ fn check(value: &Value, level: usize) -> Result<(), String> {
 const RAW_VALUE_KEY: &str = "$serde_json::private::RawValue";
 
 /// Rejects a key that some JSON parsers treat specially.
-pub fn check_name(name: &str) -> Result<(), String> {
-    if name == RAW_VALUE_KEY { Err(format!("has a field named {RAW_VALUE_KEY}")) } else { Ok(()) }
+pub(crate) fn check_name(name: &str) -> Result<(), ContextError> {
+    if name == RAW_VALUE_KEY { Err(ContextError::ReservedField) } else { Ok(()) }
 }
 
 /// Rejects an object or list that is nested too deeply.
-pub(crate) fn check_level(level: usize) -> Result<(), String> {
+pub(crate) fn check_level(level: usize) -> Result<(), ContextError> {
     if level > CONTEXT_LEVELS {
-        return Err(format!("is more than {CONTEXT_LEVELS} levels deep"));
+        return Err(ContextError::TooDeep);
     }
     Ok(())
 }
 
 /// Rejects a number that does not survive a JSON round trip. The error quotes `written`.
-pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), String> {
+pub(crate) fn check_number(number: f64, written: impl fmt::Display) -> Result<(), ContextError> {
     // Above 2^53 - 1 every double is an integer, so the limit refuses all of them.
     if number.is_finite() && number.abs() <= LARGEST_INTEGER {
         return Ok(());
     }
-    Err(format!("contains {written}; numbers must be within +/-(2^53 - 1), so send it as a string"))
+    Err(ContextError::NumberOutOfRange(written.to_string()))
 }
 
 #[cfg(test)]

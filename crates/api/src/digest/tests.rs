@@ -80,7 +80,7 @@ fn hash_vector(name: &str) -> HashVector {
 
 fn context(value: Value) -> Result<Context, String> {
     match value {
-        Value::Object(parameters) => Context::new(parameters),
+        Value::Object(parameters) => Context::new(parameters).map_err(|error| error.to_string()),
         other => panic!("{other} is no object"),
     }
 }

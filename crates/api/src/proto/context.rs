@@ -9,11 +9,13 @@ use prost::{
         DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
     },
 };
-use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor, {self},
+};
 
 use super::object::{FIELDS_TAG, Struct};
 use crate::{
-    digest::{CONTEXT_BYTES, Context, TOO_LONG_MESSAGE, check_level, check_name, check_number},
+    digest::{CONTEXT_BYTES, Context, ContextError, check_level, check_name, check_number},
     escape::Visible,
 };
 
@@ -32,25 +34,28 @@ const LIST_TAG: u32 = 6;
 /// The field of a `google.protobuf.ListValue` that holds its items.
 const ITEMS_TAG: u32 = 1;
 
-/// Maximum length of an error in characters. Its path includes field names from the input.
-const MAX_ERROR_CHARS: usize = 400;
-
 /// The shortest possible object field in canonical JSON: `"":1,`.
 const MIN_MEMBER_BYTES: usize = 5;
 
-/// Converts a protobuf object to a context. The error describes the problem.
+/// Converts a protobuf object to a context.
 ///
 /// It checks the limits while it reads, so that a refused context uses no more memory than its
 /// request.
-pub fn context(object: &Struct) -> Result<Context, String> {
+///
+/// # Errors
+///
+/// As for [`Context::new`], and if the encoding is malformed or repeats a field.
+pub fn context(object: &Struct) -> Result<Context, ContextError> {
     let mut writer = CanonicalWriter(Vec::new());
-    let read = writer.object(object.as_encoded(), 1);
-    read.map_err(|why| why.chars().take(MAX_ERROR_CHARS).collect::<String>())?;
+    writer.object(object.as_encoded(), 1)?;
     str::from_utf8(&writer.0).map(Context::from_canonical).map_err(undecodable)
 }
 
-/// Converts a context to a protobuf object. Fails on invalid JSON, which a corrupted database could
-/// contain.
+/// Converts a context to a protobuf object.
+///
+/// # Errors
+///
+/// Fails on invalid JSON, which a corrupted database could contain.
 pub fn object(context: &Context) -> serde_json::Result<Struct> {
     let mut bytes = Vec::new();
     let mut json = serde_json::Deserializer::from_str(context.as_str());
@@ -59,28 +64,27 @@ pub fn object(context: &Context) -> serde_json::Result<Struct> {
     Ok(Struct::from_encoded(bytes))
 }
 
-/// Separates an error message from the path of the value.
-const PATH_PREFIX: &str = ", at ";
-
-/// Adds a step to the path of an error: `holds a value that is not set, at items[2].name`.
-fn prepend_path(step: &str, why: &str) -> String {
-    match why.rsplit_once(PATH_PREFIX) {
-        _ if why == TOO_LONG_MESSAGE => why.to_owned(),
-        Some((why, rest)) if rest.starts_with('[') => format!("{why}{PATH_PREFIX}{step}{rest}"),
-        Some((why, rest)) => format!("{why}{PATH_PREFIX}{step}.{rest}"),
-        None => format!("{why}{PATH_PREFIX}{step}"),
+/// Adds a step to the path of an error, such as `items` to `[2].name`.
+fn prepend_path(step: &str, error: ContextError) -> ContextError {
+    match error {
+        ContextError::TooLarge => error,
+        ContextError::At { path, error } => {
+            let separator = if path.starts_with('[') { "" } else { "." };
+            ContextError::At { path: format!("{step}{separator}{path}"), error }
+        }
+        _ => ContextError::At { path: step.to_owned(), error: Box::new(error) },
     }
 }
 
-fn undecodable<E>(_: E) -> String {
-    "cannot be decoded".to_owned()
+fn undecodable<E>(_: E) -> ContextError {
+    ContextError::Malformed
 }
 
 /// Writes the canonical JSON (RFC 8785) of a context.
 struct CanonicalWriter(Vec<u8>);
 
 impl CanonicalWriter {
-    fn object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+    fn object(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
         check_level(level)?;
         let mut members: Vec<(&str, &[u8])> = Vec::new();
         while !encoded.is_empty() {
@@ -89,22 +93,22 @@ impl CanonicalWriter {
                 check_name(members.last().map_or("", |(name, _)| name))?;
             }
             if members.len() > CONTEXT_BYTES / MIN_MEMBER_BYTES {
-                return Err(TOO_LONG_MESSAGE.to_owned());
+                return Err(ContextError::TooLarge);
             }
         }
         members
             .sort_unstable_by(|(one, _), (other, _)| one.encode_utf16().cmp(other.encode_utf16()));
         if members.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-            return Err("has two fields with the same name".to_owned());
+            return Err(ContextError::DuplicateField);
         }
         self.delimited(b'{', b'}', members, |writer, (name, value)| {
             writer.text(name)?;
             writer.0.push(b':');
-            writer.value(value, level).map_err(|why| prepend_path(&Visible(name).to_string(), &why))
+            writer.value(value, level).map_err(|why| prepend_path(&Visible(name).to_string(), why))
         })
     }
 
-    fn list(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+    fn list(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
         check_level(level)?;
         let mut index = 0;
         let items = std::iter::from_fn(|| match encoded {
@@ -117,7 +121,7 @@ impl CanonicalWriter {
                 index += 1;
                 writer
                     .value(value, level)
-                    .map_err(|why| prepend_path(&format!("[{}]", index - 1), &why))
+                    .map_err(|why| prepend_path(&format!("[{}]", index - 1), why))
             }
             _ => Err(undecodable(())),
         })
@@ -129,8 +133,8 @@ impl CanonicalWriter {
         open: u8,
         close: u8,
         items: impl IntoIterator<Item = T>,
-        mut write: impl FnMut(&mut Self, T) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut write: impl FnMut(&mut Self, T) -> Result<(), ContextError>,
+    ) -> Result<(), ContextError> {
         self.0.push(open);
         for (index, item) in items.into_iter().enumerate() {
             if index > 0 {
@@ -143,12 +147,12 @@ impl CanonicalWriter {
     }
 
     /// Writes a value inside an object or list of this depth.
-    fn value(&mut self, mut encoded: &[u8], level: usize) -> Result<(), String> {
+    fn value(&mut self, mut encoded: &[u8], level: usize) -> Result<(), ContextError> {
         let mut value = None;
         while !encoded.is_empty() {
             let field = field(&mut encoded)?;
             if (NULL_TAG..=LIST_TAG).contains(&field.0) && value.replace(field).is_some() {
-                return Err("has a value that is set twice".to_owned());
+                return Err(ContextError::ValueSetTwice);
             }
         }
         match value {
@@ -169,30 +173,30 @@ impl CanonicalWriter {
             }
             Some((LIST_TAG, WireType::LengthDelimited, content)) => self.list(content, level + 1),
             Some(_) => Err(undecodable(())),
-            None => Err("has a value that is not set".to_owned()),
+            None => Err(ContextError::ValueNotSet),
         }
     }
 
-    fn text(&mut self, text: &str) -> Result<(), String> {
+    fn text(&mut self, text: &str) -> Result<(), ContextError> {
         self.check_length(text.len())?;
         self.scalar(text)
     }
 
-    fn scalar(&mut self, scalar: &(impl serde::Serialize + ?Sized)) -> Result<(), String> {
+    fn scalar(&mut self, scalar: &(impl serde::Serialize + ?Sized)) -> Result<(), ContextError> {
         serde_json_canonicalizer::to_writer(&scalar, &mut self.0).map_err(undecodable)?;
         self.check_length(0)
     }
 
-    fn check_length(&self, more: usize) -> Result<(), String> {
+    fn check_length(&self, more: usize) -> Result<(), ContextError> {
         match self.0.len() + more > CONTEXT_BYTES {
-            true => Err(TOO_LONG_MESSAGE.to_owned()),
+            true => Err(ContextError::TooLarge),
             false => Ok(()),
         }
     }
 }
 
 /// Reads the next field of a message: its number, type and content.
-fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), String> {
+fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), ContextError> {
     let read = |encoded: &mut &'a [u8]| {
         let (tag, wire_type) = decode_key(encoded)?;
         let mut content = *encoded;
@@ -207,8 +211,9 @@ fn field<'a>(encoded: &mut &'a [u8]) -> Result<(u32, WireType, &'a [u8]), String
 }
 
 /// Reads the key and the encoded value of a map entry.
-fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), String> {
-    let (mut name, mut value) = (None, None);
+fn member(mut encoded: &[u8]) -> Result<(&str, &[u8]), ContextError> {
+    let mut name = None;
+    let mut value = None;
     while !encoded.is_empty() {
         let (tag, wire_type, content) = field(&mut encoded)?;
         let part = match tag {

@@ -23,3 +23,10 @@ mod messages {
 pub mod envoy {
     include!(concat!(env!("OUT_DIR"), "/envoy.service.auth.v3.rs"));
 }
+
+/// The experimental messages. Any minor release may change them.
+#[cfg(feature = "v1alpha")]
+#[allow(missing_docs, clippy::all, clippy::unwrap_used)]
+pub mod v1alpha {
+    include!(concat!(env!("OUT_DIR"), "/approvals.v1alpha.rs"));
+}

@@ -1,7 +1,7 @@
 //! The namespace of a request. Clients send it as metadata too, so that a proxy can route the call
 //! without reading the message.
 
-use super::{CheckToolCallRequest, GetPolicyRequest, PutWorkspaceRequest, envoy::CheckRequest};
+use super::{GetPolicyRequest, PutWorkspaceRequest, envoy::CheckRequest};
 
 /// The gRPC metadata key.
 pub const NAMESPACE_KEY: &str = "x-approval-namespace";
@@ -29,6 +29,8 @@ macro_rules! impl_namespaced {
 
 // Implements the trait for every request with a `namespace` field: see build.rs.
 include!(concat!(env!("OUT_DIR"), "/namespaced.rs"));
+#[cfg(feature = "v1alpha")]
+impl_namespaced!(super::v1alpha::GetStatsRequest, super::v1alpha::GetTrafficRequest);
 
 impl Namespaced for PutWorkspaceRequest {
     fn namespace(&self) -> Option<&str> {
@@ -50,7 +52,8 @@ impl Namespaced for CheckRequest {
 }
 
 /// The policy's tool determines the namespace.
-impl Namespaced for CheckToolCallRequest {
+#[cfg(feature = "v1alpha")]
+impl Namespaced for super::v1alpha::CheckToolCallRequest {
     fn namespace(&self) -> Option<&str> {
         None
     }

@@ -8,7 +8,9 @@ use std::fmt;
 use prost::{
     DecodeError, Message,
     bytes::{Buf, BufMut, Bytes},
-    encoding::{self, DecodeContext, WireType, skip_field},
+    encoding::{
+        DecodeContext, WireType, skip_field, {self},
+    },
 };
 
 /// The field number of the map in a `google.protobuf.Struct`.

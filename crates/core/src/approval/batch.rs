@@ -20,13 +20,19 @@ use uuid::Uuid;
 
 use super::{
     Approval, ApprovalKey, Entry, Event, EventKind, Verdict,
-    budget::{self, BudgetUseEvent, EarlierUse},
+    budget::{
+        BudgetUseEvent, EarlierUse, {self},
+    },
     deadlines,
-    gate::{self, Allowance, Permission, Require, RequireInputs},
+    gate::{
+        Allowance, Permission, Require, RequireInputs, {self},
+    },
     people::People,
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
-    transition::{self, Command, Outcome},
+    transition::{
+        Command, Outcome, {self},
+    },
     voiding,
 };
 use crate::error::Error;
@@ -132,7 +138,7 @@ impl Batch {
         people: &People,
         new_id: Uuid,
     ) -> Answer {
-        self.end_stopped_for_others(call, &inputs.stops, people);
+        self.cancel_stopped_for_others(call, &inputs.stops, people);
         if let Some(open) = &inputs.open {
             self.void_removed_passkeys(&open.key(), people);
         }
@@ -167,7 +173,7 @@ impl Batch {
                 self.record_run(call, Some(approval.id()));
             }
             Ok(Permission::Allowed(Allowance::Used(event))) => {
-                let entry = Entry::Allowed((**event).clone());
+                let entry = Entry::BudgetUsed((**event).clone());
                 self.changes.entries.push((call.namespace.clone(), entry));
                 self.record_run(call, None);
             }
@@ -185,7 +191,7 @@ impl Batch {
 
     /// Cancels other requesters' stopped approvals for the call's operation, so that no budget
     /// allows it before the sweep has started its block. The gate cancels the caller's own.
-    fn end_stopped_for_others(&mut self, call: &Require, stops: &[Stop], people: &People) {
+    fn cancel_stopped_for_others(&mut self, call: &Require, stops: &[Stop], people: &People) {
         if stops.is_empty() || call.terms.charges.is_empty() {
             return;
         }
@@ -193,7 +199,7 @@ impl Batch {
             let operation = &open.request.operation;
             call.operation.may_be(&operation.denial_hash) && !operation.is_same_as(&call.operation)
         });
-        let ended = others.flat_map(|open| end_if_stopped(open, stops, people, self.state.now));
+        let ended = others.flat_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
         let ended = ended.collect();
         self.record(ended);
     }
@@ -205,7 +211,7 @@ impl Batch {
         for (_, entry) in self.changes.entries.iter().filter(|(other, _)| other == namespace) {
             match entry {
                 Entry::Approval(event) => add_event(call, inputs, event),
-                Entry::Allowed(event) => add_use(call, inputs, event),
+                Entry::BudgetUsed(event) => add_use(call, inputs, event),
                 Entry::Workspace(_) | Entry::Stop(_) => {}
             }
         }
@@ -268,7 +274,7 @@ impl Batch {
         self.void_removed_passkeys(key, people);
         // A withdrawal starts no block, so it must not overtake the sweep of a stop.
         if let (Command::Withdraw { .. }, Some(stops)) = (command, self.state.stops.get(key)) {
-            let ended = end_if_stopped(&self.approval(key)?, stops, people, now);
+            let ended = cancel_if_stopped(&self.approval(key)?, stops, people, now);
             self.record(ended);
         }
         let approval = self.approval(key)?;
@@ -341,7 +347,8 @@ impl Batch {
     }
 
     fn finish(self, before: &BTreeMap<SeriesKey, Series>) -> Changes {
-        let (mut changes, empty) = (self.changes, Series::default());
+        let mut changes = self.changes;
+        let empty = Series::default();
         for (key, after) in self.state.series {
             let before = before.get(&key).unwrap_or(&empty);
             let operations: BTreeSet<&RequestHash> =
@@ -361,13 +368,14 @@ impl Batch {
 }
 
 /// Cancels an approval as the sweep would, if one of its workspace's stops applies to it.
-fn end_if_stopped(
+fn cancel_if_stopped(
     approval: &Approval,
     stops: &[Stop],
     people: &People,
     now: Timestamp,
 ) -> Vec<Event> {
-    let ends_it = |stop: &&Stop| stop.ends(approval) && stop.applies_to_request(approval, people);
+    let ends_it =
+        |stop: &&Stop| stop.cancels(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = Command::Cancel(stop.cancel_cause());
     transition::apply(approval, &cancel, &[], people, now).events
@@ -383,7 +391,8 @@ fn open_approvals<'a>(
 
 /// Adds an earlier event of the batch to the inputs of a call in the same namespace.
 fn add_event(call: &Require, inputs: &mut RequireInputs, event: &Event) {
-    let (approval, operation) = (&event.approval, &event.approval.request.operation);
+    let approval = &event.approval;
+    let operation = &event.approval.request.operation;
     if call.shares_limit_with(operation) {
         // Calls also close approved and expired approvals, but these do not count as pending.
         let ends_request =

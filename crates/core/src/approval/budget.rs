@@ -5,7 +5,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{Event, EventKind, transition::after};
 pub use crate::model::{
     amount::Amount,
-    budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, Limit, Usage, Use},
+    budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Usage, Use},
 };
 
 /// A [block](block_start) lasts at least this long, however short the budget's window is.
@@ -17,23 +17,24 @@ impl Charge {
         let Budget { name, max_sum, max_calls, .. } = &self.budget;
         let [calls, used_calls, one] = &[*max_calls, usage.calls, 1].map(Amount::from);
         let limits = [
-            usage.restore_time.map(|_| (Limit::Restore, calls, one, calls)),
-            max_sum.as_ref().map(|max_sum| (Limit::Sum, &usage.sum, &self.amount, max_sum)),
-            Some((Limit::Calls, used_calls, one, calls)),
+            usage.restore_time.map(|_| (ExcessCause::Restore, calls, one, calls)),
+            max_sum.as_ref().map(|max_sum| (ExcessCause::Sum, &usage.sum, &self.amount, max_sum)),
+            Some((ExcessCause::Calls, used_calls, one, calls)),
         ];
-        let (limit, used, amount, max_total) = limits
+        let (cause, used, amount, max_total) = limits
             .into_iter()
             .flatten()
             .find(|&(_, used, amount, max_total)| used + amount > *max_total)?;
         let [used, amount, max_total] = [used, amount, max_total].map(Amount::clone);
         let since = usage.restore_time.or(usage.since);
-        Some(Excess { budget: name.clone(), limit, used, max_total, amount, since })
+        Some(Excess { budget: name.clone(), cause, used, max_total, amount, since })
     }
 
     /// Describes a reason that does not depend on the usage.
-    pub(super) fn refusal(&self, limit: Limit) -> Excess {
-        let (budget, zero) = (self.budget.name.clone(), || Amount::from(0));
-        Excess { budget, limit, used: zero(), max_total: zero(), amount: zero(), since: None }
+    pub(super) fn refusal(&self, cause: ExcessCause) -> Excess {
+        let budget = self.budget.name.clone();
+        let zero = || Amount::from(0);
+        Excess { budget, cause, used: zero(), max_total: zero(), amount: zero(), since: None }
     }
 
     /// Whether a block that began at `start` is still active.

@@ -18,6 +18,7 @@ mod voiding;
 mod model_tests;
 
 pub use crate::model::{
+    UnknownName,
     approval::{
         Approval, ApprovalKey, ApprovalStatus, Closing, Consumption, FollowUp, Request, Terms,
         Verdict,

@@ -2,6 +2,17 @@
 
 use jiff::Timestamp;
 
+/// Why two times are not a period. The message continues a sentence about the time at fault.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeriodError {
+    #[error("must be after the start of the period")]
+    EndTooEarly,
+    #[error("must be before the end of the period")]
+    StartTooLate,
+    #[error("must be at most {max_days} days before the end of the period")]
+    TooLong { max_days: i32 },
+}
+
 /// A time range. The default covers all time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Period {
@@ -12,12 +23,12 @@ pub struct Period {
 }
 
 impl Period {
+    /// # Errors
+    ///
     /// Fails unless `until` is after `since`. The error describes `until`.
-    pub fn new(since: Option<Timestamp>, until: Option<Timestamp>) -> Result<Self, String> {
+    pub fn new(since: Option<Timestamp>, until: Option<Timestamp>) -> Result<Self, PeriodError> {
         match since.zip(until) {
-            Some((since, until)) if until <= since => {
-                Err("must be after the start of the period".to_owned())
-            }
+            Some((since, until)) if until <= since => Err(PeriodError::EndTooEarly),
             Some(_) | None => Ok(Self { since, until }),
         }
     }

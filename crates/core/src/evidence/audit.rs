@@ -14,7 +14,9 @@ use super::{
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
     passkey::{Requirements, audit::VerdictAudit},
     tables::{Deleted, ReplayedTables, TableRow},
-    tree::{self, Hash, TILE_WIDTH, root_of},
+    tree::{
+        Hash, TILE_WIDTH, root_of, {self},
+    },
     use_leaf,
 };
 use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
@@ -35,6 +37,10 @@ pub struct StoredEvent<'a> {
 
 impl StoredEvent<'_> {
     /// The serialised parts of its leaf.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn texts(&mut self) -> Result<Texts, serde_json::Error> {
         match self.private_hash {
             Some(private_hash) => Texts::erased(&mut self.leaf, private_hash),
@@ -246,7 +252,9 @@ impl Audit {
     }
 
     fn check_leaf(&mut self, event: &mut StoredEvent<'_>) {
-        let (revision, kind, id) = (event.revision, event.leaf.r#type, event.leaf.approval_id);
+        let revision = event.revision;
+        let kind = event.leaf.r#type;
+        let id = event.leaf.approval_id;
         let name = || format!("revision {revision}, {} of approval {id}", kind.as_str());
         // Otherwise anyone could substitute other names and claim that the old ones were erased.
         let is_forged = event.private_hash.is_some() && !event.private.is_erased();
@@ -302,7 +310,8 @@ impl Audit {
                 }
             };
             if !follows {
-                let (kind, id) = (leaf.r#type.as_str(), approval.id());
+                let kind = leaf.r#type.as_str();
+                let id = approval.id();
                 self.record_error(*revision, || format!("revision {revision}, {kind}, cannot follow the event before it of approval {id}"));
             }
             if leaf.r#type == EventKind::Approved && !has_enough_verdicts(events, private) {
@@ -348,6 +357,10 @@ impl Audit {
 
     /// Finishes the audit, after all parts were added. The tree must match each signed checkpoint.
     /// It is computed from the hashes that the events were compared with.
+    ///
+    /// # Errors
+    ///
+    /// If the events do not match their proofs.
     pub fn end(mut self, checkpoints: &[Checkpoint]) -> Result<Counts, VerifyError> {
         if let Some(missing) = self.seen.iter().position(|seen| !seen) {
             let revision = self.log.floor + 1 + missing as u64;
@@ -394,9 +407,12 @@ fn difference(
 ) -> Option<String> {
     macro_rules! compare {
         ($($column:ident: $is:expr, $was:expr;)+) => {$(
-            let (is, was) = (&$is, &$was);
+            let is = &$is;
+            let was = &$was;
             if is != was {
-                let (name, is, was) = (stringify!($column), json!(is), json!(was));
+                let name = stringify!($column);
+                let is = json!(is);
+                let was = json!(was);
                 return Some(format!("its {name} is {is}, but its events say {was}"));
             }
         )+};
@@ -418,7 +434,8 @@ fn difference(
         stale_time,
     } = status;
     let StoredEvent { leaf, private, .. } = events.last()?;
-    let (consumption, closing) = (consumption.as_ref(), closing.as_deref());
+    let consumption = consumption.as_ref();
+    let closing = closing.as_deref();
     let closes =
         matches!(leaf.state, State::Expired | State::Withdrawn | State::Revoked | State::Cancelled);
     let of_kind = |kind| events.iter().filter(move |event| event.leaf.r#type == kind);

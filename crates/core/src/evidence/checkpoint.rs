@@ -8,7 +8,9 @@ use uuid::Uuid;
 
 use super::{
     VerifyError,
-    note::{self, PublicKey},
+    note::{
+        PublicKey, {self},
+    },
     tree::{Hash, root_from_proof, root_of},
 };
 
@@ -34,6 +36,10 @@ impl fmt::Display for Checkpoint {
 impl Checkpoint {
     /// Parses a checkpoint signed by one of the keys. A key is valid only for logs that carry its
     /// name, so a test system's key proves nothing about other systems.
+    ///
+    /// # Errors
+    ///
+    /// If the checkpoint is malformed, or its signature or its content does not match.
     pub fn verify(note: &str, keys: &[PublicKey]) -> Result<Self, VerifyError> {
         let origin = note.lines().next().unwrap_or_default();
         let name = origin.rsplitn(3, '/').nth(2);
@@ -70,7 +76,9 @@ impl Checkpoint {
 
     fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines();
-        let (origin, size, root) = (lines.next()?, lines.next()?, lines.next()?);
+        let origin = lines.next()?;
+        let size = lines.next()?;
+        let root = lines.next()?;
         let root = BASE64_STANDARD.decode(root).ok()?.try_into().ok()?;
         let checkpoint = Self { origin: origin.to_owned(), size: size.parse().ok()?, root };
         (checkpoint.to_string() == text).then_some(checkpoint)
@@ -112,6 +120,10 @@ impl InclusionProof {
 
     /// Verifies that the leaf is included in a checkpoint signed by one of the keys, and returns
     /// that checkpoint.
+    ///
+    /// # Errors
+    ///
+    /// If the checkpoint is malformed, or its signature or its content does not match.
     pub fn verify(&self, leaf: Hash, keys: &[PublicKey]) -> Result<Checkpoint, VerifyError> {
         let checkpoint = Checkpoint::verify(&self.checkpoint, keys)?;
         if root_from_proof(leaf, self.index, checkpoint.size, &self.path) == Some(checkpoint.root) {

@@ -101,7 +101,8 @@ impl Serialize for Hex {
 
 impl<'de> Deserialize<'de> for Hex {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (digits, mut bytes) = (Cow::<str>::deserialize(deserializer)?, [0; 32]);
+        let digits = Cow::<str>::deserialize(deserializer)?;
+        let mut bytes = [0; 32];
         hex::decode_to_slice(&*digits, &mut bytes).map_err(de::Error::custom)?;
         Ok(Self(bytes))
     }
@@ -291,7 +292,7 @@ impl<'a> PlainLeaf<'a> {
                 moved_from: event.moved_from.as_ref().map(|parent| parent.as_str()),
                 ..plain(event.type_name(), Some(&event.actor), event.time)
             },
-            Entry::Allowed(event) => Self {
+            Entry::BudgetUsed(event) => Self {
                 requester: event.on_behalf_of.as_ref().map(OnBehalfOf::as_str),
                 budget_use: Some(Box::new(event.used.clone())),
                 note: Some(event.reason.as_str()).filter(|reason| !reason.is_empty()),
@@ -308,6 +309,9 @@ impl<'a> PlainLeaf<'a> {
         }
     }
 
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn hash(&self) -> Result<Hash, serde_json::Error> {
         Ok(leaf_hash(serde_json::to_string(self)?.as_bytes()))
     }
@@ -324,6 +328,10 @@ pub struct Texts {
 
 impl Texts {
     /// Serialises both parts, and stores the private part's hash in the leaf.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn write(leaf: &mut Leaf<'_>, private: &Private<'_>) -> Result<Self, serde_json::Error> {
         let private = serde_json::to_string(private)?;
         let hash = Sha256::digest(&private).into();
@@ -331,12 +339,20 @@ impl Texts {
     }
 
     /// Serialises the leaf of an event of whose private part only the hash remains.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn erased(leaf: &mut Leaf<'_>, private_hash: Hash) -> Result<Self, serde_json::Error> {
         leaf.private = Hex(private_hash);
         Ok(Self { leaf: serde_json::to_string(leaf)?, private_hash, private: None })
     }
 
     /// Serialises a new event.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn of(event: &Event, batch_id: Uuid, salt: &Salt) -> Result<Self, serde_json::Error> {
         Self::write(&mut leaf(event, batch_id), &private(event, salt))
     }

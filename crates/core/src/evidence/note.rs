@@ -14,6 +14,11 @@ const ED25519_TYPE: u8 = 1;
 /// The prefix of a private key, as Go's `sumdb/note` writes it.
 const PRIVATE_KEY_PREFIX: &str = "PRIVATE+KEY+";
 
+/// Why a key or its name is invalid. The message never includes a private key.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct KeyError(String);
+
 /// A public key: `approvals.example.com+1a2b3c4d+AbC...=`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PublicKey {
@@ -35,18 +40,21 @@ impl PublicKey {
         &self.name
     }
 
-    pub fn parse(text: &str) -> Result<Self, String> {
+    /// # Errors
+    ///
+    /// If the text is not such a key, or its hash does not match.
+    pub fn parse(text: &str) -> Result<Self, KeyError> {
         let invalid = || {
             format!("{text:?} is not a public key such as approvals.example.com+1a2b3c4d+AbC...=")
         };
-        let (name, rest) = text.split_once('+').ok_or_else(invalid)?;
-        let (_, encoded) = rest.split_once('+').ok_or_else(invalid)?;
-        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| invalid())?;
+        let (name, rest) = text.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
+        let (_, encoded) = rest.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
+        let bytes = BASE64_STANDARD.decode(encoded).map_err(|_| invalid()).map_err(KeyError)?;
         let key = match bytes.split_first() {
             Some((&ED25519_TYPE, key)) if key.len() == 32 => Self::new(name, key),
-            _ => return Err(invalid()),
+            _ => return Err(KeyError(invalid())),
         };
-        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(invalid()) }
+        if is_name(name) && key.to_string() == text { Ok(key) } else { Err(KeyError(invalid())) }
     }
 }
 
@@ -74,30 +82,41 @@ impl fmt::Debug for PrivateKey {
 
 impl PrivateKey {
     /// Creates a key and the contents of its file. The name identifies the logs that it signs.
-    pub fn new(name: &str, seed: &[u8; 32]) -> Result<(Self, String), String> {
+    ///
+    /// # Errors
+    ///
+    /// If the name cannot appear in a signed note, or the key cannot be created.
+    pub fn new(name: &str, seed: &[u8; 32]) -> Result<(Self, String), KeyError> {
         if !is_name(name) {
-            return Err(
-                "a key's name must not be empty and must not contain spaces or \"+\"".to_owned()
-            );
+            return Err(KeyError(
+                "a key's name must not be empty and must not contain spaces or \"+\"".to_owned(),
+            ));
         }
-        let pair = Ed25519KeyPair::from_seed_unchecked(seed).map_err(|why| why.to_string())?;
+        let pair = Ed25519KeyPair::from_seed_unchecked(seed)
+            .map_err(|why| why.to_string())
+            .map_err(KeyError)?;
         let public = PublicKey::new(name, pair.public_key().as_ref());
         let secret = BASE64_STANDARD.encode([&[ED25519_TYPE], &seed[..]].concat());
         let text = format!("{PRIVATE_KEY_PREFIX}{name}+{}+{secret}", hex::encode(public.id));
         Ok((Self { public, pair }, text))
     }
 
-    /// Parses a key file. The error never includes its contents.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    /// Parses a key file.
+    ///
+    /// # Errors
+    ///
+    /// If the text is not such a key, or its hash does not match.
+    pub fn parse(text: &str) -> Result<Self, KeyError> {
         let invalid =
             || "is not a private key; create one with `approval-authority key new`".to_owned();
-        let rest = text.trim().strip_prefix(PRIVATE_KEY_PREFIX).ok_or_else(invalid)?;
-        let (name, rest) = rest.split_once('+').ok_or_else(invalid)?;
-        let (_, secret) = rest.split_once('+').ok_or_else(invalid)?;
-        let secret = BASE64_STANDARD.decode(secret).map_err(|_| invalid())?;
+        let rest =
+            text.trim().strip_prefix(PRIVATE_KEY_PREFIX).ok_or_else(invalid).map_err(KeyError)?;
+        let (name, rest) = rest.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
+        let (_, secret) = rest.split_once('+').ok_or_else(invalid).map_err(KeyError)?;
+        let secret = BASE64_STANDARD.decode(secret).map_err(|_| invalid()).map_err(KeyError)?;
         let seed = secret.strip_prefix(&[ED25519_TYPE]).and_then(|seed| seed.try_into().ok());
-        let (key, again) = Self::new(name, seed.ok_or_else(invalid)?)?;
-        if again == text.trim() { Ok(key) } else { Err(invalid()) }
+        let (key, again) = Self::new(name, seed.ok_or_else(invalid).map_err(KeyError)?)?;
+        if again == text.trim() { Ok(key) } else { Err(KeyError(invalid())) }
     }
 
     pub fn public(&self) -> &PublicKey {
@@ -112,6 +131,10 @@ impl PrivateKey {
 }
 
 /// The text of a note that one of the keys has signed. Signatures of unknown keys do not count.
+///
+/// # Errors
+///
+/// If the note is malformed, or has no valid signature from a trusted key.
 pub fn verify<'a>(note: &'a str, keys: &[PublicKey]) -> Result<&'a str, VerifyError> {
     let malformed = || VerifyError::Altered("a checkpoint is malformed".to_owned());
     let (before, signatures) = note.rsplit_once("\n\n").ok_or_else(malformed)?;

@@ -81,6 +81,10 @@ impl Receipt {
     }
 
     /// Serialises the receipt for its file.
+    ///
+    /// # Errors
+    ///
+    /// If it cannot be serialized as JSON.
     pub fn text(&self) -> Result<String, serde_json::Error> {
         serde_json::to_string_pretty(self).map(|text| text + "\n")
     }
@@ -88,6 +92,10 @@ impl Receipt {
     /// Verifies a receipt file. All its events must be included in one checkpoint signed by one of
     /// the keys, and each passkey's signature must be for its verdict. Without `passkeys`, whose
     /// key made a signature is only the server's claim.
+    ///
+    /// # Errors
+    ///
+    /// If the receipt is malformed, or a signature, a proof or the order of its events is invalid.
     pub fn check(
         text: &str,
         keys: &[PublicKey],
@@ -146,7 +154,8 @@ fn check_signatures(
         }
     }
     let subject = events.first().and_then(|(leaf, private)| {
-        let (terms, request) = (leaf.request.as_ref()?, private.as_ref()?.request.as_ref()?);
+        let terms = leaf.request.as_ref()?;
+        let request = private.as_ref()?.request.as_ref()?;
         let workspace = WorkspaceId::parse(&*terms.workspace_id).ok()?;
         let action = Action::parse(&*terms.action).ok()?;
         let context = Context::from_canonical(&request.context);

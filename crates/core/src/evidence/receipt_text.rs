@@ -14,7 +14,7 @@ use super::{
 };
 use crate::approval::{
     Decision, EventKind, OperationResult,
-    budget::{Excess, Limit},
+    budget::{Excess, ExcessCause},
 };
 
 /// Replaces a name that was erased or removed from the file. The proofs cannot tell which.
@@ -25,7 +25,8 @@ const INDENT: usize = 25;
 
 impl fmt::Display for VerifiedReceipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (size, origin) = (self.checkpoint.size, Sentence(&self.checkpoint.origin));
+        let size = self.checkpoint.size;
+        let origin = Sentence(&self.checkpoint.origin);
         writeln!(
             f,
             "verified: these events are in the log {origin}, as signed at revision {size}\n"
@@ -41,7 +42,7 @@ impl fmt::Display for VerifiedReceipt {
             writeln!(f, "{}  {lines}", time(used.leaf.event_time))?;
         }
         writeln!(f)?;
-        LIMITS.iter().try_for_each(|limit| writeln!(f, "{limit}"))
+        LIMITS.iter().try_for_each(|cause| writeln!(f, "{cause}"))
     }
 }
 
@@ -70,7 +71,8 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
         (EventKind::Requested, Some(terms)) => {
             let person = asked.map(|asked| &asked.on_behalf_of).filter(|name| !name.is_empty());
             let person = person.map(|name| format!(" for {}", quoted(name))).unwrap_or_default();
-            let (action, workspace) = (quoted(&terms.action), quoted(&terms.workspace_id));
+            let action = quoted(&terms.action);
+            let workspace = quoted(&terms.workspace_id);
             format!("{who} requested {action} in {workspace}{person}")
         }
         (EventKind::Escalated, _) => {
@@ -200,16 +202,18 @@ fn operation_details(asked: &PrivateRequest<'_>) -> impl Iterator<Item = String>
 }
 
 fn over_budget(excess: &Excess) -> String {
-    let Excess { budget, limit, used, max_total, amount, since } = excess;
+    let Excess { budget, cause, used, max_total, amount, since } = excess;
     let since = since.map(|since| format!(" since {}", time(since.as_microsecond())));
     let since = since.unwrap_or_default();
-    let why = match limit {
-        Limit::Sum => format!("{amount} requested, {used} of {max_total} used{since}"),
-        Limit::Calls => format!("{used} of {max_total} calls used{since}"),
-        Limit::Restore => format!("it counts as used up{since}, because a backup was restored"),
-        Limit::Blocked => "the operation was denied, revoked or stopped before".to_owned(),
-        Limit::OpenRequest => "another request for the operation was open".to_owned(),
-        Limit::Stale => "the request was stale".to_owned(),
+    let why = match cause {
+        ExcessCause::Sum => format!("{amount} requested, {used} of {max_total} used{since}"),
+        ExcessCause::Calls => format!("{used} of {max_total} calls used{since}"),
+        ExcessCause::Restore => {
+            format!("it counts as used up{since}, because a backup was restored")
+        }
+        ExcessCause::Blocked => "the operation was denied, revoked or stopped before".to_owned(),
+        ExcessCause::OpenRequest => "another request for the operation was open".to_owned(),
+        ExcessCause::Stale => "the request was stale".to_owned(),
     };
     format!("not covered by the budget {}: {why}", quoted(budget))
 }
@@ -231,7 +235,8 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         action: _,
         create_time: _,
     } = terms;
-    let (ttl, cooldown) = (duration(*approved_ttl_ms), duration(*deny_cooldown_ms));
+    let ttl = duration(*approved_ttl_ms);
+    let cooldown = duration(*deny_cooldown_ms);
     let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
     let groups = names(approvers_from.iter(), ", ");
     let lines = [
@@ -263,7 +268,8 @@ fn verdict_details(verdict: &StoredVerdict<'_>) -> impl Iterator<Item = String> 
         verdict_time: _,
         signature: _,
     } = verdict;
-    let (path, groups) = (names(path.iter().rev(), " › "), names(groups.iter(), ", "));
+    let path = names(path.iter().rev(), " › ");
+    let groups = names(groups.iter(), ", ");
     let lines = [
         approver_alias.as_ref().map(|alias| format!("also known as {}", quoted(alias))),
         (!path.is_empty()).then(|| format!("as an approver of {path}")),
@@ -303,7 +309,7 @@ mod tests {
         let private = json!({"salt": null, "actor": "corp:7", "request": {
             "requested_by": "corp:7", "requester_alias": "bot", "on_behalf_of": "sam", "reason": "late",
             "context": "{}", "request_hash": "aa".repeat(32), "denial_hash": "bb".repeat(32), "series_hash": "cc".repeat(32),
-            "budget_excess": {"budget": "refunds", "limit": "sum", "used": "190", "max_total": "200", "amount": "15",
+            "budget_excess": {"budget": "refunds", "cause": "sum", "used": "190", "max_total": "200", "amount": "15",
                 "since": "1970-01-01T04:00:00Z"}}});
         let [request, denial, series] = ["aa", "bb", "cc"].map(|byte| byte.repeat(32));
         let expected = format!(

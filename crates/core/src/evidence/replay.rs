@@ -12,7 +12,7 @@ pub struct Replay {
 impl Replay {
     /// Adds the next event, at an index of the log. The error says why it cannot follow the one
     /// before.
-    pub fn add(&mut self, index: u64, leaf: &Leaf<'_>) -> Result<(), String> {
+    pub(crate) fn add(&mut self, index: u64, leaf: &Leaf<'_>) -> Result<(), String> {
         let revision = index.saturating_add(1);
         let (state, version) = match self.last {
             None => (None, 0),
@@ -29,7 +29,8 @@ impl Replay {
             ));
         }
         if !leaf.r#type.allows_transition(state, leaf.state) {
-            let (before, kind) = (state.map_or("nothing", State::as_str), leaf.r#type.as_str());
+            let before = state.map_or("nothing", State::as_str);
+            let kind = leaf.r#type.as_str();
             return Err(format!("the event {kind} at revision {revision} cannot follow {before}"));
         }
         self.last = Some((index, leaf.approval_id, leaf.version, leaf.state));

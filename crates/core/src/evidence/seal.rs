@@ -9,6 +9,15 @@ use super::{
 };
 use crate::approval::Entry;
 
+/// Why events cannot be sealed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SealError {
+    #[error("cannot generate random numbers")]
+    NoRandomness,
+    #[error("cannot serialize the leaf of an event")]
+    Serialization,
+}
+
 /// What is stored with a new event.
 #[derive(Clone, Copy, Debug)]
 pub struct Seal {
@@ -20,20 +29,23 @@ pub struct Seal {
 
 impl Seal {
     /// The seals of the events that one transaction writes.
+    ///
+    /// # Errors
+    ///
+    /// If the system has no randomness for the salts, or a leaf cannot be serialized.
     pub fn all<'a>(
         entries: impl ExactSizeIterator<Item = &'a Entry>,
         batch_id: Uuid,
-    ) -> Result<Vec<Self>, String> {
+    ) -> Result<Vec<Self>, SealError> {
         let mut salts = vec![[0; 32]; entries.len()];
-        aws_lc_rs::rand::fill(salts.as_flattened_mut())
-            .map_err(|_| "cannot generate random numbers")?;
+        aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
         let seal = |(entry, salt): (&Entry, Salt)| {
             let plain = || PlainLeaf::of(entry, batch_id);
             let (salt, leaf_hash) = match entry {
                 Entry::Approval(event) => {
                     (Some(salt), Texts::of(event, batch_id, &salt).ok()?.hash())
                 }
-                Entry::Allowed(_) => {
+                Entry::BudgetUsed(_) => {
                     (Some(salt), use_leaf::texts(&plain(), Some(salt), None)?.hash())
                 }
                 Entry::Workspace(_) | Entry::Stop(_) => (None, plain().hash().ok()?),
@@ -41,6 +53,6 @@ impl Seal {
             Some(Self { salt, leaf_hash })
         };
         let seals: Option<Vec<Self>> = entries.zip(salts).map(seal).collect();
-        seals.ok_or_else(|| "cannot serialize the leaf of an event".to_owned())
+        seals.ok_or(SealError::Serialization)
     }
 }

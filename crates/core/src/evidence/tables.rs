@@ -127,8 +127,9 @@ struct OpenApproval {
 impl ReplayedTables {
     /// Adds an approval whose first stored event is at `revision`.
     pub(super) fn add_approval(&mut self, approval: &Approval, revision: u64) {
-        let (operation, status, id) =
-            (&approval.request.operation, &approval.status, approval.id());
+        let operation = &approval.request.operation;
+        let status = &approval.status;
+        let id = approval.id();
         if let (Some(deny_time), Some(cooldown_end)) = (status.decide_time, status.cooldown_end) {
             let row = DenialRow {
                 approval_id: id,
@@ -298,7 +299,8 @@ impl ReplayedTables {
         let decimal = |text: &str| {
             text.parse::<BigDecimal>().map_err(|_| format!("was altered: {text} is not a total"))
         };
-        let (total_amount, stored_calls) = (decimal(&totals.total_amount)?, totals.total_calls);
+        let total_amount = decimal(&totals.total_amount)?;
+        let stored_calls = totals.total_calls;
         let previous = self.previous_use.as_ref().filter(|(previous, _)| {
             previous.budget == row.budget && previous.principal == row.principal
         });
@@ -332,7 +334,8 @@ fn compare<R: PartialEq + Serialize>(stored: &R, replayed: &R) -> Result<(), Str
     if stored == replayed {
         return Ok(());
     }
-    let (stored, replayed) = (json!(stored), json!(replayed));
+    let stored = json!(stored);
+    let replayed = json!(replayed);
     let mut columns = stored.as_object().into_iter().flatten();
     Err(match columns.find(|(column, value)| replayed[column.as_str()] != **value) {
         Some((column, value)) => {

@@ -98,8 +98,12 @@ fn events() -> Vec<Event> {
         time: at(seconds),
     };
     let requested = event(EventKind::Requested, "tokens:backend", 0, &status);
-    let (approver, reason) = (principal("corp:alice"), text("as discussed"));
-    let (decision, time, path, groups) = (Decision::Approve, at(60), Vec::new(), Vec::new());
+    let approver = principal("corp:alice");
+    let reason = text("as discussed");
+    let decision = Decision::Approve;
+    let time = at(60);
+    let path = Vec::new();
+    let groups = Vec::new();
     let verdict = Verdict {
         approver,
         alias: None,
@@ -248,8 +252,7 @@ fn receipts_are_written_and_checked_as_in_the_vectors() {
     let made = vectors();
     if made["key"] != known["key"] || made["cases"] != known["cases"] {
         let file = tempfile::env::temp_dir().join("receipts.json");
-        std::fs::write(&file, serde_json::to_string_pretty(&made).expect("JSON") + "\n")
-            .expect("written");
+        std::fs::write(&file, serde_json::to_string_pretty(&made).expect("JSON") + "\n").unwrap();
         panic!(
             "examples/receipts.json is not what the code makes; compare it with {}",
             file.display()
@@ -280,7 +283,8 @@ fn a_receipt_says_that_it_lacks_names() {
 
 #[test]
 fn decision_in_a_receipt_needs_its_actors_verdict() {
-    let (mut without_verdict, mut of_another) = (events(), events());
+    let mut without_verdict = events();
+    let mut of_another = events();
     without_verdict[1].approval.status.verdicts.clear();
     of_another[1].actor = Some(principal("passkeys:bob"));
     for events in [without_verdict, of_another] {
@@ -306,7 +310,9 @@ fn audit_error(events: &[Event]) -> String {
         }
     });
     let mut stored: Vec<StoredEvent<'_>> = stored.collect();
-    let (leaves, roots, newest) = (vec![leaf_hash(b"")], Vec::new(), 1 + events.len() as u64);
+    let leaves = vec![leaf_hash(b"")];
+    let roots = Vec::new();
+    let newest = 1 + events.len() as u64;
     let log = Log { leaves, roots, floor: 1, newest, oldest_time: None, time: 0 };
     let requirements = Requirements {
         confirms: [(None, true)].into(),
@@ -374,7 +380,8 @@ fn an_audit_narrows_down_what_was_altered_together_with_the_tree() {
         Checkpoint { size: 280, root: root_of(&log.leaves[..280]), ..log.checkpoint.clone() };
     let roots = &log.tiles.0[&(1, 0)];
     let audit = |altered: Option<usize>, roots: &[Hash], checkpoints: &[Checkpoint]| {
-        let (mut leaves, roots) = (log.leaves.clone(), roots.to_vec());
+        let mut leaves = log.leaves.clone();
+        let roots = roots.to_vec();
         altered.into_iter().for_each(|leaf| leaves[leaf] = leaf_hash(b"another"));
         // Retention has deleted all events, so that only the tree is left to check.
         let stored = Log { leaves, roots, floor: 700, newest: 700, oldest_time: None, time: 0 };
@@ -421,7 +428,8 @@ fn other_implementations_agree() {
 #[test]
 fn unsigned_checkpoint_is_rejected() {
     let log = log();
-    let (keys, checkpoint) = ([log.key.public().clone()], log.checkpoint.to_string());
+    let keys = [log.key.public().clone()];
+    let checkpoint = log.checkpoint.to_string();
     assert_eq!(Checkpoint::verify(&log.key.sign(&checkpoint), &keys), Ok(log.checkpoint.clone()));
     for unsigned in [
         "",

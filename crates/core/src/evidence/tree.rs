@@ -44,7 +44,8 @@ fn split_point(size: u64) -> u64 {
 
 /// For each step from a leaf up to the root: the leaves below the sibling.
 fn siblings(index: u64, size: u64) -> Vec<Range<u64>> {
-    let (mut start, mut end) = (0, size);
+    let mut start = 0;
+    let mut end = size;
     let mut siblings = Vec::new();
     while end - start > 1 {
         let middle = start + split_point(end - start);
@@ -138,7 +139,8 @@ impl Tiles {
 
 /// The tile that holds a subtree, and the subtree's part of it.
 fn locate((height, index): Node) -> (TileId, Range<usize>) {
-    let (level, above) = (height / TILE_HEIGHT, height % TILE_HEIGHT);
+    let level = height / TILE_HEIGHT;
+    let above = height % TILE_HEIGHT;
     let start = index << above;
     let first = (start as usize) % TILE_WIDTH;
     ((level, start >> TILE_HEIGHT), first..first + (1 << above))

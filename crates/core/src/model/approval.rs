@@ -242,7 +242,8 @@ impl Approval {
 
     /// The total length of its free-text fields, in bytes.
     pub fn text_bytes(&self) -> usize {
-        let (request, status) = (&self.request, &self.status);
+        let request = &self.request;
+        let status = &self.status;
         let verdicts = status.verdicts.iter().map(|verdict| &verdict.reason);
         let reasons = status.additional_reasons.iter().chain(verdicts).chain([&request.reason]);
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();

@@ -47,7 +47,7 @@ pub struct Usage {
 /// The reason why a budget does not allow an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Limit {
+pub enum ExcessCause {
     /// [`Budget::max_sum`].
     Sum,
     /// [`Budget::max_calls`].
@@ -67,8 +67,8 @@ pub enum Limit {
 #[serde(deny_unknown_fields)]
 pub struct Excess {
     pub budget: String,
-    /// The limit. The three amounts are in its unit.
-    pub limit: Limit,
+    /// If it is a limit, the three amounts are in its unit.
+    pub cause: ExcessCause,
     /// The total so far.
     pub used: Amount,
     /// The maximum total.
@@ -79,7 +79,7 @@ pub struct Excess {
     pub since: Option<Timestamp>,
 }
 
-/// The event `ALLOWED`: an operation has used a budget.
+/// The event `BUDGET_USED`: an operation has used a budget.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct BudgetUseEvent {
     pub workspace_id: WorkspaceId,
@@ -133,7 +133,7 @@ pub struct EarlierUse {
 
 impl BudgetUseEvent {
     /// The name of its type in the database and in its leaf.
-    pub const TYPE_NAME: &str = "ALLOWED";
+    pub const TYPE_NAME: &str = "BUDGET_USED";
 
     /// The operation, for its title. After `erase`, its hash is not the recorded one.
     pub fn operation(&self) -> Operation {

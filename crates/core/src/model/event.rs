@@ -13,7 +13,7 @@ use super::{
     stop::StopEvent,
     workspace::WorkspaceEvent,
 };
-use crate::parse::unknown_name;
+use crate::model::{UnknownName, unknown_name};
 
 macro_rules! event_kinds {
     ($($kind:ident: [$($from:ident)|*] -> $to:ident, $heading:literal, $description:literal;)+) => {
@@ -22,7 +22,7 @@ macro_rules! event_kinds {
         #[derive(EnumString, IntoStaticStr, VariantArray)]
         #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
         #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
-        #[strum(parse_err_ty = String, parse_err_fn = unknown_name)]
+        #[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
         pub enum EventKind {
             $(#[doc = concat!("Somebody ", $description, ".")] $kind),+
         }
@@ -178,14 +178,14 @@ pub enum Entry {
     /// Somebody has stopped operations, or resumed them.
     Stop(StopEvent),
     /// An operation has used a budget.
-    Allowed(BudgetUseEvent),
+    BudgetUsed(BudgetUseEvent),
 }
 
 /// The type of an [`Entry`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum EntryKind {
     Approval(EventKind),
-    Allowed,
+    BudgetUsed,
     Stopped,
     Resumed,
     WorkspaceMoved,
@@ -193,16 +193,16 @@ pub enum EntryKind {
 }
 
 impl TryFrom<String> for EntryKind {
-    type Error = String;
+    type Error = UnknownName;
 
     /// Parses the name that the type has in the database.
-    fn try_from(name: String) -> Result<Self, String> {
+    fn try_from(name: String) -> Result<Self, UnknownName> {
         match (StopEvent::resumes(&name), WorkspaceEvent::deletes(&name)) {
             (Some(false), _) => Ok(Self::Stopped),
             (Some(true), _) => Ok(Self::Resumed),
             (None, Some(false)) => Ok(Self::WorkspaceMoved),
             (None, Some(true)) => Ok(Self::WorkspaceDeleted),
-            (None, None) if name == BudgetUseEvent::TYPE_NAME => Ok(Self::Allowed),
+            (None, None) if name == BudgetUseEvent::TYPE_NAME => Ok(Self::BudgetUsed),
             (None, None) => name.parse::<EventKind>().map(Self::Approval),
         }
     }
@@ -212,7 +212,7 @@ impl Entry {
     pub fn kind(&self) -> EntryKind {
         match self {
             Self::Approval(event) => EntryKind::Approval(event.kind),
-            Self::Allowed(_) => EntryKind::Allowed,
+            Self::BudgetUsed(_) => EntryKind::BudgetUsed,
             Self::Stop(event) if event.resumes => EntryKind::Resumed,
             Self::Stop(_) => EntryKind::Stopped,
             Self::Workspace(event) if event.is_deleted => EntryKind::WorkspaceDeleted,
@@ -223,7 +223,7 @@ impl Entry {
     pub fn time(&self) -> Timestamp {
         match self {
             Self::Approval(event) => event.time,
-            Self::Allowed(event) => event.time,
+            Self::BudgetUsed(event) => event.time,
             Self::Stop(event) => event.time,
             Self::Workspace(event) => event.time,
         }
@@ -240,7 +240,7 @@ impl Entry {
             Self::Approval(event) => &event.workspace_id,
             Self::Workspace(event) => &event.workspace_id,
             Self::Stop(event) => &event.workspace_id,
-            Self::Allowed(event) => &event.workspace_id,
+            Self::BudgetUsed(event) => &event.workspace_id,
         }
     }
 }

@@ -11,3 +11,12 @@ pub mod signature;
 pub(crate) mod state;
 pub(crate) mod stop;
 pub mod workspace;
+
+/// A string that names no variant of an enum.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a known value")]
+pub struct UnknownName(String);
+
+pub(crate) fn unknown_name(name: &str) -> UnknownName {
+    UnknownName(name.to_owned())
+}

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr, VariantArray};
 
-use crate::parse::unknown_name;
+use crate::model::{UnknownName, unknown_name};
 
 /// The state of an approval. The first two are open, all others final.
 #[derive(
@@ -23,7 +23,7 @@ use crate::parse::unknown_name;
 )]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
-#[strum(parse_err_ty = String, parse_err_fn = unknown_name)]
+#[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
 pub enum State {
     /// Waiting for approvers.
     Pending,
@@ -98,7 +98,7 @@ impl State {
 )]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
-#[strum(parse_err_ty = String, parse_err_fn = unknown_name)]
+#[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
 pub enum Decision {
     /// The operation may run once.
     Approve,
@@ -134,7 +134,7 @@ impl Decision {
 )]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 #[strum(serialize_all = "SCREAMING_SNAKE_CASE")]
-#[strum(parse_err_ty = String, parse_err_fn = unknown_name)]
+#[strum(parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
 pub enum OperationResult {
     /// It completed.
     Succeeded,

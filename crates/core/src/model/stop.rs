@@ -60,11 +60,6 @@ pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
     workspace.as_str() == EVERYWHERE
 }
 
-/// The wildcard id for all workspaces.
-pub fn everywhere() -> Result<WorkspaceId, String> {
-    WorkspaceId::parse(EVERYWHERE)
-}
-
 impl Stop {
     /// The event that records the stop.
     pub fn event(&self) -> StopEvent {

@@ -59,7 +59,8 @@ impl ScopeCheck {
         path: &[WorkspaceId],
         now: Timestamp,
     ) -> Result<Vec<WorkspaceId>, Error> {
-        let (caller, request) = (&self.caller, &approval.request);
+        let caller = &self.caller;
+        let request = &approval.request;
         let part_by = |grants: &[Grant]| {
             let scope = caller.scope_about(grants, &request.namespace, &request.operation)?;
             scope.part_of(path)
@@ -96,7 +97,11 @@ pub struct CommitRights {
 }
 
 impl CommitRights {
-    /// Begins a commit. Fails as [`check`](Self::check) does, or if the call has timed out.
+    /// Begins a commit.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`check`](Self::check) does, or if the call has timed out.
     pub fn begin_commit(&self) -> Result<Commit, Error> {
         let commit = self.check()?;
         self.call.begin_commit()?;
@@ -104,6 +109,8 @@ impl CommitRights {
     }
 
     /// Checks that the rights are still current.
+    ///
+    /// # Errors
     ///
     /// [`Error::RightsChanged`] if the policy and tokens were reloaded, [`Error::Unauthenticated`]
     /// if the credential has expired.

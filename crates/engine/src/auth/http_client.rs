@@ -10,6 +10,9 @@ use reqwest::{Client, Url, redirect};
 /// Covers one request, from the DNS lookup to the last byte.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// # Errors
+///
+/// If TLS cannot be set up.
 pub fn new(url: &Url) -> reqwest::Result<Client> {
     let client = Client::builder()
         .timeout(REQUEST_TIMEOUT)

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use approval_api::names::{Action, Alias, Namespace, Principal, WorkspaceId};
-use approval_api::{digest::RequestHash, names::Text};
-use approval_core::approval::{Decision, signature::Signature, transition::Command};
-use approval_core::{
-    approval::{Operation, people::Actor},
-    error::Error,
-    policy::{Binding, Confirmation, Policy, Selector},
+use approval_api::{
+    digest::RequestHash,
+    names::{Action, Alias, Namespace, Principal, Text},
+    selector::Selector,
 };
+use approval_core::{
+    approval::{Decision, Operation, people::Actor, signature::Signature, transition::Command},
+    error::Error,
+};
+use approval_policy::{Binding, Confirmation, Policy};
 use approval_runtime::{certificate::Certificate, token::TokenHash};
 use jiff::{SignedDuration, Timestamp};
 
+pub use self::scope::{ReadScope, Scope};
 use self::{
     jwt::{Issuers, Verified},
     permissions::{Grant, GrantedFor, Rpc},
@@ -29,6 +32,7 @@ pub mod jwks;
 pub mod jwt;
 pub mod mtls;
 pub mod permissions;
+mod scope;
 pub mod tokens;
 
 pub use approval_core::evidence::passkey::PASSKEYS;
@@ -107,6 +111,10 @@ impl Identity {
 impl Access {
     /// Authenticates the caller of a method that requires one of these grants. A call with two
     /// credentials is refused, because a proxy or an attacker may have added one of them.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the call does not have exactly one valid credential.
     pub async fn authenticate(
         &self,
         credentials: Credentials<'_>,
@@ -118,7 +126,9 @@ impl Access {
                 // Boxed, so that other calls do not copy its state.
                 Credential::Jwt(Box::pin(self.issuers.authenticate(bearer, now)).await?)
             }
-            (Some(bearer), None) => Credential::Token(TokenHash::of(bearer)?),
+            (Some(bearer), None) => {
+                Credential::Token(TokenHash::of(bearer).ok_or(Error::Unauthenticated)?)
+            }
             (None, Some(certificate)) => Credential::Certificate(certificate.clone()),
             (Some(_), Some(_)) => {
                 tracing::info!("refused a call with both a bearer token and a client certificate");
@@ -141,7 +151,8 @@ impl Access {
         &self,
         certificate: Option<&'a Arc<Certificate>>,
     ) -> Option<&'a Arc<Certificate>> {
-        let (certificate, subject) = (certificate?, self.mtls?);
+        let certificate = certificate?;
+        let subject = self.mtls?;
         subject.principal(certificate).is_some().then_some(certificate)
     }
 
@@ -158,6 +169,10 @@ impl Access {
     }
 
     /// The session's user as an API caller. They may have no role.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the session has expired, or its authenticator was removed.
     pub fn signed_in(&self, identity: Identity, now: Timestamp) -> Result<Caller, Error> {
         let credential = Credential::Session(Box::new(identity));
         let identity = self.identify(&credential, now)?;
@@ -187,7 +202,8 @@ impl Access {
     ) -> Caller {
         let Identity { principal, groups, expires, alias, may_approve, login_time, no_groups } =
             identity;
-        let (policy, commits) = (self.policy.clone(), self.commits.clone());
+        let policy = self.policy.clone();
+        let commits = self.commits.clone();
         Caller {
             bindings: policy.bindings_of(&principal, &groups),
             principal,
@@ -245,48 +261,13 @@ pub struct Caller {
     bindings: Vec<usize>,
 }
 
-/// The approvals of a namespace that a caller may see.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ReadScope {
-    /// All approvals in these workspaces.
-    pub scope: Scope,
-    /// All approvals that this principal has requested.
-    pub requested_by: Option<Principal>,
-}
-
-/// The workspaces of a namespace in which a caller may make a call.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Scope {
-    All,
-    /// These workspaces and their descendants.
-    Subtrees(Vec<WorkspaceId>),
-}
-
-impl Scope {
-    /// Whether a workspace is in scope. `path` is the workspace and its ancestors.
-    pub fn covers(&self, path: &[WorkspaceId]) -> bool {
-        match self {
-            Self::All => true,
-            Self::Subtrees(roots) => path.iter().any(|workspace| roots.contains(workspace)),
-        }
-    }
-
-    /// The part of a path that puts its workspace in scope: up to the nearest workspace that the
-    /// scope names. Empty if the scope is all workspaces, None if the workspace is not in scope.
-    pub fn part_of<'a>(&self, path: &'a [WorkspaceId]) -> Option<&'a [WorkspaceId]> {
-        match self {
-            Self::All => Some(&[]),
-            Self::Subtrees(roots) => {
-                let nearest = path.iter().position(|workspace| roots.contains(workspace))?;
-                path.get(..=nearest)
-            }
-        }
-    }
-}
-
 impl Caller {
-    /// Re-authenticates the caller against the current policy and credentials. Fails with
-    /// [`Error::Unauthenticated`] if its credential is invalid or belongs to another principal.
+    /// Re-authenticates the caller against the current policy and credentials.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Unauthenticated`] if its credential is invalid or belongs to another
+    /// principal.
     pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
         let identity = access.identify(&self.credential, now)?;
         let renewed = access.caller(self.credential.clone(), identity, self.grants);
@@ -342,7 +323,8 @@ impl Caller {
         allow_retry: bool,
         signature: Option<Box<Signature>>,
     ) -> Command {
-        let (approver, groups) = (self.actor(), self.groups.clone());
+        let approver = self.actor();
+        let groups = self.groups.clone();
         Command::Decide {
             approver,
             decision,
@@ -358,6 +340,10 @@ impl Caller {
 
     /// Checks that the caller has given the confirmation that the policy requires to decide on an
     /// action.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LoginRequired`] if the policy requires a more recent login.
     pub fn confirm(&self, action: &Action, now: Timestamp) -> Result<(), Error> {
         match self.policy.confirmation(action) {
             None => Ok(()),
@@ -366,6 +352,10 @@ impl Caller {
     }
 
     /// Checks the confirmation for all actions at once.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LoginRequired`] if the policy requires a more recent login.
     pub fn confirm_all(&self, now: Timestamp) -> Result<(), Error> {
         if self.policy.has_confirmations() { self.check_login(now) } else { Ok(()) }
     }
@@ -378,12 +368,17 @@ impl Caller {
     /// The rights under which the executor runs the caller's commands.
     pub fn commit_rights(&self) -> CommitRights {
         let people = self.policy.people().clone();
-        let (commits, expires) = (self.commits.clone(), self.expires);
+        let commits = self.commits.clone();
+        let expires = self.expires;
         CommitRights { people, commits, expires, scope_check: None, call: self.call.clone() }
     }
 
     /// Checks after a possibly slow read that the policy is unchanged and the credential is still
-    /// valid. Fails with [`Error::RightsChanged`] or [`Error::Unauthenticated`].
+    /// valid.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::RightsChanged`] or [`Error::Unauthenticated`].
     pub fn check_again(&self) -> Result<(), Error> {
         self.commit_rights().check().map(drop)
     }
@@ -423,14 +418,14 @@ impl Caller {
     pub fn is_allowed_for_all(&self, namespace: &Namespace) -> bool {
         let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
         bindings.any(|binding| {
-            let is_everywhere = matches!(binding.workspaces, Selector::All(_));
+            let is_everywhere = matches!(binding.workspaces, Selector::All);
             is_everywhere
                 && self.grants.iter().any(|(role, extent)| {
                     *role == binding.role
                         && match extent {
                             GrantedFor::Workspaces => true,
                             GrantedFor::Actions | GrantedFor::AllActions => {
-                                matches!(binding.actions, Selector::All(_))
+                                matches!(binding.actions, Selector::All)
                             }
                             GrantedFor::Own | GrantedFor::Everything => false,
                         }
@@ -454,7 +449,7 @@ impl Caller {
             for (_, extent) in grants.iter().filter(|(role, _)| *role == binding.role) {
                 let opens = match (extent, about) {
                     (GrantedFor::Workspaces, _) => true,
-                    (GrantedFor::AllActions, _) => matches!(binding.actions, Selector::All(_)),
+                    (GrantedFor::AllActions, _) => matches!(binding.actions, Selector::All),
                     (GrantedFor::Actions, Some(about)) => binding.actions.selects(&about.action),
                     (GrantedFor::Own, Some(about)) if about.requested_by == self.principal => {
                         return Some(Scope::All);
@@ -463,7 +458,7 @@ impl Caller {
                 };
                 match &binding.workspaces {
                     _ if !opens => {}
-                    Selector::All(_) => return Some(Scope::All),
+                    Selector::All => return Some(Scope::All),
                     Selector::Some(workspaces) => roots.extend(workspaces.iter().cloned()),
                 }
             }

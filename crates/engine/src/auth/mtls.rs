@@ -50,6 +50,10 @@ impl SubjectKind {
     }
 
     /// The holder of a certificate. It may have expired since the handshake.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the certificate has no subject, or has expired.
     pub fn holder(self, certificate: &Certificate, now: Timestamp) -> Result<Identity, Error> {
         let principal = self.principal(certificate).ok_or(Error::Unauthenticated)?;
         if certificate.not_after <= now {

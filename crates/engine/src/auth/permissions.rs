@@ -1,9 +1,9 @@
 //! The permission table, which is the only source for role checks. A method that is not listed is
 //! denied to everyone.
 
-use approval_core::{
-    error::Error,
-    policy::Role::{self, Admin, Approver, Requester, Viewer},
+use approval_core::error::Error;
+use approval_policy::Role::{
+    Admin, Approver, Requester, Viewer, {self},
 };
 
 use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
@@ -58,12 +58,11 @@ macro_rules! rpcs {
 rpcs! {
     "approvals.v1.ApprovalService" {
         RequireApproval: &[(Requester, Workspaces)],
-        RequestApproval: &[(Requester, Workspaces)],
+        PrepareApproval: &[(Requester, Workspaces)],
         Decide: &[(Approver, Actions)],
         WatchApprovals: READERS_AND_REQUESTER,
         GetApproval: READERS_AND_REQUESTER,
         ListApprovals: READERS,
-        GetStats: READERS,
         WithdrawApproval: &[(Requester, Own)],
         RevokeApproval: &[(Approver, Actions)],
         LiftDenial: &[(Approver, Actions)],
@@ -73,14 +72,17 @@ rpcs! {
         ListStops: READERS,
         GetPolicy: ANYBODY,
         GetStatus: ANYBODY,
-        GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],
     }
     "approvals.v1.WorkspaceService" {
         PutWorkspace: &[(Admin, Workspaces)],
         ListWorkspaces: READERS,
         DeleteWorkspace: &[(Admin, Workspaces)],
     }
-    "approvals.v1.ToolCallService" {
+    "approvals.v1alpha.ReportService" {
+        GetStats: READERS,
+        GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],
+    }
+    "approvals.v1alpha.ToolCallService" {
         CheckToolCall: &[(Requester, Workspaces)],
     }
     "envoy.service.auth.v3.Authorization" {

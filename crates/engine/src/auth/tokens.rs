@@ -2,10 +2,13 @@
 
 use std::collections::HashMap;
 
-use approval_api::{digest::sha256_hex, names::Principal};
-use approval_core::{
-    error::Error,
-    parse::document::{self, FileError, FileErrors},
+use approval_api::{
+    digest::sha256_hex,
+    names::{NameError, Principal},
+};
+use approval_core::error::Error;
+use approval_policy::parse::document::{
+    FileError, FileErrors, {self},
 };
 use approval_runtime::token::TokenHash;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -21,6 +24,14 @@ pub const AUTHENTICATOR: &str = "tokens";
 
 /// Starts every token, so that secret scanners find leaked ones.
 const TOKEN_PREFIX: &str = "aa_";
+
+/// A subject or a group that cannot be part of a principal.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{name:?} {error}")]
+pub struct InvalidSubject {
+    name: String,
+    error: NameError,
+}
 
 /// The known tokens, by hash.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +67,7 @@ impl Entry {
         let mut principal = |name: &Spanned<String>| {
             let principal = match name.get_ref().as_str() {
                 "" => Err("must not be empty".to_owned()),
-                name => Principal::new(AUTHENTICATOR, name),
+                name => Principal::new(AUTHENTICATOR, name).map_err(|error| error.to_string()),
             };
             principal.map_err(|why| errors.add(&name.span(), format!("the name {why}"))).ok()
         };
@@ -77,7 +88,11 @@ impl Entry {
 }
 
 impl Tokens {
-    /// Reads `tokens.toml`. The error has the first syntax error, or all validation errors.
+    /// Reads `tokens.toml`.
+    ///
+    /// # Errors
+    ///
+    /// The error has the first syntax error, or all validation errors.
     pub fn parse(text: &str) -> Result<Self, Vec<FileError>> {
         let file: TokensFile = document::read(text)?;
         let mut errors = FileErrors::of(text);
@@ -110,6 +125,10 @@ impl Tokens {
     }
 
     /// The holder of a token. The caller cannot tell an expired token from an unknown one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the token is unknown or has expired.
     pub fn holder(&self, hash: &TokenHash, now: Timestamp) -> Result<Identity, Error> {
         let identity = self.by_hash.get(hash).ok_or(Error::Unauthenticated)?;
         if identity.expires.is_some_and(|expires| expires <= now) {
@@ -127,9 +146,14 @@ pub fn new_token() -> String {
 }
 
 /// The entry of `tokens.toml` for a token.
-pub fn entry(subject: &str, token: &str, groups: &[&str]) -> Result<String, String> {
+///
+/// # Errors
+///
+/// If the subject or a group is not a valid name.
+pub fn entry(subject: &str, token: &str, groups: &[&str]) -> Result<String, InvalidSubject> {
     for name in [subject].iter().chain(groups) {
-        Principal::new(AUTHENTICATOR, name).map_err(|why| format!("{name:?} {why}"))?;
+        Principal::new(AUTHENTICATOR, name)
+            .map_err(|error| InvalidSubject { name: name.to_string(), error })?;
     }
     let subject = toml::Value::from(subject);
     let groups = toml::Value::from(groups.to_vec());
@@ -139,8 +163,9 @@ pub fn entry(subject: &str, token: &str, groups: &[&str]) -> Result<String, Stri
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use sha2::{Digest, Sha256};
+
+    use super::*;
 
     fn at(time: &str) -> Timestamp {
         time.parse().expect("a time")
@@ -160,7 +185,7 @@ mod tests {
     }
 
     fn holder(tokens: &Tokens, token: &str, now: &str) -> Result<Identity, Error> {
-        tokens.holder(&TokenHash::of(token)?, at(now))
+        tokens.holder(&TokenHash::of(token).ok_or(Error::Unauthenticated)?, at(now))
     }
 
     #[test]

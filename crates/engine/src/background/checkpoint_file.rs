@@ -18,6 +18,11 @@ use approval_store::{
 };
 use uuid::Uuid;
 
+/// Why the file of the last checkpoints cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct CheckpointFileError(pub(super) String);
+
 /// A signed checkpoint: the log's epoch, size and root hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct SavedCheckpoint {
@@ -121,8 +126,12 @@ impl CheckpointFile {
 }
 
 /// The namespaces that have a checkpoint in a file. A missing file has none.
-pub fn namespaces_in(file: &Path) -> Result<BTreeSet<Namespace>, String> {
-    Ok(read(file)?.into_keys().collect())
+///
+/// # Errors
+///
+/// If the file exists, but is unreadable or malformed.
+pub fn namespaces_in(file: &Path) -> Result<BTreeSet<Namespace>, CheckpointFileError> {
+    Ok(read(file).map_err(CheckpointFileError)?.into_keys().collect())
 }
 
 fn read(file: &Path) -> Result<BTreeMap<Namespace, Vec<SavedCheckpoint>>, String> {
@@ -146,7 +155,8 @@ fn signed(tree: &Tree) -> Option<SavedCheckpoint> {
 fn parse(line: &str) -> Option<(Namespace, SavedCheckpoint)> {
     let mut words = line.split(' ');
     let namespace = Namespace::parse(words.next()?).ok()?;
-    let (epoch, size) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let epoch = words.next()?.parse().ok()?;
+    let size = words.next()?.parse().ok()?;
     let root = hex::decode(words.next()?).ok()?.try_into().ok()?;
     Some((namespace, SavedCheckpoint { epoch, size, root }))
 }

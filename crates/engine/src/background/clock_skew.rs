@@ -25,7 +25,7 @@ pub(super) async fn run(store: &Store) {
             let ahead = nearest.duration_since(database_time);
             match ahead.abs() > MAX_SKEW {
                 true => outage.report(describe(ahead)),
-                false => outage.works(),
+                false => outage.record_success(),
             }
         }
         tokio::time::sleep(INTERVAL).await;

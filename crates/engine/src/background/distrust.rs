@@ -4,13 +4,13 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_core::{approval::transition::Command, error::Error};
-use approval_runtime::telemetry::log_retry;
 use approval_store::Store;
 use tokio::sync::watch;
 
 use crate::{
     auth::{Access, commit_rights::CommitRights},
     executor::Executor,
+    retry::log_retry,
 };
 
 /// The delay between two attempts to revoke approvals of distrusted principals.

@@ -44,7 +44,7 @@ enum RemainingWork {
 /// Truncates every log that has expired events. Returns the last failure.
 async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, StoreError> {
     let mut done = Ok(RemainingWork::Nothing);
-    for namespace in store.logs_to_cut(age).await? {
+    for namespace in store.logs_to_prune(age).await? {
         match cut(store, &namespace, age).await {
             Ok(RemainingWork::Nothing) => {}
             Ok(RemainingWork::More) => done = done.and(Ok(RemainingWork::More)),
@@ -62,7 +62,8 @@ async fn cut(
     namespace: &Namespace,
     age: SignedDuration,
 ) -> Result<RemainingWork, StoreError> {
-    let (mut events, mut remaining) = (0, RemainingWork::More);
+    let mut events = 0;
+    let mut remaining = RemainingWork::More;
     for _ in 0..MAX_CHUNKS_PER_LOG {
         match store.prune_log(namespace, age).await? {
             0 => {

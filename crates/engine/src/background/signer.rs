@@ -5,11 +5,8 @@
 
 use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
 
-use approval_api::names::Namespace;
-use approval_core::{
-    evidence::{checkpoint::Checkpoint, note::PrivateKey, origin},
-    policy::Selector,
-};
+use approval_api::{names::Namespace, selector::Selector};
+use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{
     Store, StoreError,
@@ -19,7 +16,7 @@ use approval_store::{
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use super::checkpoint_file::CheckpointFile;
+use super::checkpoint_file::{CheckpointFile, CheckpointFileError};
 
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -57,8 +54,16 @@ pub struct Signer {
 
 impl Signer {
     /// A signer for all logs. The file holds the last checkpoints.
-    pub fn new(store: &Store, key: PrivateKey, checkpoint_file: &Path) -> Result<Self, String> {
-        let seen = CheckpointFile::open(checkpoint_file)?;
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be opened, or is malformed.
+    pub fn new(
+        store: &Store,
+        key: PrivateKey,
+        checkpoint_file: &Path,
+    ) -> Result<Self, CheckpointFileError> {
+        let seen = CheckpointFile::open(checkpoint_file).map_err(CheckpointFileError)?;
         let changed = store.announcer().changed_logs();
         Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
     }
@@ -70,7 +75,7 @@ impl Signer {
         let found: HashSet<&Namespace> = trees.iter().map(|tree| &tree.namespace).collect();
         let is_lost = |log: &&Namespace| !found.contains(log) && self.seen.has(log);
         let mut restored = match logs {
-            Selector::All(_) => self.seen.namespaces().find(is_lost),
+            Selector::All => self.seen.namespaces().find(is_lost),
             Selector::Some(logs) => logs.iter().find(is_lost),
         };
         for tree in &trees {
@@ -121,7 +126,8 @@ impl Signer {
         trees.iter().for_each(|tree| self.changed.insert(&tree.namespace));
         let signing =
             stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(MAX_CONCURRENCY);
-        let (mut trees, mut failure) = (Vec::new(), None);
+        let mut trees = Vec::new();
+        let mut failure = None;
         for signed in signing.collect::<Vec<_>>().await {
             match signed {
                 Ok(tree) => trees.push(tree),

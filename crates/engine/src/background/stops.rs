@@ -17,7 +17,6 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_runtime::telemetry::log_retry;
 use approval_store::{
     CONNECTION_OUTAGE, Store, StoreError,
     approvals::listing::{Filter, Selection},
@@ -32,6 +31,7 @@ use uuid::Uuid;
 use crate::{
     auth::{Access, commit_rights::CommitRights},
     executor::Executor,
+    retry::log_retry,
 };
 
 /// How often the stops are read, so that a stop reaches ungated calls on other servers within a
@@ -119,7 +119,11 @@ impl Stops {
         }
     }
 
-    /// The active stops. Fails with [`Error::StoreUnavailable`] if the cache is too stale.
+    /// The active stops.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::StoreUnavailable`] if the cache is too stale.
     pub async fn active(&self) -> Result<Arc<[Stop]>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
@@ -143,7 +147,8 @@ impl Stops {
         if self.is_fresh() || age(timed_out_at).is_some_and(|age| age <= REFRESH_BACKOFF) {
             return;
         }
-        let (stops, deadline) = (self.clone(), Instant::now() + REFRESH_TIMEOUT);
+        let stops = self.clone();
+        let deadline = Instant::now() + REFRESH_TIMEOUT;
         // One failure does not show that the database is down: after a freeze, the pool can hold
         // dead connections. A separate task lets a slow read finish after the deadline.
         tokio::spawn(async move {
@@ -159,6 +164,10 @@ impl Stops {
     }
 
     /// Refuses an operation that is stopped. Reads the tree only while a workspace is stopped.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Stopped`] if a stop applies. Also fails if the stops cannot be read.
     pub async fn check(
         &self,
         namespace: &Namespace,
@@ -195,7 +204,7 @@ impl Stops {
         loop {
             match self.read().await {
                 Ok(unswept) => {
-                    CONNECTION_OUTAGE.works();
+                    CONNECTION_OUTAGE.record_success();
                     sweeping.try_join_next();
                     if sweeping.is_empty() && !unswept.is_empty() {
                         let people = access.borrow().policy.people().clone();
@@ -249,8 +258,9 @@ async fn sweep(
     let mut before = None;
     loop {
         let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;
-        for approval in open.iter().filter(|approval| stop.ends(approval)) {
-            let (id, rights) = (approval.id(), CommitRights::default());
+        for approval in open.iter().filter(|approval| stop.cancels(approval)) {
+            let id = approval.id();
+            let rights = CommitRights::default();
             executor.command(&stop.namespace, id, cancel.clone(), rights).await?;
         }
         match rest {

@@ -8,12 +8,10 @@ use std::{
 };
 
 use approval_api::names::{BackendName, Namespace};
-use approval_core::policy::{
+use approval_core::traffic::{Count, FieldNames, Group, MAX_GROUPS, Outcome, RefusalRule, Tally};
+use approval_policy::{
     backend::Backend,
-    routes::{
-        HttpRequest,
-        observe::{Count, FieldNames, Group, MAX_GROUPS, Outcome, RefusalRule, Tally},
-    },
+    routes::{HttpRequest, field_names, header_names},
 };
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{Store, StoreError};
@@ -25,7 +23,7 @@ const STORE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long logging of a backend's refusals pauses after [`MAX_GROUPS`] of them were logged.
 const LOG_BACKOFF: Duration = Duration::from_secs(3_600);
 
-type BackendKey = (Namespace, Option<BackendName>);
+type BackendKey = (Namespace, BackendName);
 
 /// A request that is counted once its outcome is known.
 pub struct CheckedRequest {
@@ -38,7 +36,7 @@ impl CheckedRequest {
     pub fn new(backend: &Backend, group: Group, request: &HttpRequest<'_>) -> Self {
         // Most requests are allowed, and must stay cheap.
         let is_allowed = group.outcome == Outcome::Allowed;
-        let names = if is_allowed { FieldNames::default() } else { FieldNames::of(request) };
+        let names = if is_allowed { FieldNames::default() } else { field_names(request) };
         Self { backend: (backend.namespace.clone(), backend.name.clone()), group, names }
     }
 
@@ -50,7 +48,7 @@ impl CheckedRequest {
     /// Records that only these headers keep it from matching an open approval.
     pub fn set_differing_headers(&mut self, headers: &[String]) {
         self.set_outcome(Outcome::HeadersDiffer, None);
-        self.names = FieldNames::of_headers(headers);
+        self.names = header_names(headers);
     }
 }
 
@@ -78,17 +76,23 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl Traffic {
     pub fn new(store: Store) -> Self {
-        let (unstored, logged, storing) = Default::default();
+        // A counter must exist at zero, or `rate()` misses its first increase.
+        for outcome in Outcome::ALL {
+            METRICS.proxy_requests.with_label_values(&[outcome.as_str()]);
+        }
+        let unstored = Default::default();
+        let logged = Default::default();
+        let storing = Default::default();
         Self(Arc::new(Shared { store, unstored, logged, storing }))
     }
 
     pub fn count(&self, CheckedRequest { backend, group, names }: CheckedRequest) {
-        METRICS.proxy_requests[group.outcome as usize].inc();
+        METRICS.proxy_requests.with_label_values(&[group.outcome.as_str()]).inc();
         if let Some(rule) = group.rule
             && self.is_first_refusal(&backend, &group)
         {
             tracing::warn!(
-                backend = backend.1.as_ref().map(BackendName::as_str),
+                backend = backend.1.as_str(),
                 outcome = group.outcome.as_str(),
                 rule = rule.as_str(),
                 method = group.method,
@@ -131,8 +135,8 @@ impl Traffic {
         let _storing = self.0.storing.lock().await;
         let unstored = std::mem::take(&mut *lock(&self.0.unstored));
         for (backend, tally) in unstored {
-            let (counts, name) = (tally.into_counts(), backend.1.as_ref());
-            let name = name.map_or("", BackendName::as_str);
+            let counts = tally.into_counts();
+            let name = backend.1.as_str();
             match self.0.store.add_request_groups(&backend.0, name, &counts).await {
                 // After a lost response to COMMIT, a retry could count the requests twice.
                 Ok(()) | Err(StoreError::Unknown) => {}

@@ -18,7 +18,9 @@ use approval_core::{
 use approval_runtime::telemetry::{metrics::METRICS, traces};
 use approval_store::{
     Store, StoreError, WRITE_OUTAGE,
-    batch::{self, BatchReads, Locks, Subjects},
+    batch::{
+        BatchReads, LockMode, Subjects, {self},
+    },
     client::transaction::Transaction,
     log::append::NewEvents,
 };
@@ -42,15 +44,15 @@ const MAX_ATTEMPTS: u32 = 2;
 ///
 /// If a single command may have caused a failure, each command is rerun on its own, so that it
 /// cannot fail the others.
-pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, locks: Locks) {
-    let failed = run_together(&shared, jobs, locks).await;
-    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], locks));
+pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lock_mode: LockMode) {
+    let failed = run_together(&shared, jobs, lock_mode).await;
+    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], lock_mode));
     stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
 }
 
 /// Runs commands in one transaction and replies to their callers. Returns the jobs if there are
 /// several and one of them may have caused the failure.
-async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) -> Vec<Job> {
+async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lock_mode: LockMode) -> Vec<Job> {
     let mut attempts = 0;
     loop {
         // Nothing is consumed for a caller that has disconnected.
@@ -60,7 +62,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
         }
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
-        let work = attempt(shared, &mut jobs, locks);
+        let work = attempt(shared, &mut jobs, lock_mode);
         let result = traces::batch("executor.commit", calls.iter(), work).await;
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
             jobs.iter().for_each(|job| job.rights.call.roll_back());
@@ -69,7 +71,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, locks: Locks) ->
             Ok(changed) => {
                 reply(shared, jobs);
                 if !changed.is_empty() {
-                    WRITE_OUTAGE.works();
+                    WRITE_OUTAGE.record_success();
                 }
                 // Announce the changes only after the callers have their replies.
                 let announcer = shared.store.announcer();
@@ -129,14 +131,14 @@ fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
 async fn attempt(
     shared: &Shared,
     jobs: &mut [Job],
-    locks: Locks,
+    lock_mode: LockMode,
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     let Shared { store, seen, .. } = shared;
-    let (tx, found) = begin(store, jobs, locks).await?;
-    let heads = found.heads.clone();
+    let (tx, reads) = begin(store, jobs, lock_mode).await?;
+    let heads = reads.heads.clone();
     shared.lengths.check(&heads);
     // Held until the outcome of COMMIT is known.
-    let (_commits, changes) = decide_jobs(jobs, found);
+    let (_commits, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
     let rescheduled: Vec<ApprovalKey> = jobs
         .iter()
@@ -147,12 +149,12 @@ async fn attempt(
         tx.rollback().await?;
         return Ok(BTreeSet::new());
     }
-    let new = NewEvents::new(&tx, events, heads.clone())?;
+    let new_events = NewEvents::new(&tx, events, heads.clone())?;
     let start = Instant::now();
-    match batch::write_and_commit(tx, &new, &changes, &rescheduled).await {
+    match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
-            let outcome = find_outcome(store, &new, start).await;
-            let found = match &outcome {
+            let outcome = find_outcome(store, &new_events, start).await;
+            let counter = match &outcome {
                 Ok(()) => &METRICS.unknown_commit_committed,
                 Err(StoreError::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,
                 Err(_) => &METRICS.unknown_commit_unresolved,
@@ -160,7 +162,7 @@ async fn attempt(
             // Once for each namespace, regardless of which others share the batch.
             let answered = jobs.iter().filter(|job| job.needs_commit());
             let namespaces: BTreeSet<&Namespace> = answered.map(|job| &job.namespace).collect();
-            found.inc_by(namespaces.len() as u64);
+            counter.inc_by(namespaces.len() as u64);
             outcome?;
         }
         committed => committed?,
@@ -177,7 +179,7 @@ async fn attempt(
 
 /// Counts an event after its commit.
 fn count(event: &Event) {
-    METRICS.events[event.kind as usize].inc();
+    METRICS.events.with_label_values(&[event.kind.as_str()]).inc();
     let seconds = match event.kind {
         EventKind::Approved => &METRICS.seconds_to_approve,
         EventKind::Denied => &METRICS.seconds_to_deny,
@@ -191,7 +193,7 @@ fn count(event: &Event) {
 async fn begin(
     store: &Store,
     jobs: &[Job],
-    locks: Locks,
+    lock_mode: LockMode,
 ) -> Result<(Transaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
@@ -203,16 +205,16 @@ async fn begin(
         withdrawn: keys(Job::withdraws),
         with_path: keys(Job::needs_path),
         calls: jobs.iter().filter_map(Job::call).collect(),
-        using: (0..)
+        consuming: (0..)
             .zip(jobs.iter().filter(|job| job.call().is_some()))
-            .filter(|(_, job)| !job.may_be_new())
+            .filter(|(_, job)| !job.may_create_request())
             .map(|(index, _)| index)
             .collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };
     loop {
-        match store.lock_and_read(&subjects, locks).await {
+        match store.lock_and_read(&subjects, lock_mode).await {
             // This is the first command in a namespace.
             Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
             begun => return begun,
@@ -221,17 +223,19 @@ async fn begin(
 }
 
 /// Lets the rules decide the jobs that are ready, and prepares the replies.
-fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes) {
-    let mut all_inputs = std::mem::take(&mut found.inputs).into_iter();
-    let (mut commits, mut ready, mut ready_inputs) = (Vec::new(), Vec::new(), Vec::new());
+fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes) {
+    let mut all_inputs = std::mem::take(&mut reads.inputs).into_iter();
+    let mut commits = Vec::new();
+    let mut ready = Vec::new();
+    let mut ready_inputs = Vec::new();
     let mut permitted_paths = Vec::new();
     for job in jobs {
         let inputs = job.call().and_then(|_| all_inputs.next());
-        if let Some(effect) = postponement(job, inputs.as_ref(), &found) {
+        if let Some(effect) = postponement(job, inputs.as_ref(), &reads) {
             job.effect = effect;
             continue;
         }
-        match job.begin_commit().and_then(|commit| Ok((commit, check_scope(job, &found)?))) {
+        match job.begin_commit().and_then(|commit| Ok((commit, check_scope(job, &reads)?))) {
             // Without inputs, we can't tell whether a denial is active.
             Ok(_) if job.call().is_some() && inputs.is_none() => {
                 job.refuse(Error::internal("a call without its inputs"));
@@ -245,10 +249,11 @@ fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes
             Err(error) => job.refuse(error),
         }
     }
-    let BatchReads { snapshot, paths, .. } = found;
+    let BatchReads { snapshot, paths, .. } = reads;
     let steps = ready.iter().zip(ready_inputs).zip(&permitted_paths);
     let steps = steps.map(|((job, inputs), permitted)| {
-        let (key, people) = (|id: &Uuid| (job.namespace.clone(), *id), &*job.rights.people);
+        let key = |id: &Uuid| (job.namespace.clone(), *id);
+        let people = &*job.rights.people;
         match &job.task {
             Task::Require(call, _) => {
                 let inputs = Box::new(inputs.unwrap_or_default());
@@ -270,12 +275,12 @@ fn decide_jobs(jobs: &mut [Job], mut found: BatchReads) -> (Vec<Commit>, Changes
 
 /// What to do with a job whose log or approvals the batch has not locked. `None` if it holds all
 /// the locks.
-fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -> Option<Effect> {
+fn postponement(job: &Job, inputs: Option<&RequireInputs>, reads: &BatchReads) -> Option<Effect> {
     let named = job.named();
     let is_needed = |key: &ApprovalKey| {
         named.as_ref() == Some(key) || job.needs_related() && key.0 == job.namespace
     };
-    if !found.heads.contains_key(&job.namespace) || found.blocked.iter().any(is_needed) {
+    if !reads.heads.contains_key(&job.namespace) || reads.blocked.iter().any(is_needed) {
         // A lookup may answer a call without a lock.
         let is_new = job.call().is_some() && !job.was_looked_up;
         return Some(if is_new { Effect::LookUpAgain } else { Effect::Blocked });
@@ -284,7 +289,7 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -
     let own = [&inputs.open, &inputs.consumed_with_key].into_iter().flatten();
     let unlocked: Vec<ApprovalKey> = own
         .map(|approval| approval.key())
-        .filter(|key| !found.snapshot.approvals.contains_key(key))
+        .filter(|key| !reads.snapshot.approvals.contains_key(key))
         .collect();
     if unlocked.is_empty() {
         None
@@ -297,13 +302,13 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, found: &BatchReads) -
 
 /// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
 /// Returns the path that grants them, which is empty if they apply everywhere.
-fn check_scope(job: &Job, found: &BatchReads) -> Result<Vec<WorkspaceId>, Error> {
+fn check_scope(job: &Job, reads: &BatchReads) -> Result<Vec<WorkspaceId>, Error> {
     let (Task::Command(id, ..), Some(check)) = (&job.task, &job.rights.scope_check) else {
         return Ok(Vec::new());
     };
     let key = (job.namespace.clone(), *id);
-    let approval = found.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
-    check.check(approval, path(&found.paths, &key), Timestamp::now())
+    let approval = reads.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
+    check.check(approval, path(&reads.paths, &key), Timestamp::now())
 }
 
 fn path<'a>(

@@ -111,7 +111,7 @@ impl Job {
 
     /// Whether a call to the gate may make a new request. A call that has found an approval nearly
     /// always uses it.
-    pub(super) fn may_be_new(&self) -> bool {
+    pub(super) fn may_create_request(&self) -> bool {
         self.found.is_empty() || self.needs_counts
     }
 

@@ -17,14 +17,21 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
-        Approval,
-        gate::{self, Permission, Require},
+        Approval, EventKind,
+        gate::{
+            Permission, Require, {self},
+        },
         transition::Command,
     },
     error::Error,
 };
-use approval_runtime::telemetry::traces::{self, Trace};
-use approval_store::{Store, StoreError, batch::Locks};
+use approval_runtime::telemetry::{
+    metrics::METRICS,
+    traces::{
+        Trace, {self},
+    },
+};
+use approval_store::{Store, StoreError, batch::LockMode};
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -76,15 +83,25 @@ struct Shared {
 
 impl Executor {
     pub fn new(store: Store) -> Self {
-        let (lookups, commits) = (Queues::default(), Queues::default());
-        let (seen, lengths) = Default::default();
+        // A counter must exist at zero, or `rate()` misses its first increase.
+        for kind in EventKind::ALL {
+            METRICS.events.with_label_values(&[kind.as_str()]);
+        }
+        let lookups = Queues::default();
+        let commits = Queues::default();
+        let seen = Default::default();
+        let lengths = Default::default();
         Self { shared: Arc::new(Shared { store, lookups, commits, seen, lengths }) }
     }
 
     /// Consumes a matching approval, or joins or creates the pending one.
     ///
     /// Nothing is consumed once `cancelled` fires or the call has timed out: the caller would not
-    /// act on the approval. [`Error::RightsChanged`] if the rights have to be checked again.
+    /// act on the approval.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::RightsChanged`] if the rights have to be checked again.
     pub async fn require(
         &self,
         require: Require,
@@ -92,7 +109,8 @@ impl Executor {
         cancelled: &CancellationToken,
     ) -> Result<Permission, Error> {
         let (reply, result) = Reply::new();
-        let (namespace, call) = (require.namespace.clone(), rights.call.clone());
+        let namespace = require.namespace.clone();
+        let call = rights.call.clone();
         // A namespace with its own lane is locked. A lookup does not wait for that lock.
         let is_shared = self.shared.commits.lane_of(&namespace) == Lane::Shared;
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
@@ -115,8 +133,11 @@ impl Executor {
         permission
     }
 
-    /// Runs a command on an approval. [`Error::RightsChanged`] if the caller's rights have to be
-    /// checked again.
+    /// Runs a command on an approval.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::RightsChanged`] if the caller's rights have to be checked again.
     pub async fn command(
         &self,
         namespace: &Namespace,
@@ -125,7 +146,8 @@ impl Executor {
         rights: CommitRights,
     ) -> Result<Approval, Error> {
         let (reply, result) = Reply::new();
-        let (task, never_cancelled) = (Task::Command(id, command, reply), CancellationToken::new());
+        let task = Task::Command(id, command, reply);
+        let never_cancelled = CancellationToken::new();
         let call = rights.call.clone();
         self.shared.commit(job(namespace.clone(), task, rights, never_cancelled));
         received(result.await, &call)
@@ -134,7 +156,8 @@ impl Executor {
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
-        let (rights, never_cancelled) = (CommitRights::default(), CancellationToken::new());
+        let rights = CommitRights::default();
+        let never_cancelled = CancellationToken::new();
         let call = rights.call.clone();
         self.shared.commit(job(
             namespace.clone(),
@@ -152,7 +175,8 @@ fn job(
     rights: CommitRights,
     cancelled: CancellationToken,
 ) -> Job {
-    let (trace, effect) = (Trace::current(), Effect::LookUpAgain);
+    let trace = Trace::current();
+    let effect = Effect::LookUpAgain;
     Job {
         namespace,
         task,
@@ -208,11 +232,12 @@ impl Shared {
     }
 
     async fn run_commits(self: Arc<Self>, lane: Lane) {
-        let (locks, concurrency) = match lane {
-            Lane::Shared => (Locks::Free, MAX_CONCURRENCY),
-            Lane::Of(_) => (Locks::Awaited, 1),
+        let (lock_mode, concurrency) = match lane {
+            Lane::Shared => (LockMode::SkipLocked, MAX_CONCURRENCY),
+            Lane::Of(_) => (LockMode::Wait, 1),
         };
-        let (mut running, mut expected) = (JoinSet::new(), None);
+        let mut running = JoinSet::new();
+        let mut expected = None;
         loop {
             if let Some(expected) = expected.take() {
                 self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
@@ -220,8 +245,9 @@ impl Shared {
             let Some(waiting) = self.commits.take(&lane) else { break };
             let (batch, outdated, rest) = split_batch(waiting);
             self.commits.put_back(&lane, rest);
-            let (began, answered) = (Instant::now(), batch.len());
-            run(&mut running, concurrency, batch::run(self.clone(), batch, locks)).await;
+            let began = Instant::now();
+            let answered = batch.len();
+            run(&mut running, concurrency, batch::run(self.clone(), batch, lock_mode)).await;
             // A slow batch may have answered nobody, and a namespace's own lane should be
             // short-lived.
             if lane == Lane::Shared && began.elapsed() < SLOW_BATCH_THRESHOLD {
@@ -313,7 +339,9 @@ async fn run(
 /// those before it. Any other command has its approval to itself: the database refuses a row that
 /// skips a state.
 fn split_batch(waiting: Vec<Job>) -> (Vec<Job>, Vec<Job>, Vec<Job>) {
-    let (mut batch, mut outdated, mut rest) = (Vec::new(), Vec::new(), Vec::new());
+    let mut batch = Vec::new();
+    let mut outdated = Vec::new();
+    let mut rest = Vec::new();
     // The batch's approvals, and whether only calls concern each.
     let mut claimed = HashMap::new();
     for job in waiting.into_iter().filter(|job| !job.is_abandoned()) {

@@ -129,7 +129,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn batch_waits_for_previous_callers_at_most_as_long_as_previous_batch_took() {
-        let (queues, lane) = (Queues::default(), Lane::Shared);
+        let queues = Queues::default();
+        let lane = Lane::Shared;
         let took = Duration::from_millis(10);
         let began = Instant::now();
         tokio::time::advance(took).await;

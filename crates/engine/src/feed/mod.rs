@@ -15,13 +15,15 @@ use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::Operation, error::Error};
 use approval_runtime::{
     restart::restart_on_panic,
-    telemetry::{log_retry, metrics::METRICS, outage::report_lost_events},
+    telemetry::{metrics::METRICS, outage::report_lost_events},
 };
 use approval_store::{
     Store,
     log::{Position, events::LoggedEvent},
 };
 use tokio::sync::{Notify, broadcast, watch};
+
+use crate::retry::log_retry;
 
 pub mod cursor;
 mod lag;
@@ -163,8 +165,10 @@ impl Feed {
             wake: Arc::default(),
         });
         tails.insert(namespace.clone(), Arc::downgrade(&tail));
-        let (store, cache) = (self.tailer_store.clone(), self.cache.clone());
-        let (namespace, followed) = (namespace.clone(), Arc::downgrade(&tail));
+        let store = self.tailer_store.clone();
+        let cache = self.cache.clone();
+        let namespace = namespace.clone();
+        let followed = Arc::downgrade(&tail);
         tokio::spawn(async move {
             let work = || follow(&store, &namespace, &followed, &cache);
             restart_on_panic("following a log", work).await;

@@ -9,8 +9,8 @@ use approval_store::{
     log::{Position, events::LoggedEvent},
 };
 use tokio::sync::broadcast::{
-    self,
     error::{RecvError, TryRecvError},
+    {self},
 };
 use tokio_util::task::AbortOnDropHandle;
 
@@ -76,6 +76,8 @@ impl Subscription {
     }
 
     /// The next event. Cancel safe: dropping the future loses no event.
+    ///
+    /// # Errors
     ///
     /// [`Error::CursorExpired`] if retention has deleted undelivered events.
     /// [`Error::HistoryChanged`] if the last delivered event is no longer in the log.
@@ -197,7 +199,9 @@ impl Subscription {
         &self,
         after: Position,
     ) -> impl Future<Output = Result<Vec<LoggedEvent>, Error>> + Send + use<> {
-        let (store, namespace, size) = (self.store.clone(), self.namespace.clone(), self.page_size);
+        let store = self.store.clone();
+        let namespace = self.namespace.clone();
+        let size = self.page_size;
         async move { store.events_after(&namespace, after, size).await }
     }
 
@@ -214,7 +218,8 @@ impl Subscription {
 /// How many events of a page to keep, and how many to read next, so that their contexts fit into a
 /// subscriber's memory.
 fn page_limits(contexts: impl Iterator<Item = usize>, size: i64) -> (usize, i64) {
-    let (mut bytes, mut kept) = (0, 0);
+    let mut bytes = 0;
+    let mut kept = 0;
     for context in contexts {
         bytes += context;
         if bytes > MAX_PAGE_BYTES && kept > 0 {

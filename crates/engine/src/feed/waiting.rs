@@ -109,7 +109,8 @@ pub struct Waiter {
 
 impl Waiter {
     pub(super) fn new(tail: Arc<Tail>, operation: &Operation) -> Self {
-        let (operation, request_hash) = (operation.key(), operation.request_hash);
+        let request_hash = operation.request_hash;
+        let operation = operation.key();
         let woken = {
             let mut by_request =
                 tail.waiting.by_request.lock().unwrap_or_else(PoisonError::into_inner);

@@ -7,7 +7,6 @@
 
 use std::sync::LazyLock;
 
-use approval_core::{approval::EventKind, policy::routes::observe::Outcome};
 use prometheus::{
     Gauge, GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     TextEncoder, labels, opts, register_gauge, register_gauge_vec, register_histogram_vec,
@@ -45,16 +44,16 @@ pub struct Metrics {
     pub gate_not_required: IntCounter,
     pub gate_exempt: IntCounter,
     pub gate_approved: IntCounter,
-    pub gate_repeated: IntCounter,
+    pub gate_replayed: IntCounter,
     pub gate_pending: IntCounter,
     pub gate_denied: IntCounter,
     pub gate_refused: IntCounter,
-    /// In the order of [`Outcome`].
-    pub proxy_requests: Vec<IntCounter>,
+    /// By outcome.
+    pub proxy_requests: IntCounterVec,
     /// By the backend's name in the policy.
     pub backend_observed: IntGaugeVec,
-    /// In the order of [`EventKind`].
-    pub events: Vec<IntCounter>,
+    /// By type.
+    pub events: IntCounterVec,
     pub seconds_to_approve: Histogram,
     pub seconds_to_deny: Histogram,
     pub unknown_commit_committed: IntCounter,
@@ -99,7 +98,7 @@ impl Metrics {
             gate_not_required,
             gate_exempt,
             gate_approved,
-            gate_repeated,
+            gate_replayed,
             gate_pending,
             gate_denied,
             gate_refused,
@@ -174,23 +173,17 @@ impl Metrics {
             gate_not_required,
             gate_exempt,
             gate_approved,
-            gate_repeated,
+            gate_replayed,
             gate_pending,
             gate_denied,
             gate_refused,
-            proxy_requests: Outcome::ALL
-                .iter()
-                .map(|outcome| proxy_requests.with_label_values(&[outcome.as_str()]))
-                .collect(),
+            proxy_requests,
             backend_observed: register_int_gauge_vec!(
                 "approval_authority_backend_observed",
                 "1 for each backend in observe mode, whose requests pass without an approval",
                 &["backend"]
             )?,
-            events: EventKind::ALL
-                .iter()
-                .map(|kind| events.with_label_values(&[kind.as_str()]))
-                .collect(),
+            events,
             seconds_to_approve: decision.with_label_values(&["approve"]),
             seconds_to_deny: decision.with_label_values(&["deny"]),
             unknown_commit_committed,

@@ -32,7 +32,7 @@ pub struct Outage {
     /// during an outage.
     recovery_time: Duration,
     /// Whether it is failing. Successes are frequent, and must not contend for a lock.
-    fails: AtomicBool,
+    is_failing: AtomicBool,
     failure: Mutex<Option<OngoingFailure>>,
 }
 
@@ -60,22 +60,22 @@ impl Outage {
             component,
             name,
             recovery_time,
-            fails: AtomicBool::new(false),
+            is_failing: AtomicBool::new(false),
             failure: Mutex::new(None),
         }
     }
 
     /// Records a failure that may be transient.
-    pub fn fails(&self, why: impl Display) {
+    pub fn record_failure(&self, why: impl Display) {
         self.log(false, &why);
     }
 
     /// Records a refusal that an operator has to fix.
-    pub fn refuses(&self, why: impl Display) {
+    pub fn record_refusal(&self, why: impl Display) {
         self.log(true, &why);
     }
 
-    /// Like [`Self::refuses`], for a problem that a complete sentence describes better.
+    /// Like [`Self::record_refusal`], for a problem that a complete sentence describes better.
     pub fn report(&self, message: impl Display) {
         if self.line_due(true, Instant::now()).is_some() {
             tracing::error!("{message}");
@@ -84,18 +84,18 @@ impl Outage {
 
     /// Whether it has failed and not yet recovered.
     pub fn is_ongoing(&self) -> bool {
-        self.fails.load(Ordering::Acquire)
+        self.is_failing.load(Ordering::Acquire)
     }
 
     /// Records a success.
-    pub fn works(&self) {
+    pub fn record_success(&self) {
         if !self.is_ongoing() {
             return;
         }
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(over) = failure.take_if(|failure| failure.last.elapsed() >= self.recovery_time)
         {
-            self.fails.store(false, Ordering::Release);
+            self.is_failing.store(false, Ordering::Release);
             failing(self.component).dec();
             let seconds = over.last.duration_since(over.since).as_secs();
             tracing::info!(seconds, "{} has recovered", self.name);
@@ -104,7 +104,8 @@ impl Outage {
 
     fn log(&self, is_error: bool, why: &dyn Display) {
         let Some(age) = self.line_due(is_error, Instant::now()) else { return };
-        let (name, seconds) = (&self.name, age.as_secs());
+        let name = &self.name;
+        let seconds = age.as_secs();
         match (is_error, age < REMINDER_INTERVAL) {
             (false, true) => tracing::warn!(%why, "{name} is failing"),
             (true, true) => tracing::error!(%why, "{name} is failing"),
@@ -115,7 +116,7 @@ impl Outage {
     /// Records a failure. Returns the age of the outage if a log line is due.
     fn line_due(&self, is_error: bool, now: Instant) -> Option<Duration> {
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
-        self.fails.store(true, Ordering::Release);
+        self.is_failing.store(true, Ordering::Release);
         let is_new = failure.is_none();
         if is_new {
             failing(self.component).inc();
@@ -135,7 +136,7 @@ impl Outage {
 /// A reload can remove an issuer while it fails.
 impl Drop for Outage {
     fn drop(&mut self) {
-        if *self.fails.get_mut() {
+        if *self.is_failing.get_mut() {
             failing(self.component).dec();
         }
     }
@@ -162,7 +163,8 @@ mod tests {
 
     #[test]
     fn outage_is_logged_once_a_minute() {
-        let (outage, begin) = (Outage::of("test", "a test".into()), Instant::now());
+        let outage = Outage::of("test", "a test".into());
+        let begin = Instant::now();
         let lines = |seconds: std::ops::Range<u64>, is_error| {
             let ages = seconds.filter_map(|second| {
                 outage.line_due(is_error, begin + Duration::from_secs(second))
@@ -171,7 +173,7 @@ mod tests {
         };
         assert_eq!(lines(0..150, false), [0, 60, 120]);
         assert_eq!(lines(150..160, true), [150], "a refusal is told at once");
-        outage.works();
+        outage.record_success();
         assert_eq!(lines(160..170, false), [0], "another outage");
         assert_eq!(failing("test").get(), 1);
         drop(outage);

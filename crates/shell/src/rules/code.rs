@@ -27,8 +27,10 @@ pub(crate) struct Code {
 impl Code {
     /// A quote that is not closed on its line is ignored, so a stray one cannot hide a statement.
     pub(crate) fn new(text: &str) -> Self {
-        let (mut tokens, mut strings) = (Vec::new(), Vec::new());
-        let (bytes, mut at) = (text.as_bytes(), 0);
+        let mut tokens = Vec::new();
+        let mut strings = Vec::new();
+        let bytes = text.as_bytes();
+        let mut at = 0;
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
         let mut starts_line = true;
         while let Some(&byte) = bytes.get(at) {

@@ -1,7 +1,6 @@
 //! Decides from its spelling whether a path is rebuildable or temporary.
 
-use super::pattern::any_glob;
-use super::{DATA, DIRECTORIES, FILES, OUTSIDE, SOURCE};
+use super::{DATA, DIRECTORIES, FILES, OUTSIDE, SOURCE, pattern::any_glob};
 
 /// Where a literal path lies. The components are in lower case.
 #[derive(Debug, PartialEq, Eq)]

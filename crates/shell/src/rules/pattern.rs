@@ -57,13 +57,16 @@ impl<'a> Call<'a> {
         let program = program_name(words.first().unwrap_or(&""));
         // A task runner passes what follows `--` to the task, as options.
         let forwards = matches!(program.as_str(), "npm" | "pnpm" | "yarn");
-        let (mut options, mut operands) = (Vec::new(), Vec::new());
-        let (mut options_ended, mut after_option) = (false, false);
+        let mut options = Vec::new();
+        let mut operands = Vec::new();
+        let mut options_ended = false;
+        let mut after_option = false;
         for (index, &word) in words.iter().enumerate().skip(1) {
             if !options_ended && word.len() > 1 && word.starts_with('-') {
                 let (name, value) =
                     word.split_once('=').map_or((word, None), |(n, v)| (n, Some(v)));
-                let (previous, next) = (words[index - 1], *words.get(index + 1).unwrap_or(&""));
+                let previous = words[index - 1];
+                let next = *words.get(index + 1).unwrap_or(&"");
                 options.push(CallOption { name, value, previous, next });
                 options_ended = word == "--" && !forwards;
                 after_option = value.is_none() && word != "--";

@@ -15,7 +15,9 @@ use scan::{Kind, Token};
 pub(crate) use text::Text;
 pub(crate) use word::{Word, expanded_names, is_name_byte};
 
-use crate::ParseError::{self, Syntax, TooComplex};
+use crate::ParseError::{
+    Syntax, TooComplex, {self},
+};
 
 /// Substitutions, wrappers and scripts inside one another.
 pub(crate) const MAX_DEPTH: usize = 16;
@@ -98,7 +100,8 @@ impl Script {
 
     /// In the order of the script.
     pub(crate) fn commands(&self, source: &Text) -> Result<Vec<Command<'_>>, ParseError> {
-        let (mut commands, mut redirects) = (Vec::new(), 0);
+        let mut commands = Vec::new();
+        let mut redirects = 0;
         let top = Surroundings { scope_end: self.len, ..Surroundings::default() };
         let mut stack: Vec<_> = self.nodes.iter().map(|node| (node, top.clone())).collect();
         while let Some((node, around)) = stack.pop() {
@@ -154,7 +157,8 @@ impl Script {
         let scoped =
             |child: &'n Node, around: &Surroundings, scope_end: usize, chain_end: usize| {
                 let end = child.span.end;
-                let (scope_end, chain_end) = (scope_end.max(end), chain_end.max(end));
+                let scope_end = scope_end.max(end);
+                let chain_end = chain_end.max(end);
                 (child, Surroundings { scope_end, chain_end, ..around.clone() })
             };
         let (bodies, redirects): (Vec<&Node>, &[Node]) = match &node.kind {
@@ -221,7 +225,8 @@ impl Script {
 /// The script in ASCII and with the same positions, without quotes, expansions and comments.
 fn outline(source: &str, tokens: &[Token]) -> Result<String, ParseError> {
     let mut outline = String::with_capacity(source.len());
-    let (mut operators, mut blocks) = (0, 0);
+    let mut operators = 0;
+    let mut blocks = 0;
     for Token { span, kind } in tokens {
         let written = &source[span.clone()];
         outline.extend(std::iter::repeat_n(' ', span.start - outline.len()));

@@ -3,11 +3,12 @@
 //! The rules are those of the Bash Reference Manual, sections 3.1.2, 3.5 and 3.6. The scanner never
 //! backtracks, and refuses the few constructs that would need it.
 
-use std::mem;
-use std::ops::Range;
+use std::{mem, ops::Range};
 
 use super::{KEYWORDS, MAX_DEPTH, Redirect, Text, Word};
-use crate::ParseError::{self, Syntax, TooComplex};
+use crate::ParseError::{
+    Syntax, TooComplex, {self},
+};
 
 #[derive(Debug)]
 pub(super) struct Token {
@@ -72,9 +73,11 @@ impl Scanner<'_> {
 
     /// Scans to the end or, if `enclosed`, past the closing parenthesis.
     pub(super) fn tokens(&mut self, enclosed: bool) -> Result<Vec<Token>, ParseError> {
-        let (mut tokens, mut documents) = (Vec::new(), Vec::new());
+        let mut tokens = Vec::new();
+        let mut documents = Vec::new();
         // A pattern of a `case` ends in a parenthesis that closes nothing.
-        let (mut open_parentheses, mut open_cases) = (0_usize, 0_usize);
+        let mut open_parentheses = 0_usize;
+        let mut open_cases = 0_usize;
         let mut starts_command = true;
         loop {
             while self.eat(" ") || self.eat("\t") || self.eat("\\\n") {}
@@ -178,7 +181,8 @@ impl Scanner<'_> {
         delimiter: &str,
         enclosed: bool,
     ) -> Result<Word, ParseError> {
-        let (start, source) = (self.at, self.source.as_str());
+        let start = self.at;
+        let source = self.source.as_str();
         let body_end = loop {
             let line_start = self.at;
             while document.strips_tabs && self.eat("\t") {}

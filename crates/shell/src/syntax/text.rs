@@ -71,14 +71,16 @@ impl Text {
 
     /// Appends the character for which the escape sequence at `range` of `source` stands.
     pub(crate) fn append_escaped(&mut self, character: char, source: &Self, range: Range<usize>) {
-        let (first, last) = (source.origins[range.start], source.origins[range.end - 1]);
+        let first = source.origins[range.start];
+        let last = source.origins[range.end - 1];
         self.string.push(character);
         self.origins.resize(self.string.len(), Origin { start: first.start, ..last });
     }
 
     /// Replaces `\n` with a line break, as `printf` does.
     pub(crate) fn with_line_breaks(&self) -> Self {
-        let (mut text, mut copied) = (Self::default(), 0);
+        let mut text = Self::default();
+        let mut copied = 0;
         for (at, escape) in self.string.match_indices("\\n") {
             text.append(self, copied..at);
             copied = at + escape.len();
@@ -108,7 +110,8 @@ impl Text {
     pub(crate) fn pieces(&self) -> Vec<Range<usize>> {
         let mut pieces: Vec<Range<usize>> = Vec::new();
         for origin in &self.origins {
-            let (start, end) = (origin.start as usize, origin.end as usize);
+            let start = origin.start as usize;
+            let end = origin.end as usize;
             match pieces.last_mut() {
                 Some(last) if start <= last.end => last.end = last.end.max(end),
                 _ => pieces.push(start..end),

@@ -1,8 +1,12 @@
 //! Scans one word: its quotes, escapes and expansions.
 
-use super::Text;
-use super::scan::{Kind, Scanner};
-use crate::ParseError::{self, Syntax};
+use super::{
+    Text,
+    scan::{Kind, Scanner},
+};
+use crate::ParseError::{
+    Syntax, {self},
+};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Word {
@@ -32,7 +36,8 @@ impl Word {
             rest.trim_start_matches(':').strip_prefix(['-', '=', '+'])
         });
         let Some(words) = words else { return Vec::new() };
-        let (mut found, mut start) = (Vec::new(), self.text.len() - "}".len() - words.len());
+        let mut found = Vec::new();
+        let mut start = self.text.len() - "}".len() - words.len();
         for word in words.split([' ', '\t', '\n', '"', '\'']) {
             if !word.is_empty() {
                 let text = self.text.slice(start..start + word.len());
@@ -67,7 +72,8 @@ pub(super) fn assigned_name(word: &str) -> Option<&str> {
 
 impl Scanner<'_> {
     pub(super) fn word(&mut self) -> Result<Word, ParseError> {
-        let (mut word, start) = (Word::default(), self.at);
+        let mut word = Word::default();
+        let start = self.at;
         while let Some(byte) = self.peek(0) {
             let here = self.at;
             match byte {
@@ -268,7 +274,8 @@ impl Scanner<'_> {
 
     /// Scans what follows `((`. Two subshells that open without a space are refused.
     pub(super) fn arithmetic(&mut self, word: &mut Word) -> Result<(), ParseError> {
-        let (mut inside, mut open) = (Word::default(), 0_usize);
+        let mut inside = Word::default();
+        let mut open = 0_usize;
         self.nested(|scanner| {
             while open > 0 || !scanner.eat("))") {
                 if scanner.eat("(") {

@@ -1,13 +1,17 @@
 //! The exception for deleting what is rebuildable or temporary.
 
-use std::collections::BTreeMap;
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use super::{Context, WORD_COST, Walked, Walker};
-use crate::rules::disposable::{Place, components, expand_braces, may_match};
-use crate::rules::{Rule, program_name};
-use crate::syntax::{Word, is_name_byte};
-use crate::{Match, ParseError};
+use crate::{
+    Match, ParseError,
+    rules::{
+        Rule,
+        disposable::{Place, components, expand_braces, may_match},
+        program_name,
+    },
+    syntax::{Word, is_name_byte},
+};
 
 /// With these, a program works in another directory.
 pub(super) const DIRECTORY_OPTIONS: [&str; 11] = [
@@ -283,7 +287,8 @@ fn required_names<'a>(expression: &[&'a str]) -> Vec<&'a str> {
 fn possible_assignments(line: &str, name: &str) -> usize {
     let is_part = |byte: u8| is_name_byte(byte) || b"$-/.".contains(&byte);
     let stands_alone = |&(at, _): &(usize, &str)| {
-        let (before, after) = (&line[..at], &line[at + name.len()..]);
+        let before = &line[..at];
+        let after = &line[at + name.len()..];
         !before.ends_with("${")
             && !before.bytes().next_back().is_some_and(is_part)
             && !after.bytes().next().is_some_and(|byte| is_name_byte(byte) || byte == b'.')

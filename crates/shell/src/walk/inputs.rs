@@ -1,13 +1,13 @@
 //! Follows text to the program that runs it: through pipes, here-documents, variables and files.
 
-use std::ops::Range;
-use std::rc::Rc;
+use std::{ops::Range, rc::Rc};
 
-use super::deletions::Supplied;
-use super::{Context, WORD_COST, Walked, Walker};
-use crate::ParseError;
-use crate::rules::{Code, Language, RULES, program_name};
-use crate::syntax::{Command, Redirect, Text, Word, expanded_names};
+use super::{Context, WORD_COST, Walked, Walker, deletions::Supplied};
+use crate::{
+    ParseError,
+    rules::{Code, Language, RULES, program_name},
+    syntax::{Command, Redirect, Text, Word, expanded_names},
+};
 
 /// Code follows these.
 const CODE_OPTIONS: [&str; 8] = ["-c", "-e", "-E", "-p", "-r", "--eval", "eval", "runner"];

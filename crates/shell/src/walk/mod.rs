@@ -5,18 +5,26 @@ mod inputs;
 mod search;
 mod wrappers;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::rc::Rc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    rc::Rc,
+};
 
 use deletions::{Deletions, Supplied};
 use inputs::Input;
 
-use crate::ParseError::{self, Syntax, TooComplex, TooLong};
-use crate::rules::{self, Call, RULES, Rule};
-use crate::secrets::Secrets;
-use crate::syntax::{Command, MAX_DEPTH, Redirect, Script, Text, Word};
-use crate::{Analysis, MAX_LINE_BYTES, Match};
+use crate::{
+    Analysis, MAX_LINE_BYTES, Match,
+    ParseError::{
+        Syntax, TooComplex, TooLong, {self},
+    },
+    rules::{
+        Call, RULES, Rule, {self},
+    },
+    secrets::Secrets,
+    syntax::{Command, MAX_DEPTH, Redirect, Script, Text, Word},
+};
 
 /// Bounds the work for one line, in bytes visited. Wrappers and variables make the walk visit some
 /// text several times.

@@ -6,10 +6,16 @@
 
 use std::rc::Rc;
 
-use super::deletions::{DIRECTORY_OPTIONS, Supplied};
-use super::{Context, Walked, Walker};
-use crate::rules::{self, Call, Code, Language, RULES, program_name};
-use crate::syntax::{Word, expanded_names};
+use super::{
+    Context, Walked, Walker,
+    deletions::{DIRECTORY_OPTIONS, Supplied},
+};
+use crate::{
+    rules::{
+        Call, Code, Language, RULES, program_name, {self},
+    },
+    syntax::{Word, expanded_names},
+};
 
 /// Their value may be a program's name without being the command, as in `sudo -u git rm`.
 const VALUE_OPTIONS: &[&str] = &[
@@ -81,10 +87,12 @@ impl Walker<'_> {
             };
         }
         // Until the container's name has passed, a program's name may be anything.
-        let (mut before_target, mut after_subcommand) = (wrapper == Wrapper::Remote, false);
+        let mut before_target = wrapper == Wrapper::Remote;
+        let mut after_subcommand = false;
         let text_at = |at: usize| arguments.get(at).map_or("", |word| word.as_str());
         for (at, word) in arguments.iter().enumerate() {
-            let (text, previous) = (word.as_str(), at.checked_sub(1).map_or("", text_at));
+            let text = word.as_str();
+            let previous = at.checked_sub(1).map_or("", text_at);
             if let Some(directory) = directory_option(program, text, text_at(at + 1)) {
                 self.analysis.changes_directory = true;
                 context.elsewhere |= !self.is_in_project(directory);
@@ -144,7 +152,8 @@ impl Walker<'_> {
     }
 
     fn is_program(&self, word: &Word, wrapper: Wrapper) -> bool {
-        let (text, name) = (word.as_str(), program_name(word.as_str()));
+        let text = word.as_str();
+        let name = program_name(word.as_str());
         // These are far more often a directory or a subcommand.
         let is_ambiguous = matches!(name.as_str(), "." | "env" | "test" | "local" | "info" | "set")
             && (wrapper == Wrapper::Unknown || name == "." || text.contains('/'));

@@ -1,12 +1,12 @@
 //! Finds the commands that a command runs.
 
-use super::deletions::Supplied;
-use super::search::Wrapper;
-use super::{Context, Walked, Walker};
-use crate::rules::{
-    self, Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name,
+use super::{Context, Walked, Walker, deletions::Supplied, search::Wrapper};
+use crate::{
+    rules::{
+        Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name, {self},
+    },
+    syntax::{Text, Word},
 };
-use crate::syntax::{Text, Word};
 
 /// The options of `ssh` that take a value.
 const SSH_VALUE_OPTIONS: &str = "BbcDEeFIiJLlmOoPpQRSWw";
@@ -18,7 +18,8 @@ impl Walker<'_> {
         words: &[&Word],
         context: &Context,
     ) -> Walked {
-        let (program, arguments) = (words[0], &words[1..]);
+        let program = words[0];
+        let arguments = &words[1..];
         self.run_generated(program, arguments, context)?;
         if call.matches(DATABASE) {
             self.code_of(Language::Query, arguments, context)?;
@@ -108,7 +109,8 @@ impl Walker<'_> {
     }
 
     fn shell(&mut self, arguments: &[&Word], context: &Context) -> Walked {
-        let (mut letters, mut at) = (String::new(), 0);
+        let mut letters = String::new();
+        let mut at = 0;
         while let Some(option) = arguments.get(at).map(|word| word.as_str()) {
             if !option.starts_with(['-', '+']) {
                 break;
@@ -143,7 +145,8 @@ impl Walker<'_> {
     fn ssh(&mut self, arguments: &[&Word], context: &Context) -> Walked {
         self.analysis.changes_directory = true;
         let context = Context { elsewhere: true, ..context.clone() };
-        let (mut at, mut has_host) = (0, false);
+        let mut at = 0;
+        let mut has_host = false;
         while let Some(word) = arguments.get(at).map(|word| word.as_str()) {
             if word.starts_with('-') {
                 let value_at = word.find(|letter| SSH_VALUE_OPTIONS.contains(letter));

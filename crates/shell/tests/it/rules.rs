@@ -1,5 +1,4 @@
-use std::fmt::Write;
-use std::path::Path;
+use std::{fmt::Write, path::Path};
 
 use approval_shell::{analyze, rules};
 use toml::{Table, Value};
@@ -77,7 +76,8 @@ fn examples<'a>(rule: &'a Value, key: &str) -> Vec<&'a str> {
 #[test]
 fn every_rule_holds_and_passes_its_examples() {
     for (rule, source) in rules().iter().zip(file()["rule"].as_array().unwrap()) {
-        let (holds, passes) = (examples(source, "holds"), examples(source, "passes"));
+        let holds = examples(source, "holds");
+        let passes = examples(source, "passes");
         assert!(!holds.is_empty() && !passes.is_empty(), "{rule:?} needs examples");
         assert!(std::ptr::eq(approval_shell::rule(rule.id).unwrap(), rule), "{rule:?} is repeated");
         for line in holds {

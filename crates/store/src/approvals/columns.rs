@@ -119,9 +119,14 @@ macro_rules! erased {
     };
 }
 
-pub(crate) use {
-    beside_event, erased, last_run_column, list, request, status, status_after_event, text_bytes,
-};
+pub(crate) use beside_event;
+pub(crate) use erased;
+pub(crate) use last_run_column;
+pub(crate) use list;
+pub(crate) use request;
+pub(crate) use status;
+pub(crate) use status_after_event;
+pub(crate) use text_bytes;
 
 /// The columns of a new approval. The others have their defaults, and the service may not write
 /// them here.

@@ -95,7 +95,8 @@ impl Store {
         let lease = self.reading_connection().await?;
         let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&MAX_PENDING_COUNT])).await?;
         let mut columns = Columns::of(&row);
-        let (count, since): (i64, Option<Timestamp>) = (columns.next()?, columns.next()?);
+        let count: i64 = columns.next()?;
+        let since: Option<Timestamp> = columns.next()?;
         let oldest = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since));
         Ok((count, Duration::try_from(oldest).unwrap_or_default()))
     }

@@ -9,7 +9,9 @@ use super::columns;
 use crate::{
     Store, StoreError,
     client::{rows::Columns, transaction::Transaction},
-    evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},
+    evidence::leaves::{
+        APPROVALS, EVENTS, USE_EVENT, {self},
+    },
 };
 
 /// Why nothing was erased.
@@ -112,8 +114,8 @@ impl Store {
         }
         let approvals = tx.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
         let approval = approvals.first().map(leaves::approval).transpose()?;
-        let (mut revisions, mut hashes): (Vec<i64>, Vec<Option<Vec<u8>>>) =
-            (Vec::new(), Vec::new());
+        let mut revisions: Vec<i64> = Vec::new();
+        let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
         for row in &tx.rows(EVENTS, &[&name, &id, &id]).await? {
             let mut event = leaves::event(row, approval.as_ref())?;
             revisions.push(Columns::of(row).next()?);

@@ -18,7 +18,9 @@ use super::{
 };
 use crate::{
     Lease, Store, StoreError, approvals,
-    log::{self, Log},
+    log::{
+        Log, {self},
+    },
     workspaces::{paths, subtrees},
 };
 
@@ -172,12 +174,15 @@ impl PageScan<'_> {
         let source = self.source().await?;
         let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
         let mut is_selected: HashMap<WorkspaceId, bool> = HashMap::new();
-        let (mut listed, mut searched, mut size) = (Vec::new(), 0, wanted.min(MAX_WINDOW_SIZE));
+        let mut listed = Vec::new();
+        let mut searched = 0;
+        let mut size = wanted.min(MAX_WINDOW_SIZE);
         while searched < MAX_SCANNED_APPROVALS {
             let (window, next) = self.window(&source, before, size).await?;
             let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
             let unknown: HashSet<WorkspaceId> = unknown.map(|one| one.workspace.clone()).collect();
-            let (selection, unknown) = (&self.filter.workspaces, Vec::from_iter(unknown));
+            let selection = &self.filter.workspaces;
+            let unknown = Vec::from_iter(unknown);
             is_selected.extend(selected(self.on, self.namespace, selection, unknown).await?);
             listed.extend(window.into_iter().filter(|one| {
                 let Filter { states, actions, period, .. } = self.filter;

@@ -60,8 +60,8 @@ pub(super) const LOCK: &str = lock!(
     "FOR UPDATE"
 );
 
-pub(super) const LOCK_FREE: &str =
-    lock!("-- lock_free_approvals(): those that nobody else has locked", "FOR UPDATE SKIP LOCKED");
+pub(super) const TRY_LOCK: &str =
+    lock!("-- try_lock_approvals(): those that nobody else has locked", "FOR UPDATE SKIP LOCKED");
 
 const READ: &str = concat!(
     "-- read_approvals()
@@ -115,7 +115,8 @@ impl Store {
     /// workspace's last 1,000.
     pub async fn last_approved(&self, before: &Request) -> Result<Option<Approval>, StoreError> {
         let Request { namespace, id, operation, .. } = before;
-        let (workspace, action) = (operation.workspace_id.as_str(), operation.action.as_str());
+        let workspace = operation.workspace_id.as_str();
+        let action = operation.action.as_str();
         let lease = self.reading_connection().await?;
         let rows =
             lease.rows(LAST_APPROVED, &[&namespace.as_str(), &workspace, id, &action]).await?;
@@ -142,7 +143,8 @@ impl Store {
     ) -> Result<Vec<ApprovalKey>, StoreError> {
         let mut approved = Vec::new();
         for namespace in self.namespaces().await? {
-            let (mut last, mut is_complete) = (Uuid::nil(), false);
+            let mut last = Uuid::nil();
+            let mut is_complete = false;
             while !is_complete {
                 let lease = self.reading_connection().await?;
                 let parameters: [&(dyn ToSql + Sync); 5] =
@@ -176,7 +178,7 @@ pub(super) async fn find(
     on.with_timeout(async { read(on, &on.prepare_cached(READ).await?, keys).await }).await
 }
 
-/// Runs `READ`, `LOCK` or `LOCK_FREE`.
+/// Runs `READ`, `LOCK` or `TRY_LOCK`.
 pub(super) async fn read(
     connection: &Connection,
     statement: &Statement,
@@ -201,7 +203,8 @@ pub(super) fn rows_after<'a>(events: impl Iterator<Item = &'a Event>) -> Rows<'a
     let mut new: BTreeMap<ApprovalKey, &Approval> = BTreeMap::new();
     let mut changed: BTreeMap<ApprovalKey, (u32, &Approval)> = BTreeMap::new();
     for event in events {
-        let (key, approval) = (event.approval.key(), &event.approval);
+        let key = event.approval.key();
+        let approval = &event.approval;
         // A request in a workspace with a parent escalates at once.
         if event.is_request() || event.kind == EventKind::Escalated && new.contains_key(&key) {
             new.insert(key, approval);

@@ -157,7 +157,8 @@ pub(crate) async fn newest(
     limit: usize,
     with_names: bool,
 ) -> Result<Vec<ListedApproval>, StoreError> {
-    let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
+    let namespace = namespace.as_str();
+    let limit = sql_limit(limit);
     let Range { start, end: before } = ids;
     let of_all: [&(dyn ToSql + Sync); 5] = [&namespace, &before, &limit, &with_names, &start];
     let rows = match source {

@@ -14,7 +14,9 @@ use super::{
 use crate::{
     Lease, Store, StoreError,
     client::rows::Columns,
-    log::{self, Log},
+    log::{
+        Log, {self},
+    },
     workspaces::subtrees,
 };
 
@@ -79,7 +81,8 @@ impl Store {
         let log = log::read(&tx, namespace).await?;
         let visible = selected(&tx, namespace, visible).await?;
         let addressed = selected(&tx, namespace, addressed).await?;
-        let (mut ids, mut last) = (Vec::new(), Uuid::nil());
+        let mut ids = Vec::new();
+        let mut last = Uuid::nil();
         loop {
             let parameters: [&(dyn ToSql + Sync); 4] =
                 [&namespace.as_str(), &last, &CHUNK_SIZE, &addressed.is_some()];
@@ -88,7 +91,8 @@ impl Store {
                 let mut columns = Columns::of(row);
                 last = columns.next()?;
                 let is_pending: bool = columns.next()?;
-                let (workspace, requester): (&str, &str) = (columns.next()?, columns.next()?);
+                let workspace: &str = columns.next()?;
+                let requester: &str = columns.next()?;
                 let before: Vec<&str> = columns.next()?;
                 let is_visible = visible.as_ref().is_none_or(|these| these.contains(workspace))
                     || requested_by.is_some_and(|principal| principal.as_str() == requester);

@@ -68,11 +68,14 @@ impl Store {
         timeout: Duration,
     ) -> Result<Counted, StoreError> {
         let store = Self { share: Some(self.stats_share.clone()), ..self.clone() };
-        let (started, name, limit) = (Instant::now(), namespace.as_str(), sql_limit(CHUNK_SIZE));
+        let started = Instant::now();
+        let name = namespace.as_str();
+        let limit = sql_limit(CHUNK_SIZE);
         // An id has only the millisecond. `Stats` compares the exact times.
         let first = first_id(period.start.as_millisecond());
         let mut before = first_id(period.end.as_millisecond() + 1);
-        let (mut stats, mut read) = (Stats::new(period), 0);
+        let mut stats = Stats::new(period);
+        let mut read = 0;
         let is_truncated = loop {
             let lease = store.reading_connection().await?;
             let rows = lease.rows(CHUNK, &[&name, &first, &before, &limit]).await?;
@@ -112,7 +115,9 @@ struct CountedRow<'a> {
 impl<'a> CountedRow<'a> {
     fn read(row: &'a Row) -> Result<Self, StoreError> {
         let mut columns = Columns::of(row);
-        let (id, workspace, time) = (columns.next()?, columns.next()?, columns.next()?);
+        let id = columns.next()?;
+        let workspace = columns.next()?;
+        let time = columns.next()?;
         let action: Option<&str> = columns.next()?;
         let status = match columns.optional_name(str::parse::<State>)? {
             Some(state) => Some(Status {

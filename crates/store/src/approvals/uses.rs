@@ -89,7 +89,8 @@ pub(super) async fn newest(
     limit: usize,
     with_names: bool,
 ) -> Result<Vec<ListedApproval>, StoreError> {
-    let (namespace, limit) = (namespace.as_str(), sql_limit(limit));
+    let namespace = namespace.as_str();
+    let limit = sql_limit(limit);
     let of_all: [&(dyn ToSql + Sync); 5] = [&namespace, &ids.start, &ids.end, &limit, &with_names];
     let rows = match source {
         ListSource::All | ListSource::Open => on.rows(OF_ALL, &of_all).await?,

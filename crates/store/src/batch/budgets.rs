@@ -140,7 +140,8 @@ async fn usages(
         &now,
     ];
     let usage = |mut columns: Columns<'_>| {
-        let (sum, calls) = (columns.name(str::parse)?, columns.count()?);
+        let sum = columns.name(str::parse)?;
+        let calls = columns.count()?;
         Ok(Usage { sum, calls, since: columns.next()?, restore_time: columns.next()? })
     };
     on.rows(USAGES, &parameters).await?.iter().map(Columns::of).map(usage).collect()

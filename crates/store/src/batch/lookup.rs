@@ -7,7 +7,9 @@ use approval_api::names::WorkspaceId;
 use approval_core::approval::{
     Operation,
     budget::EarlierUse,
-    gate::{self, Require, RequireInputs},
+    gate::{
+        Require, RequireInputs, {self},
+    },
     stop::Stop,
 };
 use jiff::Timestamp;
@@ -185,7 +187,8 @@ pub(super) async fn add_other_spellings(
     calls: &[&Require],
     inputs: &mut [RequireInputs],
 ) -> Result<(), StoreError> {
-    let (mut indexes, mut others) = (Vec::new(), Vec::new());
+    let mut indexes = Vec::new();
+    let mut others = Vec::new();
     for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
         for &denial_hash in &call.operation.other_denial_hashes {
             let mut other = call.clone();
@@ -219,7 +222,8 @@ pub(super) async fn request_counts(
     let mut index_of: HashMap<[&str; 3], usize> = HashMap::new();
     let mut in_workspace: HashMap<[&str; 2], i64> = HashMap::new();
     // For each kind: the largest and the smallest limit.
-    let (mut kinds, mut limits): (Vec<[&str; 3]>, Vec<[i64; 2]>) = (Vec::new(), Vec::new());
+    let mut kinds: Vec<[&str; 3]> = Vec::new();
+    let mut limits: Vec<[i64; 2]> = Vec::new();
     let mut listed: Vec<Option<String>> = Vec::new();
     let mut indexes = Vec::with_capacity(calls.len());
     for call in calls {
@@ -274,18 +278,18 @@ pub(crate) struct RequestCounts {
     recent_denials: u32,
 }
 
-/// The inputs of some calls. `counts` covers all calls except those at the indexes in `using`.
+/// The inputs of some calls. `counts` covers all calls except those at the indexes in `consuming`.
 pub(crate) fn inputs(
     looked_up: &[Row],
     stops: Vec<(usize, Stop)>,
     counts: Vec<RequestCounts>,
     calls: usize,
-    using: &BTreeSet<usize>,
+    consuming: &BTreeSet<usize>,
 ) -> Result<Vec<RequireInputs>, StoreError> {
     let mut counts = counts.into_iter();
     let mut found = Vec::with_capacity(calls);
     for index in 0..calls {
-        let counts = if using.contains(&index) { None } else { counts.next() };
+        let counts = if consuming.contains(&index) { None } else { counts.next() };
         let counts = counts.map(|RequestCounts { parent, pending, recent_denials }| {
             RequireInputs { parent, pending, recent_denials, ..RequireInputs::default() }
         });
@@ -311,7 +315,8 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
         "key" => inputs.consumed_with_key = found()?,
         "named" => inputs.named = found()?,
         "use" => {
-            let (time, is_same_operation) = (columns.next()?, columns.next()?);
+            let time = columns.next()?;
+            let is_same_operation = columns.next()?;
             inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
         }
         "block" => inputs.block_start = Some(columns.next()?),

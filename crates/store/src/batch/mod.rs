@@ -18,11 +18,13 @@ use uuid::Uuid;
 use self::related::Relation;
 use super::{
     Lease, Store, StoreError,
-    approvals::{self, columns, due},
+    approvals::{
+        columns, due, {self},
+    },
     client::transaction::Transaction,
     log::{
-        self,
         append::{APPEND, NewEvents},
+        {self},
     },
     removed_passkeys, stops,
 };
@@ -34,11 +36,11 @@ pub(super) mod series;
 
 /// Whether to wait for rows that another transaction has locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Locks {
+pub enum LockMode {
     /// Wait, up to a timeout.
-    Awaited,
+    Wait,
     /// Skip locked rows.
-    Free,
+    SkipLocked,
 }
 
 /// The subjects of the commands in a batch.
@@ -57,7 +59,7 @@ pub struct Subjects<'a> {
     pub calls: Vec<&'a Require>,
     /// The indexes of those among them that will probably use an approval. The counts for new
     /// requests are not read for them.
-    pub using: BTreeSet<usize>,
+    pub consuming: BTreeSet<usize>,
     /// The approvals that their lookups have found.
     pub found: BTreeSet<ApprovalKey>,
     /// The passkeys that the commands depend on.
@@ -139,35 +141,36 @@ impl Store {
     /// Every change to an approval appends to the log. So nothing that was read here can change
     /// before the transaction ends, and limits, cooldowns and keys are exact.
     ///
+    /// # Errors
+    ///
     /// [`StoreError::NoLog`] if a namespace has no log yet.
     pub async fn lock_and_read(
         &self,
         subjects: &Subjects<'_>,
-        locks: Locks,
+        lock_mode: LockMode,
     ) -> Result<(Transaction, BatchReads), StoreError> {
         let mut to_lock: BTreeSet<ApprovalKey> =
             subjects.named.union(&subjects.found).cloned().collect();
         loop {
-            let (tx, mut found) = self.lock(subjects, &to_lock, locks).await?;
+            let (tx, mut found) = self.lock(subjects, &to_lock, lock_mode).await?;
             let mut related = subjects.related(&tx, &found).await?;
             related.retain(|key| !to_lock.contains(key));
             let approvals = &mut found.snapshot.approvals;
             if !related.is_empty() {
                 // Waiting now could deadlock, because a transaction that has locked one of these is
                 // waiting for the log.
-                let [lock_free] = prepare(&tx, [approvals::LOCK_FREE]).await?;
-                approvals
-                    .extend(tx.with_timeout(approvals::read(&tx, &lock_free, &related)).await?);
+                let [try_lock] = prepare(&tx, [approvals::TRY_LOCK]).await?;
+                approvals.extend(tx.with_timeout(approvals::read(&tx, &try_lock, &related)).await?);
             }
             let has_related = related.iter().all(|key| approvals.contains_key(key));
             to_lock.extend(related);
-            match locks {
-                Locks::Free => {
+            match lock_mode {
+                LockMode::SkipLocked => {
                     to_lock.retain(|key| !approvals.contains_key(key));
                     found.blocked = to_lock;
                 }
-                Locks::Awaited if has_related => {}
-                Locks::Awaited => {
+                LockMode::Wait if has_related => {}
+                LockMode::Wait => {
                     tx.rollback().await?;
                     continue;
                 }
@@ -189,20 +192,20 @@ impl Store {
         &self,
         subjects: &Subjects<'_>,
         to_lock: &BTreeSet<ApprovalKey>,
-        locks: Locks,
+        lock_mode: LockMode,
     ) -> Result<(Transaction, BatchReads), StoreError> {
         // BEGIN is sent together with the locks.
         let tx = self.new_transaction().await?;
         let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
-        let (lock_approvals, lock_logs) = match locks {
-            Locks::Awaited => (approvals::LOCK, log::LOCK),
-            Locks::Free => (approvals::LOCK_FREE, log::LOCK_FREE),
+        let (lock_approvals, lock_logs) = match lock_mode {
+            LockMode::Wait => (approvals::LOCK, log::LOCK),
+            LockMode::SkipLocked => (approvals::TRY_LOCK, log::TRY_LOCK),
         };
         let [lock_approvals, lock_logs, heads] =
             prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
         let [lookup, counts] = prepare(&tx, [lookup::LOOKUP, lookup::REQUEST_COUNTS]).await?;
         let new = subjects.calls.iter().enumerate();
-        let new = new.filter(|(index, _)| !subjects.using.contains(index));
+        let new = new.filter(|(index, _)| !subjects.consuming.contains(index));
         let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
         // Read the time last: an approval that was counted as pending must not have expired
         // before it.
@@ -219,7 +222,7 @@ impl Store {
         };
         let ((), approvals, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
             tx.pipelined(pipeline).await?;
-        let has_lock = locks == Locks::Free || locked_logs.len() == namespaces.len();
+        let has_lock = lock_mode == LockMode::SkipLocked || locked_logs.len() == namespaces.len();
         if heads.len() < namespaces.len() || !has_lock {
             tx.rollback().await?;
             return Err(StoreError::NoLog);
@@ -229,8 +232,9 @@ impl Store {
             true => stops::of_calls(&tx, &subjects.calls).await?,
             false => Vec::new(),
         };
-        let (calls, using) = (subjects.calls.len(), &subjects.using);
-        let inputs = lookup::inputs(&looked_up, stops, counts, calls, using)?;
+        let calls = subjects.calls.len();
+        let consuming = &subjects.consuming;
+        let inputs = lookup::inputs(&looked_up, stops, counts, calls, consuming)?;
         let mut snapshot = Snapshot {
             approvals,
             series: BTreeMap::new(),
@@ -243,14 +247,18 @@ impl Store {
             let withdrawn: Vec<&Approval> = withdrawn.collect();
             snapshot.stops = stops::of_approvals(&tx, &withdrawn).await?;
         }
-        let (blocked, paths) = Default::default();
+        let blocked = Default::default();
+        let paths = Default::default();
         Ok((tx, BatchReads { heads, snapshot, blocked, inputs, paths }))
     }
 }
 
-/// Writes the changes of a batch and commits, even if there are none. [`StoreError::Unknown`] if
-/// the server did not confirm it. `events` are the entries of `changes`. `rescheduled` are the
-/// approvals whose deadlines were checked.
+/// Writes the changes of a batch and commits, even if there are none.
+///
+/// # Errors
+///
+/// [`StoreError::Unknown`] if the server did not confirm it. `events` are the entries of `changes`.
+/// `rescheduled` are the approvals whose deadlines were checked.
 pub async fn write_and_commit(
     tx: Transaction,
     events: &NewEvents<'_>,

@@ -65,12 +65,14 @@ pub(crate) async fn read(
         &column(&operations, |(_, operation)| operation.as_bytes().as_slice()),
     ];
     for ((key, operation), row) in operations.iter().zip(&tx.rows(READ, &parameters).await?) {
-        let (series, mut columns) = (all.entry(key.clone()).or_default(), Columns::of(row));
+        let series = all.entry(key.clone()).or_default();
+        let mut columns = Columns::of(row);
         series.last_run = crate::approvals::columns::last_run(&mut columns)?;
         if let Some(time) = columns.next()? {
             let request_hash =
                 RequestHash::from_bytes(columns.next()?).map_err(StoreError::corrupt)?;
-            let (preceding_run, update_time) = (columns.next()?, columns.next()?);
+            let preceding_run = columns.next()?;
+            let update_time = columns.next()?;
             series.first_requests.insert(
                 *operation,
                 FirstRequest { time, request_hash, preceding_run, update_time },

@@ -1,6 +1,5 @@
 //! Connections: how they are opened, leased and discarded.
 
-use futures_util::future::BoxFuture;
 use std::{
     ops::Deref,
     sync::{
@@ -16,6 +15,7 @@ use deadpool::managed::{Manager, Metrics, Object, RecycleError, RecycleResult};
 use deadpool_postgres::ClientWrapper;
 use futures_util::{
     FutureExt,
+    future::BoxFuture,
     stream::{BoxStream, FuturesUnordered, StreamExt, poll_fn},
 };
 use tokio::sync::OwnedSemaphorePermit;
@@ -248,7 +248,8 @@ impl Connector {
     /// For the database that the configuration's `key` names.
     pub(crate) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
-        let (last_host, current_generation) = (Arc::default(), Arc::default());
+        let last_host = Arc::default();
+        let current_generation = Arc::default();
         Ok(Self { hosts: hosts.into(), last_host, current_generation })
     }
 

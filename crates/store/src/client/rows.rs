@@ -1,6 +1,6 @@
 //! Helpers for reading rows and building parameters.
 
-use std::time::Duration;
+use std::{fmt::Display, time::Duration};
 
 use approval_core::approval::ApprovalKey;
 use jiff::SignedDuration;
@@ -38,17 +38,17 @@ impl<'a> Columns<'a> {
     }
 
     /// The next column as a name.
-    pub(crate) fn name<T>(
+    pub(crate) fn name<T, E: Display>(
         &mut self,
-        parse: impl FnOnce(&'a str) -> Result<T, String>,
+        parse: impl FnOnce(&'a str) -> Result<T, E>,
     ) -> Result<T, StoreError> {
         parse(self.next()?).map_err(StoreError::corrupt)
     }
 
     /// The next column as a name, or `None` if it is null.
-    pub(crate) fn optional_name<T>(
+    pub(crate) fn optional_name<T, E: Display>(
         &mut self,
-        parse: impl FnOnce(&'a str) -> Result<T, String>,
+        parse: impl FnOnce(&'a str) -> Result<T, E>,
     ) -> Result<Option<T>, StoreError> {
         let text: Option<&str> = self.next()?;
         text.map(parse).transpose().map_err(StoreError::corrupt)

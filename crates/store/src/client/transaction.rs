@@ -110,6 +110,8 @@ impl Transaction {
 
     /// Commits. When this returns, the change is durable, also on the synchronous standby.
     ///
+    /// # Errors
+    ///
     /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it timed out,
     /// or the response had a warning, as when the wait for the standby is cancelled. Never call
     /// this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and no error.

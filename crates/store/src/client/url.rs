@@ -64,7 +64,9 @@ impl Url {
         let hosts: Vec<String> = hosts.collect();
         let addresses: Vec<String> = config.get_hostaddrs().iter().map(IpAddr::to_string).collect();
         let ports: Vec<String> = config.get_ports().iter().map(u16::to_string).collect();
-        let (hosts, addresses, ports) = (hosts.join(","), addresses.join(","), ports.join(","));
+        let hosts = hosts.join(",");
+        let addresses = addresses.join(",");
+        let ports = ports.join(",");
         let ssl_mode = match config.get_ssl_mode() {
             SslMode::Disable => "disable",
             SslMode::Prefer => "",
@@ -226,7 +228,8 @@ mod tests {
     fn debug_output_hides_the_password() {
         for url in ["postgres://u:s3cret@h/d", "host=h user=u password=s3cret"] {
             let read = parse(url, None).expect(url);
-            let (url, notify_url) = (url.to_owned(), Some(url.to_owned()));
+            let notify_url = Some(url.to_owned());
+            let url = url.to_owned();
             let config = crate::StoreConfig { url, notify_url, ca: None, pool_size: 8 };
             assert!(!format!("{config:?}{read:?}").contains("s3cret"), "{config:?} {read:?}");
         }

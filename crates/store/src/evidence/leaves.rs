@@ -160,19 +160,25 @@ pub(crate) fn event<'a>(
     let columns = &mut Columns::of(row);
     let revision = columns.next::<i64>()?.cast_unsigned();
     let approval_id = columns.next()?;
-    let (salt, private_hash, leaf_hash) = (hash(columns)?, hash(columns)?, hash(columns)?);
+    let salt = hash(columns)?;
+    let private_hash = hash(columns)?;
+    let leaf_hash = hash(columns)?;
     if columns.next::<Option<&str>>()?.is_some() {
         return Err(StoreError::corrupt("the parent of a workspace in the event of an approval"));
     }
     let r#type = columns.name(str::parse::<EventKind>)?;
-    let (workspace_id, version) = (text(columns)?, count(columns)?);
+    let workspace_id = text(columns)?;
+    let version = count(columns)?;
     let state = columns.name(str::parse::<State>)?;
     let verdicts = verdicts(columns)?;
-    let (expire_time, decide_time) = (time(columns)?, optional_time(columns)?);
-    let (consume_time, consumed_by) = (optional_time(columns)?, optional_text(columns)?);
+    let expire_time = time(columns)?;
+    let decide_time = optional_time(columns)?;
+    let consume_time = optional_time(columns)?;
+    let consumed_by = optional_text(columns)?;
     let cooldown_end = optional_time(columns)?;
     let result = columns.optional_name(str::parse::<OperationResult>)?;
-    let (actor, note) = (optional_text(columns)?, optional_text(columns)?);
+    let actor = optional_text(columns)?;
+    let note = optional_text(columns)?;
     let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
     let event_time = time(columns)?;
     let first = approval.filter(|_| r#type == EventKind::Requested);
@@ -231,7 +237,9 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         actor: columns.next()?,
         batch_id: columns.next()?,
     };
-    let (salt, private_hash, leaf_hash) = (hash(columns)?, hash(columns)?, hash(columns)?);
+    let salt = hash(columns)?;
+    let private_hash = hash(columns)?;
+    let leaf_hash = hash(columns)?;
     match columns.next::<i32>()? {
         0 => Ok(StoredPlainEvent { revision, leaf, salt, private_hash, leaf_hash }),
         _ => Err(StoreError::corrupt("columns of an approval in the event of a workspace")),

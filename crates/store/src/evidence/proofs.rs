@@ -21,7 +21,9 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::{
-    leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT},
+    leaves::{
+        APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT, {self},
+    },
     tables,
     trees::Tree,
 };
@@ -76,11 +78,13 @@ impl Store {
         leaves.truncate(signed);
         let roots = hashes(&client, tree, 1).await?;
         let ends = client.query_one(ENDS, &[&name]).await?;
-        let (floor, newest): (i64, i64) = (ends.try_get(0)?, ends.try_get(1)?);
+        let floor: i64 = ends.try_get(0)?;
+        let newest: i64 = ends.try_get(1)?;
         let Microseconds(time) = ends.try_get(2)?;
         let oldest_time =
             ends.try_get::<_, Option<Microseconds>>(3)?.map(|Microseconds(time)| time);
-        let (floor, newest) = (floor.cast_unsigned(), newest.cast_unsigned());
+        let floor = floor.cast_unsigned();
+        let newest = newest.cast_unsigned();
         let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
         let requirements = Arc::new(requirements);
         let snapshot: String = client.query_one(SHARE, &[]).await?.try_get(0)?;
@@ -190,7 +194,8 @@ impl Store {
         revision: u64,
         texts: &Texts,
     ) -> Result<InclusionProof, StoreError> {
-        let (index, size) = (revision - 1, checkpoint.size);
+        let index = revision - 1;
+        let size = checkpoint.size;
         let tiles = self.tiles(tree, &Tiles::for_proof(index, size)).await?;
         let path = tiles
             .proof(index, size)

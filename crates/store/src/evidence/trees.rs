@@ -6,13 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use approval_api::names::Namespace;
-use approval_core::{
-    evidence::{
-        checkpoint::Checkpoint,
-        tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
-    },
-    policy::Selector,
+use approval_api::{names::Namespace, selector::Selector};
+use approval_core::evidence::{
+    checkpoint::Checkpoint,
+    tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
 };
 use uuid::Uuid;
 
@@ -100,7 +97,7 @@ impl Store {
     /// The trees of all logs, or of one.
     pub async fn trees(&self, namespace: Option<&Namespace>) -> Result<Vec<Tree>, StoreError> {
         let namespaces = namespace.map(|one| Selector::Some(vec![one.clone()]));
-        self.trees_of(&namespaces.unwrap_or_else(Selector::all)).await
+        self.trees_of(&namespaces.unwrap_or(Selector::All)).await
     }
 
     /// The trees of some logs, sorted by namespace.
@@ -122,7 +119,8 @@ impl Store {
         signed: Option<TreeRoot>,
     ) -> Result<Option<TreeRoot>, StoreError> {
         let tx = self.begin().await?;
-        let (name, epoch) = (tree.namespace.as_str(), tree.epoch);
+        let name = tree.namespace.as_str();
+        let epoch = tree.epoch;
         tx.with_timeout(tx.execute(BEGIN, &[&name, &epoch, &&root_of(&[])[..]])).await?;
         let locked = tx.rows(LOCK, &[&name, &epoch]).await?;
         let Some(row) = locked.first() else {
@@ -130,7 +128,8 @@ impl Store {
             return Ok(None);
         };
         let mut columns = Columns::of(row);
-        let (size, floor): (i64, i64) = (columns.next()?, columns.next()?);
+        let size: i64 = columns.next()?;
+        let floor: i64 = columns.next()?;
         // The leaves below the floor are deleted.
         let signed = match signed.filter(|signed| signed.size >= floor) {
             None if floor == 0 => {
@@ -205,7 +204,8 @@ fn truncated_log(name: &str) -> StoreError {
 
 fn tree(row: &tokio_postgres::Row) -> Result<Tree, StoreError> {
     let mut columns = Columns::of(row);
-    let (namespace, epoch) = (columns.name(Namespace::parse)?, columns.next()?);
+    let namespace = columns.name(Namespace::parse)?;
+    let epoch = columns.next()?;
     let size = columns.next()?;
     let signed = columns.next::<Option<String>>()?.map(|note| {
         let size = Checkpoint::of_note(&note).map_or(0, |checkpoint| checkpoint.size.cast_signed());
@@ -230,7 +230,8 @@ async fn leaves(
     let rows = tx.rows(LEAVES, &[&name, &after, &CHUNK_SIZE]).await?;
     let next = rows.iter().zip(after + 1..).map(|(row, expected)| {
         let mut columns = Columns::of(row);
-        let (revision, leaf): (i64, Option<&[u8]>) = (columns.next()?, columns.next()?);
+        let revision: i64 = columns.next()?;
+        let leaf: Option<&[u8]> = columns.next()?;
         if revision != expected {
             return Err(StoreError::corrupt(format!(
                 "revision {expected} is missing in the log {name}"
@@ -263,7 +264,8 @@ async fn tiles(on: &Lease, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Til
         on.rows(TILES, &[&tree.namespace.as_str(), &tree.epoch, &levels, &positions]).await?;
     let tiles = rows.iter().map(|row| {
         let mut columns = Columns::of(row);
-        let (level, position): (i32, i64) = (columns.next()?, columns.next()?);
+        let level: i32 = columns.next()?;
+        let position: i64 = columns.next()?;
         let (hashes, _) = columns.next::<&[u8]>()?.as_chunks::<32>();
         Ok(((level.cast_unsigned(), position.cast_unsigned()), hashes.to_vec()))
     });

@@ -76,7 +76,7 @@ impl<'a> NewEvents<'a> {
         let revisions = revisions.collect::<Result<_, StoreError>>()?;
         let seals = match tx.writes_leaves {
             true => Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
-                .map_err(StoreError::Internal)?,
+                .map_err(|error| StoreError::Internal(error.to_string()))?,
             false => Vec::new(),
         };
         Ok(Self { batch_id, entries, revisions, seals })
@@ -184,11 +184,14 @@ impl Store {
         }
     }
 
-    /// Whether the transaction of some events was committed. [`StoreError::Unknown`] without
-    /// events.
+    /// Whether the transaction of some events was committed.
     ///
     /// Locking the log waits until the in-doubt transaction has ended. This transaction commits,
     /// too, because a plain read would not wait for the standby.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Unknown`] without events.
     pub async fn is_committed(&self, events: &NewEvents<'_>) -> Result<bool, StoreError> {
         let first = events.entries.first().zip(events.revisions.first());
         let ((namespace, _), revision) = first.ok_or(StoreError::Unknown)?;

@@ -10,8 +10,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::names::Namespace;
-use approval_core::policy::Selector;
+use approval_api::{names::Namespace, selector::Selector};
 use tokio::time::Instant;
 
 use crate::{Store, StoreError, client::rows::Columns};
@@ -68,7 +67,7 @@ impl ChangedLogs {
             return Selector::Some(namespaces.into_iter().collect());
         }
         changes.last_sweep = Some(now);
-        Selector::all()
+        Selector::All
     }
 
     fn lock(&self) -> MutexGuard<'_, Changes> {
@@ -102,7 +101,7 @@ impl Store {
 /// The parameter of a statement about some logs: their names, or null for all.
 pub(crate) fn names_or_null(namespaces: &Selector<Namespace>) -> Option<Vec<&str>> {
     match namespaces {
-        Selector::All(_) => None,
+        Selector::All => None,
         Selector::Some(namespaces) => Some(namespaces.iter().map(Namespace::as_str).collect()),
     }
 }
@@ -113,21 +112,22 @@ mod tests {
 
     #[test]
     fn sweep_finds_a_change_whose_wake_up_was_lost() {
-        let (changed, start) = (ChangedLogs::default(), Instant::now());
+        let changed = ChangedLogs::default();
+        let start = Instant::now();
         let take =
             |seconds| changed.take_at(start + Duration::from_secs(seconds), MAX_SWEEP_INTERVAL);
         let default = Namespace::default_namespace();
-        assert_eq!(take(0), Selector::all());
+        assert_eq!(take(0), Selector::All);
         changed.insert(&default);
         changed.insert(&default);
         assert_eq!(take(1), Selector::Some(vec![default]));
         assert_eq!(take(24), Selector::Some(Vec::new()));
-        assert_eq!(take(25), Selector::all());
+        assert_eq!(take(25), Selector::All);
         changed.insert_all();
-        assert_eq!(take(26), Selector::all());
+        assert_eq!(take(26), Selector::All);
         for number in 0..=MAX_CHANGED_LOGS {
             changed.insert(&Namespace::parse(number.to_string()).expect("a name"));
         }
-        assert_eq!(take(27), Selector::all());
+        assert_eq!(take(27), Selector::All);
     }
 }

@@ -19,7 +19,9 @@ use uuid::Uuid;
 use super::{Log, Position};
 use crate::{
     Lease, Store, StoreError,
-    approvals::columns::{self, approval_with_last_run},
+    approvals::columns::{
+        approval_with_last_run, {self},
+    },
     client::rows::Columns,
     log,
     workspaces::paths,
@@ -56,7 +58,7 @@ impl LoggedEvent {
     pub fn text_bytes(&self) -> usize {
         match &self.entry {
             Entry::Approval(event) => event.approval.text_bytes(),
-            Entry::Allowed(event) => event.text_bytes(),
+            Entry::BudgetUsed(event) => event.text_bytes(),
             Entry::Workspace(_) | Entry::Stop(_) => 0,
         }
     }
@@ -70,7 +72,7 @@ impl LoggedEvent {
 /// The parent that a moved workspace had.
 fn moved_from(entry: &Entry) -> Option<&WorkspaceId> {
     match entry {
-        Entry::Approval(_) | Entry::Stop(_) | Entry::Allowed(_) => None,
+        Entry::Approval(_) | Entry::Stop(_) | Entry::BudgetUsed(_) => None,
         Entry::Workspace(event) => event.moved_from.as_ref(),
     }
 }
@@ -80,7 +82,7 @@ fn origin(entry: &Entry) -> &WorkspaceId {
     match entry {
         Entry::Approval(event) => &event.approval.request.operation.workspace_id,
         Entry::Workspace(event) => event.parent_id.as_ref().unwrap_or(&event.workspace_id),
-        Entry::Stop(_) | Entry::Allowed(_) => entry.workspace_id(),
+        Entry::Stop(_) | Entry::BudgetUsed(_) => entry.workspace_id(),
     }
 }
 
@@ -107,6 +109,8 @@ WHERE e.namespace = $1 AND e.revision >= $2 ORDER BY e.namespace, e.revision LIM
 impl Store {
     /// At most `limit` events after a position, in order and without a gap. The next failover may
     /// remove the newest of them.
+    ///
+    /// # Errors
     ///
     /// [`Error::HistoryChanged`] if a different event is at the position, which means that the
     /// database has lost the end of its log. [`Error::CursorExpired`] if retention has deleted the
@@ -252,7 +256,8 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let actor = columns.optional_name(Principal::parse)?;
     let note = columns.optional_name(Text::parse)?;
     let time: Timestamp = columns.next()?;
-    let (stop_id, requester): (Option<Uuid>, Option<&str>) = (columns.next()?, columns.next()?);
+    let stop_id: Option<Uuid> = columns.next()?;
+    let requester: Option<&str> = columns.next()?;
     let budget_use: Option<Json<_>> = columns.next()?;
     let aliases: Option<Json<_>> = columns.next()?;
     let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
@@ -262,8 +267,8 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
                 return Err(StoreError::corrupt("a stop without its id or its actor"));
             };
-            let (requester, reason) =
-                (requester.map(OnBehalfOf::stored), note.unwrap_or_else(Text::empty));
+            let requester = requester.map(OnBehalfOf::stored);
+            let reason = note.unwrap_or_else(Text::empty);
             Entry::Stop(StopEvent {
                 stop_id,
                 workspace_id,
@@ -289,11 +294,18 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
         }
         (None, None) if event_type == BudgetUseEvent::TYPE_NAME => {
             let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
-                return Err(StoreError::corrupt("ALLOWED without its use or its actor"));
+                return Err(StoreError::corrupt("BUDGET_USED without its use or its actor"));
             };
             let on_behalf_of = requester.map(OnBehalfOf::stored);
             let reason = note.unwrap_or_else(Text::empty);
-            Entry::Allowed(BudgetUseEvent { workspace_id, actor, on_behalf_of, reason, time, used })
+            Entry::BudgetUsed(BudgetUseEvent {
+                workspace_id,
+                actor,
+                on_behalf_of,
+                reason,
+                time,
+                used,
+            })
         }
         (None, None) => {
             let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;

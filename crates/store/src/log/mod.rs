@@ -56,7 +56,7 @@ CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
 ) AS l";
 
-pub(super) const LOCK_FREE: &str = "-- lock_free_logs(): those that nobody else has locked
+pub(super) const TRY_LOCK: &str = "-- try_lock_logs(): those that nobody else has locked
 SELECT l.namespace, current_setting('fsync'), current_setting('synchronous_commit'),
     EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)
 FROM unnest($1::text[]) AS q (namespace)
@@ -130,7 +130,7 @@ pub(super) fn tag(batch_id: Uuid) -> i64 {
     i64::from_ne_bytes(first.to_ne_bytes())
 }
 
-/// Locks some logs with `LOCK` or `LOCK_FREE`, and returns the ones that it acquired. These are the
+/// Locks some logs with `LOCK` or `TRY_LOCK`, and returns the ones that it acquired. These are the
 /// last locks that a transaction takes. Every writing transaction takes them, so this also checks
 /// that writes are durable, and that `migrate --new-history` allows them.
 pub(super) async fn lock_all(
@@ -166,8 +166,11 @@ pub(super) async fn lock_for_batch(
     })
 }
 
-/// Takes the lock of one log, and waits for it. [`StoreError::NoLog`] if nothing was ever written
-/// in the namespace.
+/// Takes the lock of one log, and waits for it.
+///
+/// # Errors
+///
+/// [`StoreError::NoLog`] if nothing was ever written in the namespace.
 pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
     let statement = tx.prepare_cached(LOCK).await?;
     let locked = lock_all(tx, &statement, &[namespace.as_str()]).await?;
@@ -181,7 +184,8 @@ pub(super) async fn heads_and_time(
     namespaces: &[&str],
 ) -> Result<(BTreeMap<Namespace, i64>, Timestamp, bool), StoreError> {
     let mut heads = BTreeMap::new();
-    let (mut now, mut is_stopped) = (Timestamp::MIN, false);
+    let mut now = Timestamp::MIN;
+    let mut is_stopped = false;
     for row in &tx.query(statement, &[&namespaces]).await? {
         let mut columns = Columns::of(row);
         heads.insert(columns.name(Namespace::parse)?, columns.next()?);
@@ -314,7 +318,9 @@ impl Store {
 
 fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
     let mut columns = Columns::of(row);
-    let (epoch, floor, floor_tag) = (columns.next()?, columns.next()?, columns.next()?);
+    let epoch = columns.next()?;
+    let floor = columns.next()?;
+    let floor_tag = columns.next()?;
     let floor_time = columns.next()?;
     let head: Option<i64> = columns.next()?;
     let head_batch: Option<Uuid> = columns.next()?;

@@ -30,7 +30,7 @@ SELECT approval_authority.prune_log($1, $2, $3)";
 
 impl Store {
     /// Namespaces whose logs hold events older than `age`.
-    pub async fn logs_to_cut(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
+    pub async fn logs_to_prune(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
         let before = self.clock().await?.checked_sub(age).unwrap_or(Timestamp::MIN);
         let lease = self.reading_connection().await?;
         let rows = lease.rows(WITH_OLD_EVENTS, &[&before]).await?;
@@ -46,7 +46,8 @@ impl Store {
         age: SignedDuration,
     ) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
-        let (name, age) = (namespace.as_str(), milliseconds(age));
+        let name = namespace.as_str();
+        let age = milliseconds(age);
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
         let cut: i64 = Columns::of(&row).next()?;
         if cut > 0 {

@@ -1,7 +1,9 @@
 //! Starts, watches and stops a PostgreSQL server.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{
+        File, TryLockError, {self},
+    },
     io,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
@@ -89,6 +91,10 @@ pub struct Cluster {
 impl Cluster {
     /// Starts the server of a directory, and creates its data first if there is none. Settings have
     /// the form `name=value`.
+    ///
+    /// # Errors
+    ///
+    /// If the directory is unusable, or the server does not accept connections within a minute.
     pub async fn start(
         installation: &Installation,
         dir: &Path,

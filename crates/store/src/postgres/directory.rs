@@ -1,7 +1,9 @@
 //! The directory of a server, and the user who runs PostgreSQL's binaries in it.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{
+        File, OpenOptions, {self},
+    },
     os::unix::{
         fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
         process::CommandExt,
@@ -105,6 +107,10 @@ impl Directory {
 }
 
 /// Refuses a path that PostgreSQL or its clients could not use for the socket.
+///
+/// # Errors
+///
+/// If the path is relative or too long, or has quotes, backslashes or commas.
 pub fn check_path(path: &Path) -> Result<()> {
     let is_usable = |text: &str| {
         text.len() <= MAX_DIR_PATH_BYTES && !text.contains(['\'', '"', '\\', ',', '\n'])

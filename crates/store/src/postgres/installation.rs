@@ -16,6 +16,10 @@ pub struct Installation {
 
 impl Installation {
     /// Finds PostgreSQL: in `PG_BIN`, from `pg_config`, in the usual directories, or on the PATH.
+    ///
+    /// # Errors
+    ///
+    /// If no suitable installation exists. The message says what to install.
     pub fn find(pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
         Self::all(pg_bin, path)?.into_iter().next().context(
             "no PostgreSQL server was found; install one (apt-get install postgresql) or set \
@@ -25,6 +29,10 @@ impl Installation {
 
     /// Finds the PostgreSQL whose major version wrote the data in a server's directory, or any if
     /// there is no data yet. A system upgrade may have installed a newer one beside it.
+    ///
+    /// # Errors
+    ///
+    /// If no suitable installation exists. The message says what to install.
     pub fn find_for(dir: &Path, pg_bin: Option<PathBuf>, path: &[PathBuf]) -> Result<Self> {
         let preferred = Self::find(pg_bin.clone(), path)?;
         let Ok(wanted) = fs::read_to_string(dir.join("data/PG_VERSION")) else {

@@ -171,7 +171,8 @@ impl PrivateDatabase {
 }
 
 fn missing(dir: &Path) -> Error {
-    let (marker, dir) = (PrivateDatabase::used_marker(dir), dir.display());
+    let marker = PrivateDatabase::used_marker(dir);
+    let dir = dir.display();
     if !marker.exists() {
         return anyhow!("the database in {dir} is missing or empty");
     }

@@ -93,7 +93,8 @@ pub enum MigrationState {
 /// new connection, because a failover may switch to another server.
 pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreError> {
     let row = connection.query_one(CHECK_SERVER, &[]).await?;
-    let (version, is_standby): (i32, bool) = (row.get(2), row.get(3));
+    let version: i32 = row.get(2);
+    let is_standby: bool = row.get(3);
     if version < MIN_POSTGRES_VERSION {
         return refuse(format!("PostgreSQL 15 or newer is needed; this is {version}"));
     }

@@ -7,7 +7,9 @@ use anyhow::anyhow;
 use approval_api::names::Principal;
 use approval_core::{
     approval::signature::{Assertion, Base64, Signature},
-    evidence::passkey::{self, PasskeyList},
+    evidence::passkey::{
+        PasskeyList, {self},
+    },
 };
 use approval_store::{
     Store, StoreError,
@@ -133,6 +135,8 @@ impl Answer<'_> {
 pub struct Passkeys(Webauthn);
 
 impl Passkeys {
+    /// # Errors
+    ///
     /// Fails if the URL has no host name.
     pub fn new(public_url: &PublicUrl) -> anyhow::Result<Self> {
         let host = public_url.passkey_host().map_err(|why| anyhow!("inbox.public_url {why}"))?;
@@ -147,7 +151,8 @@ impl Passkeys {
         invitation: &Invitation<'_>,
     ) -> Result<Prompt, PasskeyError> {
         let PasskeyRecord { id, principal, user_handle, .. } = &invitation.record;
-        let (name, known) = (principal.subject(), credential_ids(store, principal).await?);
+        let name = principal.subject();
+        let known = credential_ids(store, principal).await?;
         let (request, state) =
             self.0.start_passkey_registration(*user_handle, name, name, Some(known))?;
         let mut options =
@@ -237,7 +242,8 @@ impl Passkeys {
         check_owner(&record, person, credential.get_user_unique_id())?;
         let key: Passkey = serde_json::from_value(record.credential.clone().unwrap_or_default())
             .map_err(PasskeyError::internal)?;
-        let (principal, passkey) = (&record.principal, record.id);
+        let principal = &record.principal;
+        let passkey = record.id;
         let signed = self
             .0
             .finish_discoverable_authentication_v2(&credential, self.expecting(&expected)?, &key)

@@ -71,7 +71,8 @@ async fn each_algorithm_works_with_a_key_of_its_kind() {
 
 #[tokio::test]
 async fn the_key_determines_the_algorithm() {
-    let (ec, ed) = (Key::ec(), Key::ed());
+    let ec = Key::ec();
+    let ed = Key::ed();
     let issuers = corp(&[RSA.jwk("rsa"), ec.jwk("ec"), ed.jwk("ed")]);
     let claims = claims().to_string();
     let unsigned = |header: &Value| {
@@ -279,7 +280,8 @@ async fn a_token_without_the_alias_claim_cannot_approve() {
 
 #[tokio::test]
 async fn an_issuer_cannot_sign_for_another() {
-    let (of_corp, of_partner) = (Key::ec(), Key::ec());
+    let of_corp = Key::ec();
+    let of_partner = Key::ec();
     let issuers: Issuers =
         [issuer("corp", &[of_corp.jwk("k")]), issuer("partner", &[of_partner.jwk("k")])]
             .into_iter()
@@ -300,7 +302,8 @@ async fn an_issuer_cannot_sign_for_another() {
 
 #[tokio::test]
 async fn a_key_is_found_by_its_id_or_by_being_the_only_one() {
-    let (one, two) = (Key::ec(), Key::ec());
+    let one = Key::ec();
+    let two = Key::ec();
     let unnamed = one.sign("{\"alg\":\"ES256\"}", &claims().to_string());
     let both = corp(&[one.jwk("one"), two.jwk("two")]);
     assert_eq!(

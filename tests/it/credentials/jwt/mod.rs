@@ -70,11 +70,12 @@ async fn asks(process: &Process, token: &str) -> Result<Outcome, Code> {
 
 #[tokio::test]
 async fn equal_names_from_different_sources_are_different_principals() {
-    let (of_corp, of_partner) = (Key::ec(), Key::ed());
+    let of_corp = Key::ec();
+    let of_partner = Key::ed();
     let keys = JwksServer::new(&[of_corp.jwk("k")]).await;
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("partner.json");
-    std::fs::write(&file, published(&[of_partner.jwk("k")])).expect("written");
+    std::fs::write(&file, published(&[of_partner.jwk("k")])).unwrap();
     let database = Database::new().await;
     let issuers = table("corp", &keys.url) + &table("partner", file.to_str().expect("text"));
     let process =
@@ -87,9 +88,9 @@ async fn equal_names_from_different_sources_are_different_principals() {
     let of_corp_alice = caller(&of_corp, claims("corp", "alice", &["org-admins"])).await;
     let of_partner_alice = caller(&of_partner, claims("partner", "alice", &["org-admins"])).await;
     let held = of_corp_alice.require("w1", "secret_write").await;
-    assert_eq!(held.approval.as_ref().expect("it").requested_by, "corp:alice");
+    assert_eq!(held.approval.as_ref().unwrap().requested_by, "corp:alice");
     let others = of_partner_alice.require("w1", "secret_write").await;
-    assert_eq!(others.approval.as_ref().expect("it").requested_by, "partner:alice");
+    assert_eq!(others.approval.as_ref().unwrap().requested_by, "partner:alice");
     assert_ne!(id(&held), id(&others));
     let backends = process.caller("backend").await.require("w1", "secret_write").await;
     assert_ne!(id(&held), id(&backends));
@@ -116,7 +117,8 @@ async fn equal_names_from_different_sources_are_different_principals() {
 
 #[tokio::test]
 async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
-    let (key, other) = (Key::ec(), Key::ec());
+    let key = Key::ec();
+    let other = Key::ec();
     let keys = JwksServer::new(&[key.jwk("k")]).await;
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url)
@@ -152,7 +154,8 @@ async fn the_reason_for_a_refused_token_is_logged_and_not_sent() {
 
 #[tokio::test]
 async fn a_new_key_is_fetched_once_and_unknown_ids_cause_no_more_fetches() {
-    let (old, new) = (Key::ec(), Key::ed());
+    let old = Key::ec();
+    let new = Key::ed();
     let keys = JwksServer::new(&[old.jwk("old")]).await;
     let database = Database::new().await;
     let process = ServerBuilder::new(&database.url)
@@ -202,7 +205,8 @@ const FAST_REFRESH: RefreshPolicy = RefreshPolicy {
 
 #[tokio::test]
 async fn keys_are_kept_while_the_issuer_is_unreachable() {
-    let (old, new) = (Key::ec(), Key::ed());
+    let old = Key::ec();
+    let new = Key::ed();
     let keys = JwksServer::new(&[old.jwk("old")]).await;
     let (_database, server, _) = server_with_refresh(&keys, FAST_REFRESH).await;
     let good = claims("corp", "alice", &[]);
@@ -260,7 +264,8 @@ async fn a_server_starts_without_its_issuer() {
 #[tokio::test]
 async fn issuer_without_keys_is_logged_until_it_has_one() {
     const COMPONENT: &str = "fetching the keys of the issuer corp";
-    let (database, keys) = (Database::new().await, JwksServer::new(&[]).await);
+    let database = Database::new().await;
+    let keys = JwksServer::new(&[]).await;
     let mut process = ServerBuilder::new(&database.url)
         .policy(&policy())
         .config(&table("corp", &keys.url))
@@ -275,7 +280,8 @@ async fn issuer_without_keys_is_logged_until_it_has_one() {
 
 #[tokio::test]
 async fn calls_with_the_same_new_key_share_one_fetch() {
-    let (old, new) = (Key::ec(), Key::ec());
+    let old = Key::ec();
+    let new = Key::ec();
     let keys = JwksServer::new(&[old.jwk("old")]).await;
     let (_database, server, _) = server_with_refresh(&keys, RefreshPolicy::default()).await;
     let good = claims("corp", "alice", &[]);
@@ -368,7 +374,8 @@ async fn a_stream_ends_when_its_issuer_is_removed() {
 /// A thief of the key chose when its tokens expire.
 #[tokio::test]
 async fn a_withdrawn_key_ends_its_streams_and_calls_after_a_sighup() {
-    let (stolen, new) = (Key::ec(), Key::ed());
+    let stolen = Key::ec();
+    let new = Key::ed();
     let keys = JwksServer::new(&[stolen.jwk("stolen")]).await;
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url)
@@ -420,17 +427,19 @@ async fn keys_from_localhost_come_from_127_0_0_1() {
 
 #[tokio::test]
 async fn a_file_of_keys_is_reloaded_with_the_policy() {
-    let (old, new) = (Key::ec(), Key::ed());
+    let old = Key::ec();
+    let new = Key::ed();
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("corp.json");
-    let write = |keys: &[Value]| std::fs::write(&file, published(keys)).expect("written");
+    let write = |keys: &[Value]| std::fs::write(&file, published(keys)).unwrap();
     write(&[old.jwk("old")]);
     let database = Database::new().await;
     let table = table("corp", file.to_str().expect("text"));
     let mut process =
         ServerBuilder::new(&database.url).policy(&policy()).config(&table).spawn().await;
     let good = claims("corp", "alice", &[]);
-    let (old_token, new_token) = (old.token("old", &good), new.token("new", &good));
+    let old_token = old.token("old", &good);
+    let new_token = new.token("new", &good);
     assert_eq!(asks(&process, &old_token).await, Ok(Outcome::Pending));
     assert_eq!(asks(&process, &new_token).await, Err(Code::Unauthenticated));
 

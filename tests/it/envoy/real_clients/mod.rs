@@ -87,7 +87,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         tokio::join!(Database::new(), Gitea::start(gitea_proxy), Seaweed::start());
 
     let key = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&key, "k".repeat(32)).expect("written");
+    std::fs::write(&key, "k".repeat(32)).unwrap();
     let config =
         format!("[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = {:?}\n", key.path());
     let policy = read("examples/backends/policy.toml").replace("workspace-server", "backend");
@@ -111,7 +111,8 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         text.replace(&format!(": {port} }}"), &format!(": {} }}", address.port()))
     });
     let builtin = async |name: &str, listen: SocketAddr, backend: SocketAddr| {
-        let (to, listen) = (format!("http://{backend}"), listen.to_string());
+        let to = format!("http://{backend}");
+        let listen = listen.to_string();
         let arguments = ["--backend", name, "--to", &to, "--listen", &listen, "--user", "agent"];
         // The signature of an S3 request covers its host.
         let arguments = [&arguments[..], &["--keep-host", &listen]].concat();
@@ -148,7 +149,7 @@ async fn ordinary_calls_pass_and_gated_ones_run_once_after_an_approval(front: Fr
         alice.approve(&id).await;
         shell.run(run, true).await;
         shell.run(undone, false).await;
-        assert_eq!(alice.get(&id).await.expect("it").state(), ApprovalState::Consumed, "{run}");
+        assert_eq!(alice.get(&id).await.unwrap().state(), ApprovalState::Consumed, "{run}");
         hold().await;
     }
 

@@ -32,7 +32,8 @@ impl Seaweed {
         command.args(options.split_whitespace()).envs(CREDENTIALS).current_dir(dir.path());
         let mut sockets = Vec::new();
         let [.., port] = ["master", "volume", "filer", "s3"].map(|service| {
-            let (http, grpc) = (free_port(), free_port());
+            let http = free_port();
+            let grpc = free_port();
             command.arg(format!("-{service}.port={http}"));
             command.arg(format!("-{service}.port.grpc={grpc}"));
             sockets.push(format!("/tmp/seaweedfs-{service}-{http}.sock"));

@@ -41,7 +41,8 @@ async fn decide(
     decision: Decision,
 ) -> Result<Approval, Error> {
     let approver = Actor { principal: principal("alice"), alias: None };
-    let (reason, request_hash) = (Text::empty(), None);
+    let reason = Text::empty();
+    let request_hash = None;
     let verdict = Command::Decide {
         approver,
         decision,
@@ -79,7 +80,8 @@ async fn batch_numbers_each_log_independently() {
 #[tokio::test]
 async fn command_reaches_no_approval_of_another_namespace() {
     let service = Service::new().await;
-    let (theirs, ours) = (pending(&service, 1).await, pending(&service, 2).await);
+    let theirs = pending(&service, 1).await;
+    let ours = pending(&service, 2).await;
     let (decided, stolen) = tokio::join!(
         decide(&service, 1, theirs, Decision::Deny),
         decide(&service, 2, theirs, Decision::Approve),
@@ -93,7 +95,8 @@ async fn command_reaches_no_approval_of_another_namespace() {
 #[tokio::test]
 async fn denial_revokes_nothing_in_another_namespace() {
     let service = Service::new().await;
-    let (one, two) = (pending(&service, 1).await, pending(&service, 2).await);
+    let one = pending(&service, 1).await;
+    let two = pending(&service, 2).await;
     decide(&service, 2, two, Decision::Approve).await.expect("approved");
     let (denied, repeated) = tokio::join!(
         decide(&service, 1, one, Decision::Deny),

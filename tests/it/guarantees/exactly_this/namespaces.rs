@@ -2,7 +2,9 @@
 
 use approval_authority::proto::{
     DESCRIPTORS,
-    envoy::{self, AttributeContext, CheckRequest, HttpRequest},
+    envoy::{
+        AttributeContext, CheckRequest, HttpRequest, {self},
+    },
 };
 use approval_client::proto::NAMESPACE_KEY;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, Value};
@@ -79,7 +81,8 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
     let channel = endpoint.expect("an address").connect().await.expect("connected");
 
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");
-    let services = pool.services().filter(|service| service.package_name() == "approvals.v1");
+    let services =
+        pool.services().filter(|service| service.package_name().starts_with("approvals."));
     let methods: Vec<_> =
         services.flat_map(|service| service.methods().collect::<Vec<_>>()).collect();
     let mut without = Vec::new();
@@ -130,15 +133,20 @@ async fn a_call_whose_metadata_names_another_namespace_is_refused() {
 #[tokio::test]
 async fn a_proxy_that_names_another_namespace_is_refused() {
     let database = Database::new().await;
-    let route = "\n[[routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\nnamespace = \"acme\"\n";
+    let route = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\nnamespace = \"acme\"\n";
     let policy = policy_text() + route;
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let mut backend = server.caller("backend").await;
     for (named, refused) in [("acme", false), ("globex", true)] {
-        let (method, path) = ("DELETE".to_owned(), "/w1".to_owned());
+        let method = "DELETE".to_owned();
+        let path = "/w1".to_owned();
         let http = Some(HttpRequest { method, path, ..Default::default() });
         let request = Some(envoy::Request { http });
-        let attributes = Some(AttributeContext { request, ..Default::default() });
+        let attributes = Some(AttributeContext {
+            request,
+            context_extensions: [("backend".into(), "api".into())].into(),
+            ..Default::default()
+        });
         let mut check = Request::new(CheckRequest { attributes });
         check.metadata_mut().insert(NAMESPACE_KEY, named.parse().expect("ASCII"));
         let answer = backend.authorization.check(check).await.map(|_| ());

@@ -1,8 +1,8 @@
 //! The life of an approval: requested, approved, consumed once, and requested again.
 
 use approval_client::proto::{
-    self, ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
-    WatchStart,
+    ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
+    WatchStart, {self},
 };
 use tonic::Code;
 
@@ -14,7 +14,8 @@ use crate::{
 #[tokio::test]
 async fn an_approval_allows_one_operation() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
 
     let first = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&first), (Outcome::Pending, ApprovalState::Pending));
@@ -31,7 +32,7 @@ async fn an_approval_allows_one_operation() {
     assert_eq!(outcome_and_state(&through), (Outcome::Approved, ApprovalState::Consumed));
     assert_eq!(id(&through), id(&first));
     assert!(!through.replayed);
-    assert_eq!(through.approval.as_ref().expect("it").consumed_by, "tokens:backend");
+    assert_eq!(through.approval.as_ref().unwrap().consumed_by, "tokens:backend");
 
     let held = backend.require("w1", "delete_workspace").await;
     assert_eq!(outcome_and_state(&held), (Outcome::Pending, ApprovalState::Pending));
@@ -52,7 +53,8 @@ async fn an_approval_allows_one_operation() {
 #[tokio::test]
 async fn an_approval_is_for_its_requester_only() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = backend.require("w1", "secret_write").await;
     alice.approve(&id(&held)).await;
 
@@ -68,19 +70,20 @@ async fn an_approval_is_for_its_requester_only() {
 #[tokio::test]
 async fn a_request_is_escalated_to_the_parent_at_once() {
     let (_, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("root", "").await.expect("put");
     admin.put_workspace("child", "root").await.expect("put");
     let root = backend.require("root", "delete_workspace").await;
     let child = backend.require("child", "delete_workspace").await;
-    assert_eq!(child.approval.as_ref().expect("it").version, 2);
+    assert_eq!(child.approval.as_ref().unwrap().version, 2);
 
     let watch = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
     let received: Vec<_> = events(&server.caller("viewer").await, watch, 3)
         .await
         .into_iter()
         .map(|event| {
-            let approval = event.approval().expect("it").clone();
+            let approval = event.approval().unwrap().clone();
             (event.r#type(), event.workspace_id, approval.id, approval.version)
         })
         .collect();
@@ -115,14 +118,15 @@ async fn the_order_of_keys_in_a_context_does_not_matter() {
     ask.context = Some(context(&[("c", 0.0), ("b", 2.5), ("a", 1.0)]));
     let second = backend.ask(ask).await.expect("held");
     assert_eq!(id(&first), id(&second));
-    let approval = first.approval.expect("it");
+    let approval = first.approval.unwrap();
     assert_eq!(approval.context, Some(context(&[("a", 1.0), ("b", 2.5), ("c", 0.0)])));
 }
 
 #[tokio::test]
 async fn namespaces_are_separate() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let in_acme = |mut ask: proto::RequireApprovalRequest| {
         ask.namespace = "acme".to_owned();
         ask
@@ -162,5 +166,5 @@ async fn namespaces_are_separate() {
     };
     let seen = events(&alice, oldest, 1).await;
     assert_eq!(seen[0].revision, 1, "each namespace counts for itself");
-    assert_eq!(seen[0].approval().expect("it").id, id(&theirs));
+    assert_eq!(seen[0].approval().unwrap().id, id(&theirs));
 }

@@ -6,9 +6,15 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_client::proto::{self, ApprovalState, Decision, Outcome};
+use approval_client::proto::{
+    ApprovalState, Decision, Outcome, {self},
+};
 use approval_core::{
-    approval::{self, Operation, gate::Require},
+    approval::{
+        Operation,
+        gate::Require,
+        {self},
+    },
     error::Error,
 };
 use approval_store::{
@@ -61,7 +67,8 @@ async fn without_a_database_calls_are_unavailable_until_it_returns() {
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = ServerBuilder::new(&url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let admin = server.caller("admin").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -98,7 +105,8 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
     let url = deploy(&cluster, "approvals").await;
     let server = ServerBuilder::new(&url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
 
@@ -113,7 +121,7 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
 
     // The abandoned call may have succeeded meanwhile. Then its approval is consumed.
     let answer = until_answered(&backend, "w1").await;
-    let consumed = alice.get(&approved).await.expect("it").consume_time.is_some();
+    let consumed = alice.get(&approved).await.unwrap().consume_time.is_some();
     assert_eq!(answer.outcome() == Outcome::Approved || id(&answer) != approved, consumed);
     cluster.stop();
 }
@@ -122,7 +130,8 @@ async fn a_silent_database_holds_no_call_past_its_deadline() {
 #[tokio::test]
 async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_little() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     let owner = database.connect().await;
     for fault in ["RETURN NULL", "RAISE 'a fault'"] {
@@ -146,7 +155,8 @@ async fn a_batch_is_not_committed_if_one_of_its_statements_fails_or_changes_too_
 #[ignore = "slow"]
 async fn a_locked_approval_delays_only_its_own_commands() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let locked = id(&backend.require("w1", "delete_workspace").await);
     let mut client = database.connect().await;
     let holder = client.transaction().await.expect("begun");
@@ -155,7 +165,8 @@ async fn a_locked_approval_delays_only_its_own_commands() {
     holder.batch_execute(&lock).await.expect("locked");
 
     let stuck = tokio::spawn({
-        let (alice, locked) = (alice.clone(), locked.clone());
+        let alice = alice.clone();
+        let locked = locked.clone();
         async move { alice.decide(&locked, Decision::Approve).await }
     });
     database.until_a_lock_is_waited_for().await;
@@ -281,7 +292,8 @@ async fn each_statement_of_a_list_has_its_own_timeout() {
     const LOCK_DURATION: Duration = Duration::from_millis(3500);
     let service = Service::new().await;
     service.pending().await;
-    let (mut one, mut two) = (service.database.connect().await, service.database.connect().await);
+    let mut one = service.database.connect().await;
+    let mut two = service.database.connect().await;
     let mut held = Vec::new();
     for (client, table) in [(&mut one, "logs"), (&mut two, "approvals")] {
         let lock = format!("LOCK TABLE approval_authority.{table} IN ACCESS EXCLUSIVE MODE");
@@ -312,7 +324,8 @@ async fn a_cancelled_call_consumes_no_approval() {
 /// The call's wait in seconds, if any.
 async fn gone(wait: Option<i64>) {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     backend.require("w2", "delete_workspace").await;
@@ -335,7 +348,7 @@ async fn gone(wait: Option<i64>) {
     holder.rollback().await.expect("released");
     // This queues behind the first call, if that still runs.
     backend.require("w3", "delete_workspace").await;
-    assert_eq!(alice.get(&approved).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(alice.get(&approved).await.unwrap().state(), ApprovalState::Approved);
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
+use approval_authority::proto::envoy::{
+    AttributeContext, CheckRequest, HttpRequest, {self},
+};
 use approval_client::proto::RequireApprovalResponse;
 use approval_engine::background::stops::Stops;
 use futures_util::future::join_all;
@@ -18,10 +20,14 @@ use crate::{
 };
 
 async fn check(proxy: Caller) -> i32 {
-    let (method, path) = ("GET".to_owned(), "/w1".to_owned());
+    let method = "GET".to_owned();
+    let path = "/w1".to_owned();
     let http = Some(HttpRequest { method, path, ..Default::default() });
-    let attributes =
-        Some(AttributeContext { request: Some(envoy::Request { http }), ..Default::default() });
+    let attributes = Some(AttributeContext {
+        request: Some(envoy::Request { http }),
+        context_extensions: [("backend".into(), "api".into())].into(),
+        ..Default::default()
+    });
     let answer = proxy.authorization.clone().check(CheckRequest { attributes }).await;
     answer.expect("an answer").into_inner().status.expect("a status").code
 }
@@ -30,7 +36,7 @@ async fn check(proxy: Caller) -> i32 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_was_frozen_allows_nothing_that_was_stopped_meanwhile() {
     let database = Database::new().await;
-    let route = "\n[[routes]]\nrequest = \"GET /{rest...}\"\nallow = true\n";
+    let route = "\n[[backends.api.routes]]\nrequest = \"GET /{rest...}\"\nallow = true\n";
     let proxy = "[proxy]\non_behalf_of = \"nobody\"\n";
     let here = ServerBuilder::new(&database.url).spawn().await;
     let there = ServerBuilder::new(&database.url)
@@ -142,7 +148,8 @@ impl BlockedCall {
         let exclusively =
             format!("BEGIN; LOCK TABLE approval_authority.{table} IN ACCESS EXCLUSIVE MODE");
         lock.batch_execute(&exclusively).await.expect("locked");
-        let (caller, request) = (caller.clone(), request("leaf", action));
+        let caller = caller.clone();
+        let request = request("leaf", action);
         let call = tokio::spawn(async move { caller.ask(request).await });
         database.until_a_lock_is_waited_for().await;
         Self { lock, call }
@@ -160,7 +167,9 @@ async fn slow_call_rechecks_stops_and_permissions_before_it_responds() {
     let policy = policy_text() + &binding("requester", "carol", "workspaces = [\"tree\"]");
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let [admin, alice, carol] = ["admin", "alice", "carol"].map(|who| server.caller(who));
-    let (admin, alice, carol) = (admin.await, alice.await, carol.await);
+    let admin = admin.await;
+    let alice = alice.await;
+    let carol = carol.await;
     admin.put_workspace("tree", "").await.expect("put");
     admin.put_workspace("leaf", "tree").await.expect("put");
     carol.ask(request("leaf", "unlisted")).await.expect("allowed");
@@ -205,7 +214,8 @@ async fn waiting_call_keeps_its_named_approval_after_a_reload_exempts_the_action
     let database = Database::new().await;
     let policy = policy_text() + "[actions.wipe]\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "wipe").await);
     let mut named = request("w1", "wipe");
     (named.approval_id, named.reason) = (held.clone(), "it waits now".to_owned());

@@ -35,7 +35,8 @@ fn caller(path: &str) -> &'static str {
 
 /// A valid request of the method, or sometimes of another one.
 fn good(rng: &mut Rng, path: &str, approval_id: &str) -> Vec<u8> {
-    let (namespace, approval_id) = (String::new(), approval_id.to_owned());
+    let namespace = String::new();
+    let approval_id = approval_id.to_owned();
     let calls = ["RequireApproval", "Decide", "PutWorkspace", "ListApprovals", "WatchApprovals"];
     let own = calls.iter().position(|call| path.ends_with(call)).filter(|_| !rng.one_in(8));
     match own.unwrap_or_else(|| rng.index(0..calls.len())) {
@@ -131,11 +132,13 @@ async fn status(channel: &mut Channel, path: &str, body: Vec<u8>) -> Status {
 #[ignore = "slow"]
 async fn every_request_body_gets_a_status() {
     let (_database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approval_id = id(&backend.require("w0", "delete_workspace").await);
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut channel = endpoint.connect().await.expect("a connection");
-    let (mut rng, mut seen) = (Rng::drawn("bodies"), BTreeMap::<String, u32>::new());
+    let mut rng = Rng::drawn("bodies");
+    let mut seen = BTreeMap::<String, u32>::new();
     for rpc in Rpc::ALL.iter().cycle().take(Config::default().cases as usize * 4) {
         let path = rpc.path();
         let body = body(&mut rng, path, &approval_id);

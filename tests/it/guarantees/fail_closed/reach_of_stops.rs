@@ -76,7 +76,9 @@ async fn ask(caller: &Caller, action: &str, on_behalf_of: &str) -> Result<(), St
 async fn stop_affects_only_its_target() {
     let (_database, server) = TestServer::new().await;
     let [backend, other, alice] = ["backend", "backend-2", "alice"].map(|who| server.caller(who));
-    let (backend, other, alice) = (backend.await, other.await, alice.await);
+    let backend = backend.await;
+    let other = other.await;
+    let alice = alice.await;
     for (stopped, reached, others) in [
         ("tokens:backend-2", vec![(&other, "")], vec![(&backend, ""), (&backend, "backend-2")]),
         (
@@ -107,8 +109,10 @@ async fn stop_affects_only_its_target() {
 
 #[tokio::test]
 async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
-    let (corp, database) = (Corp(Key::ec()), Database::new().await);
-    let (here, there) = (corp.server(&database, "").await, corp.server(&database, "").await);
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
+    let here = corp.server(&database, "").await;
+    let there = corp.server(&database, "").await;
     let alice = here.caller("alice").await;
     // This one has only done what needs no approval.
     let address = Some("sam@corp.example");
@@ -132,7 +136,8 @@ async fn a_stop_of_an_address_reaches_each_subject_that_has_used_it() {
 
 #[tokio::test]
 async fn stop_of_a_workload_spares_the_same_name_in_another_namespace() {
-    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
     let server = corp.server(&database, "").await;
     let of = |namespace: &str| format!("spiffe://x.example/ns/{namespace}/sa/default");
     let alice = server.caller("alice").await;
@@ -144,7 +149,8 @@ async fn stop_of_a_workload_spares_the_same_name_in_another_namespace() {
 
 #[tokio::test]
 async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
-    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
     let server = corp.server(&database, "").await;
     let alice = server.caller("alice").await;
     for subject in ["system:serviceaccount:prod:agent-7", "spiffe://x.example/ns/prod/sa/agent-7"] {
@@ -163,7 +169,8 @@ async fn a_stop_reaches_a_subject_with_colons_without_the_issuer_prefix() {
 
 #[tokio::test]
 async fn stop_blocks_only_principals_that_its_name_can_match() {
-    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
     let server = corp.server(&database, "").await;
     let alice = server.caller("alice").await;
     let claims = json!({ "groups": ["approvers"], "email": "sam@acme.example" });
@@ -192,7 +199,8 @@ async fn stop_recognises_requesters_that_have_only_used_budgets() {
         .policy(&(policy_text() + &recipe("Budgets")))
         .start()
         .await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let call = RequireApprovalRequest { on_behalf_of: "agent-7".to_owned(), ..refund("shop", 5.0) };
     assert_eq!(backend.ask(call).await.expect("allowed").outcome(), Outcome::NotRequired);
     for (workspace, requester, is_known) in [
@@ -228,7 +236,8 @@ async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopRespons
 #[tokio::test]
 async fn stop_response_lists_the_affected_requesters() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     for name in ["sam", "Sam <sam@corp.example>", "kim"] {
         ask(&backend, "delete_workspace", name).await.expect("pending");
     }
@@ -263,7 +272,8 @@ async fn stop_response_lists_the_affected_requesters() {
 #[tokio::test]
 async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     // Simulates a server that freezes between its reads and its writes.
     let hanging = database.store().begin().await.expect("begun");
@@ -278,7 +288,8 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
 #[ignore = "slow"]
 async fn stop_reports_that_it_is_waiting_and_continues() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     let person = database.connect().await;
     let lock = "BEGIN; SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
@@ -296,7 +307,8 @@ async fn stop_reports_that_it_is_waiting_and_continues() {
 #[tokio::test]
 async fn distrusted_principal_resumes_no_stop() {
     let (_database, server) = TestServer::new().await;
-    let (alice, admin) = (server.caller("alice").await, server.caller("admin").await);
+    let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
     let stopped = stop(&alice, "", "").await.expect("stopped");
     let distrust = format!("distrusted = [\"tokens:admin\"]\n{}", policy_text());
     server.reload(&distrust, &tokens_text()).await;
@@ -312,7 +324,9 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
     let policy = policy_text() + &binding("viewer", "stranger", "workspaces = [\"w1\"]");
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let [alice, all, one] = ["alice", "viewer", "stranger"].map(|who| server.caller(who));
-    let (alice, all, one) = (alice.await, all.await, one.await);
+    let alice = alice.await;
+    let all = all.await;
+    let one = one.await;
     for (workspace, requester) in [("", "kim"), ("w2", ""), ("w1", "sam"), ("", "")] {
         stop(&alice, workspace, requester).await.expect("stopped");
     }
@@ -337,7 +351,8 @@ async fn a_viewer_of_one_workspace_does_not_see_why_others_are_stopped() {
 #[tokio::test]
 async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
     let (database, server) = TestServer::new().await;
-    let (alice, backend) = (server.caller("alice").await, server.caller("backend").await);
+    let alice = server.caller("alice").await;
+    let backend = server.caller("backend").await;
     let pending = id(&backend.require("w1", "delete_workspace").await);
     let approved = id(&backend.require("w2", "delete_workspace").await);
     alice.approve(&approved).await;
@@ -356,16 +371,19 @@ async fn cancelled_approval_and_its_events_lack_the_reason_of_the_stop() {
 /// To lift a denial or a stop gives permissions back.
 #[tokio::test]
 async fn lifting_needs_the_same_login_as_a_decision() {
-    let (corp, database) = (Corp(Key::ec()), Database::new().await);
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
     let server = corp.server(&database, "\n[actions.wipe]\nconfirm = \"login\"\n").await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let login = json!({
         "groups": ["approvers"], "email": "bob@corp.example", "auth_time": Timestamp::now().as_second(),
     });
     let bob = corp.caller(&server, "bob", login).await;
     let login_required = (Code::PermissionDenied, "LOGIN_REQUIRED".to_owned());
     let lift = async |caller: &Caller, approval_id: &str| {
-        let (approval_id, reason) = (approval_id.to_owned(), "a mistake".to_owned());
+        let approval_id = approval_id.to_owned();
+        let reason = "a mistake".to_owned();
         let request = LiftDenialRequest { approval_id, reason, ..Default::default() };
         caller.approvals.clone().lift_denial(request).await.map(drop)
     };

@@ -2,19 +2,23 @@
 
 use std::time::Duration;
 
-use approval_api::names::{Namespace, Text};
+use approval_api::names::{Namespace, Text, WorkspaceId};
 use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
+    AttributeContext, CheckRequest, HttpRequest,
+    check_response::HttpResponse,
+    {self},
 };
 use approval_client::proto::{
-    self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
-    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart, event::Subject,
+    ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
+    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart,
+    event::Subject,
     watch_approvals_response::Message,
+    {self},
 };
 use approval_core::{
     approval::{
         gate::{Consumes, Permission, Require},
-        stop::{Stop, everywhere},
+        stop::Stop,
     },
     error::Error,
 };
@@ -43,7 +47,8 @@ pub async fn stop(caller: &Caller, workspace: &str, requester: &str) -> Result<S
 }
 
 pub async fn resume(caller: &Caller, stop_id: &str) -> Result<(), Status> {
-    let (stop_id, reason) = (stop_id.to_owned(), "it is off".to_owned());
+    let stop_id = stop_id.to_owned();
+    let reason = "it is off".to_owned();
     let request = ResumeRequest { stop_id, reason, ..Default::default() };
     caller.approvals.clone().resume(request).await.map(drop)
 }
@@ -82,7 +87,7 @@ async fn until_allowed(backend: &Caller, workspace: &str) -> proto::RequireAppro
 
 pub async fn until_state(caller: &Caller, id: &str, state: ApprovalState) -> proto::Approval {
     loop {
-        let approval = caller.get(id).await.expect("it");
+        let approval = caller.get(id).await.unwrap();
         if approval.state() == state {
             return approval;
         }
@@ -95,7 +100,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     let database = Database::new().await;
     let mut here = ServerBuilder::new(&database.url).spawn().await;
     let there = ServerBuilder::new(&database.url).spawn().await;
-    let (alice, backend) = (here.caller("alice").await, there.caller("backend").await);
+    let alice = here.caller("alice").await;
+    let backend = there.caller("backend").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let attempt = RequireApprovalRequest {
@@ -104,7 +110,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     };
     let used = id(&backend.ask(attempt.clone()).await.expect("held"));
     alice.approve(&used).await;
-    assert_eq!(backend.ask(attempt.clone()).await.expect("it").outcome(), Outcome::Approved);
+    assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
     let pending = id(&backend.require("w3", "delete_workspace").await);
     let waiting = RequireApprovalRequest {
         wait: Some(prost_types::Duration { seconds: 60, nanos: 0 }),
@@ -153,8 +159,7 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(refusal(&twice), (Code::NotFound, "STOP_NOT_FOUND".to_owned()));
 
     // The log records who did what.
-    let mut stream =
-        alice_of(&there).await.watch(watch::from(WatchStart::Oldest)).await.expect("it");
+    let mut stream = alice_of(&there).await.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     let mut received = Vec::new();
     while received.len() < 2 {
         if let Some(Message::Event(event)) = watch::next(&mut stream).await.message
@@ -182,7 +187,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
     let everything = Stop {
         id: Uuid::new_v4(),
         namespace: Namespace::default_namespace(),
-        workspace_id: everywhere().expect("a name"),
+        workspace_id: WorkspaceId::wildcard(),
         requester: None,
         users: Vec::new(),
         reason: Text::empty(),
@@ -213,7 +218,9 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     for (workspace, parent) in [("tree", ""), ("branch", "tree"), ("leaf", "branch")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let (bob, tree, secrets) = (bob.await, tree.await, secrets.await);
+    let bob = bob.await;
+    let tree = tree.await;
+    let secrets = secrets.await;
     let not_theirs = (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned());
     for (who, workspace) in [(&tree, ""), (&tree, "w1"), (&secrets, "tree"), (&admin, "tree")] {
         let refused = stop(who, workspace, "").await.expect_err("not theirs");
@@ -258,20 +265,25 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
 async fn a_stop_of_everything_reaches_ungated_requests_behind_a_proxy() {
     let database = Database::new().await;
     let routes = "
-        [[routes]]
+        [[backends.api.routes]]
         request = \"GET /{rest...}\"
         allow = true
-        [[routes]]
+        [[backends.api.routes]]
         request = \"DELETE /{workspace_id}\"
         action = \"delete_workspace\"\n";
     let policy = policy_text() + routes;
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let ask = async |method: &str| {
-        let (method, path) = (method.to_owned(), "/w1".to_owned());
+        let method = method.to_owned();
+        let path = "/w1".to_owned();
         let http = Some(HttpRequest { method, path, ..Default::default() });
-        let attributes =
-            Some(AttributeContext { request: Some(envoy::Request { http }), ..Default::default() });
+        let attributes = Some(AttributeContext {
+            request: Some(envoy::Request { http }),
+            context_extensions: [("backend".into(), "api".into())].into(),
+            ..Default::default()
+        });
         let answer = backend.authorization.clone().check(CheckRequest { attributes }).await;
         answer.expect("an answer").into_inner()
     };

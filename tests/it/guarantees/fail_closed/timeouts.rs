@@ -51,7 +51,8 @@ pub fn verdict(namespace: &str, approval: &str) -> (&'static str, Value) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn call_that_times_out_in_the_queue_never_takes_effect() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let pending = id(&backend.require("w2", "delete_workspace").await);
@@ -84,7 +85,8 @@ async fn call_that_times_out_in_the_queue_never_takes_effect() {
 #[tokio::test]
 async fn call_that_times_out_between_its_steps_reports_its_request() {
     let service = Service::new().await;
-    let (rights, connected) = (CommitRights::default(), CancellationToken::new());
+    let rights = CommitRights::default();
+    let connected = CancellationToken::new();
     let step = || service.executor.require(call(), rights.clone(), &connected);
     let Ok(Permission::Pending(held)) = step().await else { panic!("not held") };
     service.decide(held.id(), Decision::Approve).await.expect("approved");

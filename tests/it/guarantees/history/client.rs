@@ -8,9 +8,9 @@ use std::{
 };
 
 use approval_client::proto::{
-    self, DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
+    DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
     ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WithdrawApprovalRequest,
+    WithdrawApprovalRequest, {self},
 };
 use approval_core::approval::{Decision, OperationResult, State};
 use tonic::{Code, Request, Response, Status};
@@ -104,7 +104,8 @@ impl Client {
     /// Resumes the active stops, or occasionally stops a workspace. The database shows whether it
     /// worked.
     async fn stop_or_resume(&mut self) {
-        let (mut approvals, reason) = (self.caller("carol").approvals, "a drill".to_owned());
+        let mut approvals = self.caller("carol").approvals;
+        let reason = "a drill".to_owned();
         let listed =
             with_deadline(ListStopsRequest::default(), |it| approvals.list_stops(it)).await;
         let Ok(ListStopsResponse { stops, .. }) = listed else { return };

@@ -232,7 +232,8 @@ pub fn valid_history() -> History {
     builder.let_through(&new, id, None);
     builder.event(old, EventKind::MarkedStale, None);
     builder.wait(1);
-    let (workspace, by) = ("deployed".to_owned(), BOB.to_owned());
+    let workspace = "deployed".to_owned();
+    let by = BOB.to_owned();
     builder.history.stops.push(Stop { workspace, by, time: builder.now, resume_time: None });
     builder.event(old, EventKind::Cancelled, Some(BOB));
 

@@ -212,7 +212,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
         let calls = &mut history.calls;
         let held = calls.iter_mut().find(|call| matches!(call.answer, Answer::Held(_)));
         let held = held.expect("one");
-        let seen = held.answer.seen().expect("it");
+        let seen = held.answer.seen().unwrap();
         held.answer = Answer::LetThrough { seen, replayed: false };
     }),
     ("only_the_consuming_attempt_is_replayed", "another key is", |history| {

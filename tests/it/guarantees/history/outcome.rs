@@ -8,7 +8,9 @@ use tokio_postgres::{Client, Row};
 
 use super::{
     client::CONTEXTS,
-    record::{self, Answer, Ask, Event, History, Operation},
+    record::{
+        Answer, Ask, Event, History, Operation, {self},
+    },
 };
 
 /// The events of approvals, numbered as if the log had no others.
@@ -39,9 +41,10 @@ pub async fn uses(client: &Client) -> Vec<record::Use> {
     let uses = "SELECT actor, budget_use ->> 'key', event_time, workspace_id, budget_use ->> 'action',
             budget_use ->> 'request_hash', before
         FROM (SELECT e.*, count(approval_id) OVER (ORDER BY revision) AS before FROM approval_authority.events AS e) AS e
-        WHERE type = 'ALLOWED' ORDER BY revision";
+        WHERE type = 'BUDGET_USED' ORDER BY revision";
     let read = |row: &Row| {
-        let (workspace, action): (String, String) = (row.get(3), row.get(4));
+        let workspace: String = row.get(3);
+        let action: String = row.get(4);
         let has_hash = |context: &&&str| {
             sha256_hex(format!("{workspace}\0{action}\0{context}")) == row.get::<_, &str>(5)
         };

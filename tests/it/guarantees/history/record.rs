@@ -15,7 +15,7 @@ pub struct History {
     pub events: Vec<Event>,
     /// Every approval as it was at the end.
     pub rows: Vec<Row>,
-    /// The events `ALLOWED`, by revision.
+    /// The events `BUDGET_USED`, by revision.
     pub uses: Vec<Use>,
     pub stops: Vec<Stop>,
     pub terms: Terms,

@@ -26,7 +26,9 @@ use super::{
 };
 use crate::{
     database::connect,
-    guarantees::nothing_is_lost::check::{self as feed, EventCoverage, check_log, check_stream},
+    guarantees::nothing_is_lost::check::{
+        EventCoverage, check_log, check_stream, {self as feed},
+    },
     rng::Rng,
 };
 

@@ -11,7 +11,9 @@ use tokio::sync::watch;
 use tonic::Streaming;
 
 use super::{
-    check::{self, EventCoverage, check_log, check_stream},
+    check::{
+        EventCoverage, check_log, check_stream, {self},
+    },
     event,
 };
 use crate::{
@@ -62,10 +64,8 @@ async fn up_to_the_event(
 #[ignore = "slow"]
 async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark() {
     let database = Database::new().await;
-    let (one, two) = (
-        ServerBuilder::new(&database.url).start().await,
-        ServerBuilder::new(&database.url).start().await,
-    );
+    let one = ServerBuilder::new(&database.url).start().await;
+    let two = ServerBuilder::new(&database.url).start().await;
     let (quiet, mut quiets) = watch::channel(false);
     let (stop, stopped) = watch::channel(false);
     let writing = tokio::spawn(write_other_events(two.caller("backend").await, stopped));
@@ -98,7 +98,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
         join_all(watchers).await.into_iter().map(|watcher| watcher.expect("watched")).collect();
     moved.push(next(&mut matches_nothing).await);
     stop.send_replace(true);
-    writing.await.expect("written");
+    writing.await.unwrap();
     backend.require("the last", "secret_write").await;
 
     let log = check::log(&database.url).await;

@@ -76,7 +76,8 @@ pub fn entries(history: &[WatchApprovalsResponse]) -> Vec<Entry> {
 /// Checks the messages of one subscriber, from one stream or from several that were resumed.
 pub fn check_stream(history: &[WatchApprovalsResponse], asked: EventCoverage) -> Vec<Violation> {
     let mut violations = Vec::new();
-    let (mut last_event, mut reached) = (None, None);
+    let mut last_event = None;
+    let mut reached = None;
     let mut pending_is_over = false;
     for response in history {
         match response.message.as_ref().expect("a message") {
@@ -127,7 +128,8 @@ fn check_cursors(history: &[WatchApprovalsResponse]) -> Vec<Violation> {
     let mut cursors: BTreeMap<i64, &str> = BTreeMap::new();
     let mut places: BTreeMap<&str, i64> = BTreeMap::new();
     for response in history {
-        let (cursor, place) = (response.cursor.as_str(), cursor_revision(response));
+        let cursor = response.cursor.as_str();
+        let place = cursor_revision(response);
         if cursor.is_empty() != place.is_none() {
             violations.push(Violation::Cursor { revision: place.unwrap_or_default() });
         }
@@ -226,8 +228,8 @@ mod tests {
         }
         let mut swapped = valid_messages();
         swapped.swap(1, 2);
-        let (gap, back) =
-            (Violation::Gap { after: 2, revision: 4 }, Violation::Back { after: 4, revision: 3 });
+        let gap = Violation::Gap { after: 2, revision: 4 };
+        let back = Violation::Back { after: 4, revision: 3 };
         assert_eq!(found(&swapped), [gap, back]);
         let mut altered = valid_messages();
         altered[2] = sent(40);

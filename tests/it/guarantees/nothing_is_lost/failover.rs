@@ -145,7 +145,8 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
     let pair = Pair::start().await;
     let mut server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).spawn().await;
     let page = server.admin().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     // In another namespace, so that the two have nothing to wait for but the standby.
@@ -180,13 +181,10 @@ async fn changes_without_the_standbys_confirmation_are_not_acknowledged() {
     let (dead, promoted) = pair.fail_over().await;
     drop(frozen_standby);
     let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let decided = alice.approvals.clone().decide(decide).await.expect("decided").into_inner();
-    assert_eq!(
-        decided.approval.expect("it").version,
-        2,
-        "the verdict was lost, and is given again"
-    );
+    assert_eq!(decided.approval.unwrap().version, 2, "the verdict was lost, and is given again");
     let first = backend.require("w1", "delete_workspace").await;
     assert_eq!(
         outcome_and_state(&first),
@@ -205,7 +203,8 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
     let pair = Pair::start().await;
     let mut server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).spawn().await;
     let page = server.admin().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
 
@@ -243,7 +242,8 @@ async fn changes_that_the_standby_confirms_late_are_acknowledged() {
 async fn a_repeated_verdict_waits_for_the_standby_too() {
     let pair = Pair::start().await;
     let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "delete_workspace").await);
 
     let frozen_standby = FrozenCluster::of(&pair.standby);
@@ -307,7 +307,8 @@ async fn a_call_joins_only_what_survives_a_failover() {
 async fn subscribers_get_only_events_that_survive_a_failover() {
     let pair = Pair::start().await;
     let server = ServerBuilder::new(&service_url(&pair.primary, "approvals")).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "delete_workspace").await);
     let mut stream = alice.watch(from(WatchStart::Unspecified)).await.expect("a stream");
     let last = next(&mut stream).await;
@@ -317,7 +318,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     let admin = connect(&pair.primary.url("postgres")).await;
     let approve = call_in_doubt(server.address, "alice", verdict("default", &held));
     assert_eq!(cancelling(&admin, approve).await.0, "OUTCOME_UNKNOWN");
-    assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Approved);
+    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Approved);
     let confirms = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
     until_positive(&admin, confirms).await;
     assert!(stream.message().now_or_never().is_none(), "the standby does not have it");
@@ -327,7 +328,7 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     drop(frozen_standby);
     let server = ServerBuilder::new(&service_url(&promoted, "approvals")).start().await;
     let alice = server.caller("alice").await;
-    assert_eq!(alice.get(&held).await.expect("it").state(), ApprovalState::Pending);
+    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Pending);
     let mut stream = alice.watch(after(&last.cursor)).await.expect("the cursor holds");
     alice.deny(&held).await;
     while revision(&next(&mut stream).await) < 2 {}
@@ -359,7 +360,7 @@ async fn a_replaced_primary_reports_newer_cursors_as_unavailable() {
         assert_eq!(receiver.next_taken().await.json()["approval"]["workspaceId"], workspace);
     }
     let mut stream =
-        server.caller("alice").await.watch(from(WatchStart::Unspecified)).await.expect("it");
+        server.caller("alice").await.watch(from(WatchStart::Unspecified)).await.unwrap();
     let last = next(&mut stream).await;
     assert_eq!(revision(&last), 2);
 

@@ -165,7 +165,8 @@ async fn bookmark(
 #[ignore = "slow"]
 async fn server_prunes_old_events_and_their_cursors_expire() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let begin = bookmark(&alice, "", WatchStart::Oldest).await.expect("a place").cursor;
     let asked = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&asked).await;

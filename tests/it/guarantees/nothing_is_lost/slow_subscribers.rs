@@ -33,7 +33,8 @@ async fn read_to_the_end(
     mut stream: tonic::Streaming<approval_client::proto::WatchApprovalsResponse>,
     until: i64,
 ) -> (Vec<i64>, String, Option<tonic::Status>) {
-    let (mut revisions, mut cursor) = (Vec::new(), String::new());
+    let mut revisions = Vec::new();
+    let mut cursor = String::new();
     while revisions.last().is_none_or(|last| *last < until) {
         match stream.message().await {
             Ok(response) => {
@@ -101,7 +102,8 @@ async fn next(
 async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     const PENDING: usize = 120;
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let mut asked = Vec::new();
     for number in 0..PENDING {
         let workspace = format!("w{number}");
@@ -117,7 +119,7 @@ async fn slow_subscriber_gets_the_pending_snapshot_and_then_later_events() {
     for id in asked.iter().rev().take(10) {
         let Message::Event(event) = next(&mut stream).await else { panic!("an event") };
         assert_eq!(event.r#type(), EventType::Denied);
-        assert_eq!(event.approval().expect("it").id, *id);
+        assert_eq!(event.approval().unwrap().id, *id);
     }
 }
 

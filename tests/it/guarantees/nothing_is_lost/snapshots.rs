@@ -103,7 +103,8 @@ async fn take(
     other: Caller,
     mut end: watch::Receiver<Option<i64>>,
 ) -> SnapshotWithMessages {
-    let (mut approvals, mut messages) = (Vec::new(), Vec::new());
+    let mut approvals = Vec::new();
+    let mut messages = Vec::new();
     let mut stream = if way == SnapshotMethod::Pending {
         let mut stream = other.watch(from(WatchStart::Pending)).await.expect("a stream");
         loop {
@@ -122,7 +123,8 @@ async fn take(
         let page_size = if way == SnapshotMethod::Page { 500 } else { 7 };
         let mut request = ListApprovalsRequest { page_size, ..Default::default() };
         let first = one.list(request.clone()).await.expect("a page");
-        let (cursor, mut token) = (first.watch_cursor, first.next_page_token);
+        let cursor = first.watch_cursor;
+        let mut token = first.next_page_token;
         approvals.extend(first.approvals);
         while !token.is_empty() {
             assert_eq!(way, SnapshotMethod::Pages, "all of them on one page");
@@ -179,7 +181,8 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         let server = servers[writer % 2];
-        let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
         let rng = Rng::drawn(&format!("writer {writer}"));
         writers.push(tokio::spawn(write(backend, alice, rng, done.clone())));
     }
@@ -193,14 +196,15 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
         let one = servers[first].caller("alice").await;
         let other = servers[1 - first].caller("viewer").await;
         let moment = rng.index(0..WRITERS * CHANGES);
-        let (mut doing, ending) = (doing.clone(), ending.clone());
+        let mut doing = doing.clone();
+        let ending = ending.clone();
         snapshots.push(tokio::spawn(async move {
             doing.wait_for(|done| *done >= moment).await.expect("writers");
             take(way, one, other, ending).await
         }));
     }
     for writer in join_all(writers).await {
-        writer.expect("written");
+        writer.unwrap();
     }
     let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
     end.send_replace(Some(head));

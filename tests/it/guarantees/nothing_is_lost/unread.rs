@@ -9,7 +9,9 @@ use tonic::Streaming;
 
 use super::{
     assert_resumable,
-    check::{self, EventCoverage, check_log, check_stream},
+    check::{
+        EventCoverage, check_log, check_stream, {self},
+    },
     read_up_to,
 };
 use crate::{
@@ -71,7 +73,8 @@ async fn read_and_resume(
     mut stream: Streaming<WatchApprovalsResponse>,
     head: i64,
 ) -> (Vec<WatchApprovalsResponse>, Vec<String>) {
-    let (mut history, mut closed) = (Vec::new(), Vec::new());
+    let mut history = Vec::new();
+    let mut closed = Vec::new();
     let viewer = Caller::new(address, "viewer").await;
     while let Err(ended) = read_up_to(&mut stream, head, &mut history).await {
         assert_resumable(&ended);

@@ -6,7 +6,9 @@ use approval_client::proto::{WatchApprovalsResponse, WatchStart};
 use tonic::Streaming;
 
 use super::{
-    check::{self, EventCoverage, check_log, check_stream},
+    check::{
+        EventCoverage, check_log, check_stream, {self},
+    },
     read_up_to,
 };
 use crate::{

@@ -2,8 +2,10 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    self, Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
-    WatchStart, watch_approvals_response::Message,
+    Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
+    WatchStart,
+    watch_approvals_response::Message,
+    {self},
 };
 use approval_engine::feed::Feed;
 use tonic::Code;
@@ -51,7 +53,8 @@ pub fn revision(response: &WatchApprovalsResponse) -> i64 {
 #[tokio::test]
 async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
     let (_, server) = TestServer::new().await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     backend.require("w0", "delete_workspace").await;
     let mut stream = viewer.watch(from(WatchStart::Unspecified)).await.expect("a stream");
     let first = next(&mut stream).await;
@@ -60,7 +63,7 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
     let second = next(&mut stream).await;
     let Some(Message::Event(event)) = second.message else { panic!("an event") };
     assert_eq!((event.revision, event.r#type()), (2, EventType::Requested));
-    assert_eq!(event.approval().expect("it").id, id(&held));
+    assert_eq!(event.approval().unwrap().id, id(&held));
     assert_eq!(event.actor, "tokens:backend");
 }
 
@@ -68,7 +71,8 @@ async fn a_stream_begins_with_a_bookmark_and_sends_events_as_they_happen() {
 #[tokio::test]
 async fn reading_an_unused_namespace_writes_nothing() {
     let (database, server) = TestServer::new().await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let made_up = |watch| WatchApprovalsRequest { namespace: "made-up".to_owned(), ..watch };
     let mut streams = Vec::new();
     for start in [WatchStart::Unspecified, WatchStart::Oldest, WatchStart::Pending] {
@@ -95,7 +99,8 @@ async fn reading_an_unused_namespace_writes_nothing() {
 #[tokio::test]
 async fn a_stream_can_begin_with_the_pending_approvals() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let settled = backend.require("w0", "delete_workspace").await;
     alice.approve(&id(&settled)).await;
     let one = backend.require("w1", "delete_workspace").await;
@@ -119,7 +124,8 @@ async fn a_stream_can_begin_with_the_pending_approvals() {
 #[tokio::test]
 async fn an_escalated_request_is_pending_at_the_parent_too() {
     let (_, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("root", "").await.expect("put");
     admin.put_workspace("child", "root").await.expect("put");
     let held = backend.require("child", "delete_workspace").await;
@@ -137,7 +143,8 @@ async fn an_escalated_request_is_pending_at_the_parent_too() {
 #[tokio::test]
 async fn filters_select_events() {
     let (_, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     let alice = server.caller("alice").await;
     for (workspace, parent) in [("root", ""), ("child", "root"), ("other", "")] {
         admin.put_workspace(workspace, parent).await.expect("put");
@@ -162,7 +169,8 @@ async fn filters_select_events() {
 #[tokio::test]
 async fn subscribers_see_only_their_part_of_the_tree() {
     let (_, server) = TestServer::new().await;
-    let (backend, admin) = (server.caller("backend").await, server.caller("admin").await);
+    let backend = server.caller("backend").await;
+    let admin = server.caller("admin").await;
     admin.put_workspace("tree", "").await.expect("put");
     admin.put_workspace("branch", "tree").await.expect("put");
     backend.require("outside", "delete_workspace").await;
@@ -179,7 +187,8 @@ async fn subscribers_see_only_their_part_of_the_tree() {
 #[tokio::test]
 async fn invalid_expired_and_foreign_cursors_are_refused() {
     let (database, server) = TestServer::new().await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     for workspace in ["w1", "w2", "w3"] {
         backend.require(workspace, "delete_workspace").await;
     }
@@ -229,7 +238,8 @@ async fn start_and_cursor_exclude_each_other() {
 #[tokio::test]
 async fn a_stream_ends_when_the_log_loses_events() {
     let (database, server) = TestServer::new().await;
-    let (backend, viewer) = (server.caller("backend").await, server.caller("viewer").await);
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     backend.require("w1", "delete_workspace").await;
     let lost = backend.require("w2", "delete_workspace").await;
     let mut stream = viewer.watch(from(WatchStart::Oldest)).await.expect("a stream");

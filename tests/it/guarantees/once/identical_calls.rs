@@ -30,7 +30,8 @@ async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
     let service = Service::new().await;
     let reason = |n| Text::parse(format!("attempt {n}")).expect("text");
     let calls = (0..100).map(|n| Require { reason: reason(n), ..within_budget(90) });
-    let (mut used, mut held) = (0, Vec::new());
+    let mut used = 0;
+    let mut held = Vec::new();
     for answer in together(&service, calls).await {
         match answer {
             Permission::Allowed(Allowance::Used(_)) => used += 1,

@@ -186,7 +186,8 @@ async fn max_pending_is_exact_across_servers() {
         ask.on_behalf_of = format!("agent-{number}");
         tokio::spawn(async move { backend.ask(ask).await })
     });
-    let (mut pending, mut refused) = (0, 0);
+    let mut pending = 0;
+    let mut refused = 0;
     for call in join_all(calls).await {
         match call.expect("no panic") {
             Ok(answer) => {

@@ -1,24 +1,24 @@
 //! Agents that pause: they request first, and name the approval when they resume.
 
 use approval_client::proto::{
-    Approval, ApprovalState, Outcome, RequestApprovalRequest, RequireApprovalRequest,
+    Approval, ApprovalState, Outcome, PrepareApprovalRequest, RequireApprovalRequest,
     WithdrawApprovalRequest,
 };
 use tonic::{Code, Status};
 
-use crate::guarantees::fail_closed::stops::stop;
 use crate::{
+    guarantees::fail_closed::stops::stop,
     harness::{Caller, TestServer, id, outcome_and_state, refusal, request},
     server::{policy_text, tokens_text},
 };
 
 async fn ask(caller: &Caller, workspace: &str, action: &str) -> Option<Approval> {
-    let request = RequestApprovalRequest {
+    let request = PrepareApprovalRequest {
         workspace_id: workspace.to_owned(),
         action: action.to_owned(),
         ..Default::default()
     };
-    let response = caller.approvals.clone().request_approval(request).await.expect("an answer");
+    let response = caller.approvals.clone().prepare_approval(request).await.expect("an answer");
     response.into_inner().approval
 }
 
@@ -98,7 +98,8 @@ async fn named_approval_decides_the_outcome_even_if_the_action_is_now_ungated() 
     let (_database, server) = TestServer::new().await;
     let [backend, alice] = [server.caller("backend").await, server.caller("alice").await];
     let [used, open] = ["w1", "w2"].map(|workspace| ask(&backend, workspace, "delete_workspace"));
-    let (used, open) = (used.await.expect("asked").id, open.await.expect("asked").id);
+    let used = used.await.expect("asked").id;
+    let open = open.await.expect("asked").id;
     alice.approve(&used).await;
     assert_eq!(resume_with(&backend, "w1", &used).await, Ok(Outcome::Approved));
     let none = "\n[[actions.delete_workspace.cases]]\nwhen = \"true\"\nallow = true\n";
@@ -127,7 +128,7 @@ async fn used_key_is_not_replayed_for_another_approval() {
     };
     let first = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
     alice.approve(&first).await;
-    assert_eq!(backend.ask(call(&first)).await.expect("it").outcome(), Outcome::Approved);
+    assert_eq!(backend.ask(call(&first)).await.unwrap().outcome(), Outcome::Approved);
     let pending = ask(&backend, "w1", "delete_workspace").await.expect("asked").id;
     for other in [pending, uuid::Uuid::new_v4().to_string()] {
         let reused = backend.ask(call(&other)).await.expect_err("another approval");
@@ -154,7 +155,7 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
         let backend = backend.clone();
         async move { backend.ask(call).await }
     });
-    while backend.get(&asked).await.expect("it").additional_reasons.is_empty() {
+    while backend.get(&asked).await.unwrap().additional_reasons.is_empty() {
         crate::poll::pause().await;
     }
     let withdraw = WithdrawApprovalRequest { approval_id: asked, ..Default::default() };
@@ -166,7 +167,8 @@ async fn call_waiting_for_a_named_approval_reports_its_withdrawal() {
 #[tokio::test]
 async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stops() {
     let (_database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let other = server.caller("backend-2").await;
     let ask = async |caller: &Caller| id(&caller.require("w1", "delete_workspace").await);
     let naming = async |caller: &Caller, named: &str| {
@@ -178,7 +180,8 @@ async fn closed_or_unknown_named_approval_answers_despite_later_denials_and_stop
     let consumed = ask(&backend).await;
     alice.approve(&consumed).await;
     ask(&backend).await;
-    let (open, denied) = (ask(&backend).await, ask(&other).await);
+    let open = ask(&backend).await;
+    let denied = ask(&other).await;
     alice.deny(&denied).await;
     let unknown = uuid::Uuid::now_v7().to_string();
     let assert_closed_answers = async || {

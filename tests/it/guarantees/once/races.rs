@@ -83,7 +83,8 @@ async fn only_one_of_two_concurrent_verdicts_counts() {
     const RUNS: usize = 100;
     let two = TwoServers::new().await;
     let [backend, _] = two.both("backend").await;
-    let (alice, bob) = (two.one.caller("alice").await, two.two.caller("bob").await);
+    let alice = two.one.caller("alice").await;
+    let bob = two.two.caller("bob").await;
     let mut denied = 0;
     for run in 0..RUNS {
         let held = backend.require(&format!("w{run}"), "delete_workspace").await;
@@ -92,7 +93,7 @@ async fn only_one_of_two_concurrent_verdicts_counts() {
             alice.decide(&asked, Decision::Approve),
             bob.decide(&asked, Decision::Deny)
         );
-        let settled = backend.get(&asked).await.expect("it").state();
+        let settled = backend.get(&asked).await.unwrap().state();
         match (&yes, &no) {
             (Ok(first), Err(late)) => {
                 assert_eq!(first.state(), settled);
@@ -119,7 +120,8 @@ async fn a_quorum_is_counted_across_servers() {
     const RUNS: usize = 50;
     let two = TwoServers::new().await;
     let [backend, _] = two.both("backend").await;
-    let (alice, bob) = (two.one.caller("alice").await, two.two.caller("bob").await);
+    let alice = two.one.caller("alice").await;
+    let bob = two.two.caller("bob").await;
     for run in 0..RUNS {
         let asked = id(&backend.require(&format!("w{run}"), "org_token_mint").await);
         let (a, b) = tokio::join!(alice.approve(&asked), bob.approve(&asked));

@@ -44,13 +44,15 @@ async fn new_history(database: &Database) -> String {
 #[ignore = "slow"]
 async fn approvals_consumed_after_the_backup_are_not_restored() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     alice.approve(&approved).await;
     let pending = id(&backend.require("w2", "delete_workspace").await);
     let cursor = end_of_log(&alice).await;
     server.drain().await;
-    let (as_it_was, restored) = (database.copy().await, database.copy().await);
+    let as_it_was = database.copy().await;
+    let restored = database.copy().await;
 
     let server = ServerBuilder::new(&as_it_was.url).start().await;
     let backend = server.caller("backend").await;
@@ -62,11 +64,12 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
         "{printed}"
     );
     let server = ServerBuilder::new(&restored.url).start().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let asked = backend.require("w1", "delete_workspace").await;
     assert_eq!(asked.outcome(), Outcome::Pending, "people are asked anew");
     assert_ne!(id(&asked), approved);
-    let state = async |id: &str| alice.get(id).await.expect("it").state();
+    let state = async |id: &str| alice.get(id).await.unwrap().state();
     assert_eq!(state(&approved).await, ApprovalState::Cancelled);
     assert_eq!(state(&pending).await, ApprovalState::Cancelled);
     let shown = Person::of("alice", server.address).runs(&["show", &pending]).await;
@@ -93,7 +96,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
 #[ignore = "slow"]
 async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let (database, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     for namespace in ["acme", "default"] {
         let namespace = namespace.to_owned();
         let ask = RequireApprovalRequest {
@@ -113,7 +117,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     let lock = "SELECT FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE";
     holder.batch_execute(lock).await.expect("locked");
     let dir = tempfile::tempdir().expect("a directory");
-    let mut interrupted = migrate(&database, dir.path(), "--new-history").spawn().expect("it");
+    let mut interrupted = migrate(&database, dir.path(), "--new-history").spawn().unwrap();
     database.until_a_lock_is_waited_for().await;
     interrupted.kill().await.expect("killed");
     holder.rollback().await.expect("released");
@@ -123,7 +127,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     write_deployment(dir.path(), &database.url, "");
     let why = refuses(dir.path()).await;
     assert!(why.contains("`migrate --new-history`") && why.contains("was interrupted"), "{why}");
-    let status = migrate(&database, dir.path(), "--status").output().await.expect("it");
+    let status = migrate(&database, dir.path(), "--status").output().await.unwrap();
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(
         new_history(&database)

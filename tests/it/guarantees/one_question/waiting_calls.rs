@@ -41,11 +41,14 @@ async fn answer(call: Call) -> RequireApprovalResponse {
 async fn waiting_call_is_woken_by_a_decision_on_any_server() {
     let (database, server) = TestServer::new().await;
     let other = ServerBuilder::new(&database.url).start().await;
-    let (backend, alice) = (server.caller("backend").await, other.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = other.caller("alice").await;
     let approved = id(&backend.require("w1", "delete_workspace").await);
     let denied = id(&backend.require("w2", "delete_workspace").await);
-    let (one, two) = (waiting("w1", LONG_WAIT), waiting("w2", LONG_WAIT));
-    let (one, two) = (call(&backend, one), call(&backend, two));
+    let one = waiting("w1", LONG_WAIT);
+    let two = waiting("w2", LONG_WAIT);
+    let one = call(&backend, one);
+    let two = call(&backend, two);
     alice.approve(&approved).await;
     alice.deny(&denied).await;
     let one = answer(one).await;
@@ -66,9 +69,11 @@ async fn waiting_call_is_woken_by_a_decision_on_any_server() {
 async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
     const ROUNDS: usize = 60;
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let rounds = (0..ROUNDS).map(|round| {
-        let (backend, alice) = (backend.clone(), alice.clone());
+        let backend = backend.clone();
+        let alice = alice.clone();
         async move {
             let namespace = format!("round-{round}");
             let ask = RequireApprovalRequest { namespace, ..waiting("w", LONG_WAIT) };
@@ -91,7 +96,8 @@ async fn a_verdict_between_the_request_and_the_wait_is_not_missed() {
 #[tokio::test]
 async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_requests_again() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     let first = id(&backend.require("w1", "delete_workspace").await);
     let calls = [(); 2].map(|()| call(&backend, waiting("w1", LONG_WAIT)));
     alice.approve(&first).await;
@@ -112,7 +118,8 @@ async fn of_two_calls_that_wait_for_one_approval_one_consumes_it_and_the_other_r
 #[tokio::test]
 async fn a_denial_of_the_same_operation_for_another_requester_ends_the_wait() {
     let (_, server) = TestServer::new().await;
-    let (backend, alice) = (server.caller("backend").await, server.caller("alice").await);
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     let others = id(&server.caller("backend-2").await.require("w1", "delete_workspace").await);
     let call = call(&backend, waiting("w1", LONG_WAIT));

@@ -1,7 +1,9 @@
 //! Three nodes and their etcd.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     process::{Child, Command},
     time::Duration,
 };
@@ -147,7 +149,8 @@ pub fn url(hosts: &str, login: &str, database: &str) -> String {
 fn start_etcd() -> Child {
     let etcd = std::env::var("ETCD").expect("`make failover` sets it");
     let log = File::create(log_file("etcd")).expect("a log");
-    let (clients, peers) = (format!("http://{ETCD}:2379"), format!("http://{ETCD}:2380"));
+    let clients = format!("http://{ETCD}:2379");
+    let peers = format!("http://{ETCD}:2380");
     let mut command = Command::new(etcd);
     command.args(["--name", "etcd", "--data-dir", "/run/etcd"]);
     command.args(["--listen-client-urls", &clients, "--advertise-client-urls", &clients]);

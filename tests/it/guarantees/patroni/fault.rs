@@ -6,8 +6,7 @@ use super::{
     cluster::{Cluster, ETCD, url},
     node::Node,
 };
-use crate::database::connect;
-use crate::guarantees::nothing_is_lost::failover::CANCEL;
+use crate::{database::connect, guarantees::nothing_is_lost::failover::CANCEL};
 
 /// How long a replaced primary keeps running beside the new one.
 const OVERLAP_DURATION: Duration = Duration::from_secs(3);

@@ -1,7 +1,9 @@
 //! A node: a network namespace with an address of its own, and Patroni with its PostgreSQL in it.
 
 use std::{
-    fs::{self, File},
+    fs::{
+        File, {self},
+    },
     os::unix::fs::chown,
     path::PathBuf,
     process::{Child, Command},
@@ -31,7 +33,8 @@ pub struct Node {
 impl Node {
     /// Makes the namespace and starts Patroni in it.
     pub fn start(number: usize) -> Self {
-        let (name, address) = (format!("n{number}"), format!("10.77.0.1{number}"));
+        let name = format!("n{number}");
+        let address = format!("10.77.0.1{number}");
         ip(&format!("netns add {name}"));
         ip(&format!("link add to-{name} type veth peer name eth0 netns {name}"));
         ip(&format!("link set to-{name} master nodes up"));
@@ -43,14 +46,15 @@ impl Node {
         let user = User::from_name("postgres").expect("users").expect("the user postgres");
         chown(&dir, Some(user.uid.as_raw()), Some(user.gid.as_raw())).expect("owned");
         let node = Self { name, address, dir, patroni: Mutex::default() };
-        fs::write(node.dir.join("patroni.yml"), node.configuration()).expect("written");
+        fs::write(node.dir.join("patroni.yml"), node.configuration()).unwrap();
         node.run();
         node
     }
 
     /// Patroni's own limits are a `ttl` of 20 and a `retry_timeout` of 3 seconds at least.
     fn configuration(&self) -> String {
-        let (Self { name, address, .. }, dir) = (self, self.dir.display());
+        let Self { name, address, .. } = self;
+        let dir = self.dir.display();
         let programs = installation();
         let programs = programs.bin().display();
         format!(

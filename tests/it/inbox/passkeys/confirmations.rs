@@ -58,8 +58,8 @@ async fn signature_confirms_only_its_own_decision() {
     let Some(mut phone) = site.phone_of("maria").await else { return };
     let ids =
         [site.request("w1", "drop_database").await, site.request("w2", "drop_database").await];
-    let (approve, deny) =
-        (site.decision(&ids[0], "approve").await, site.decision(&ids[0], "deny").await);
+    let approve = site.decision(&ids[0], "approve").await;
+    let deny = site.decision(&ids[0], "deny").await;
     let other_session = session_cookie(&mut phone).await;
     phone.sign_in_with_passkey(&site.url(&format!("/approvals/{}", ids[0]))).await;
     let cookie = session_cookie(&mut phone).await;
@@ -76,7 +76,8 @@ async fn signature_confirms_only_its_own_decision() {
     other_hash[0].1 = other_approval[0].1.replace(&ids[1], &ids[0]);
     let both = [deny.clone(), other_approval[..1].to_vec()].concat();
     let retry = site.decision(&ids[0], "retry").await;
-    let (mut other_reason, mut other_run) = (deny.clone(), deny.clone());
+    let mut other_reason = deny.clone();
+    let mut other_run = deny.clone();
     other_reason[2].1 += " twice";
     other_run[0].1 += " 1";
     for form in [&approve, &retry, &other_approval, &other_hash, &other_reason, &other_run, &both] {

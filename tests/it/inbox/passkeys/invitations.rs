@@ -68,7 +68,8 @@ async fn invitation_registers_one_passkey() {
 async fn forged_cancelled_and_expired_invitations_register_nothing() {
     let mut site = Site::new().await;
     let Some(mut phone) = new_phone().await else { return };
-    let (link, cancelled) = (site.invite("maria").await, site.invite("noor").await);
+    let link = site.invite("maria").await;
+    let cancelled = site.invite("noor").await;
     let (address, _) = link.split_once('#').expect("a secret");
     phone.open(&format!("{address}#forged")).await;
     phone.press("button", "Create passkey").await;
@@ -134,7 +135,8 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
 #[tokio::test]
 #[ignore = "needs Chromium"]
 async fn new_passkey_is_announced_to_every_endpoint() {
-    let (mut people, mut webhook) = (Receiver::new().await, Receiver::new().await);
+    let mut people = Receiver::new().await;
+    let mut webhook = Receiver::new().await;
     let topic = format!("http://{}/topic", people.address);
     let endpoints = [Endpoint::new("phone", "ntfy", &topic, ""), Endpoint::audit(&webhook)];
     let config = format!("{}{}", endpoints[0].config, endpoints[1].config);

@@ -128,7 +128,8 @@ impl Site {
     /// The form that decides an approval.
     async fn decision(&self, id: &str, decision: &str) -> Fields {
         let hash = self.backend.get(id).await.expect("an approval").request_hash;
-        let (approval, reason) = (format!("{id} {hash}"), "checked".to_owned());
+        let approval = format!("{id} {hash}");
+        let reason = "checked".to_owned();
         vec![("approval", approval), ("decision", decision.to_owned()), ("reason", reason)]
     }
 
@@ -143,7 +144,8 @@ impl Site {
         let response = request.header(header::COOKIE, cookie).send().await.expect("a response");
         let cookie = response.headers().get(header::SET_COOKIE);
         let cookie = cookie.and_then(|cookie| cookie.to_str().ok()?.split(';').next());
-        let (status, cookie) = (response.status(), cookie.map(str::to_owned));
+        let status = response.status();
+        let cookie = cookie.map(str::to_owned);
         Reply { status, cookie, text: response.text().await.expect("a body") }
     }
 

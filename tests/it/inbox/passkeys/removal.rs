@@ -41,8 +41,8 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
     let listed = site.run(&["passkeys", "list"]).await;
     let key = listed.split(' ').next().expect("an id");
     // The stolen key only signs here: the session is that of another key.
-    let ((_, other_session), (_, noor)) =
-        (site.session_of("maria").await, site.session_of("noor").await);
+    let (_, other_session) = site.session_of("maria").await;
+    let (_, noor) = site.session_of("noor").await;
     let own_session = session_cookie(&mut stolen).await;
     let mut confirm = async |path: &str, form: super::Fields| {
         let signed = answer(&mut stolen, &site.prompt(path, &other_session, &form).await).await;
@@ -97,7 +97,8 @@ async fn removal_voids_the_keys_approvals_and_lists_what_it_did() {
 #[tokio::test]
 async fn removed_person_loses_sessions_and_approvals_even_if_the_reload_fails() {
     let site = Site::new().await;
-    let ((_, maria), (_, noor)) = (site.session_of("maria").await, site.session_of("noor").await);
+    let (_, maria) = site.session_of("maria").await;
+    let (_, noor) = site.session_of("noor").await;
     let unused = site.request("w1", "delete_workspace").await;
     let pending = site.request("w2", "org_token_mint").await;
     for id in [&unused, &pending] {
@@ -119,7 +120,8 @@ async fn removed_person_loses_sessions_and_approvals_even_if_the_reload_fails() 
 #[tokio::test]
 async fn removed_key_is_checked_under_the_logs_lock() {
     let site = Site::new().await;
-    let ((key, thief), (_, noor)) = (site.session_of("maria").await, site.session_of("noor").await);
+    let (key, thief) = site.session_of("maria").await;
+    let (_, noor) = site.session_of("noor").await;
     let unused = site.request("w1", "delete_workspace").await;
     let pending = site.request("w2", "org_token_mint").await;
     for id in [&unused, &pending] {

@@ -90,8 +90,8 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     let (site, dir, key) = site_with_evidence().await;
     let Some(mut maria) = site.phone_of("maria").await else { return };
     let mut noor = site.phone_of("noor").await.expect("a browser");
-    let (id, other) =
-        (site.request("w1", "drop_cluster").await, site.request("w2", "drop_cluster").await);
+    let id = site.request("w1", "drop_cluster").await;
+    let other = site.request("w2", "drop_cluster").await;
     maria.open(&site.url(&format!("/review?approval={other}&approval={id}"))).await;
     maria.press("button", "Approve all 2").await;
     maria.see("2 of 2 decisions recorded").await;
@@ -108,14 +108,15 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
     let receipt = fs::read_to_string(file("receipt.json")).expect("a receipt");
     assert!(!receipt.contains(&other), "it discloses the other decision of the prompt");
     let check = async |receipt: &str, passkeys: Option<&str>, code: i32, words: &str| {
-        fs::write(file("checked.json"), receipt).expect("written");
-        let (mut python, mut ctl) = (Command::new("python3"), approvalctl());
+        fs::write(file("checked.json"), receipt).unwrap();
+        let mut python = Command::new("python3");
+        let mut ctl = approvalctl();
         python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py"));
         python.arg(file("checked.json")).arg(&key);
         ctl.arg("verify").arg(file("checked.json")).arg("--key").arg(&key);
         for mut verifier in [python, ctl] {
             if let Some(passkeys) = passkeys {
-                fs::write(file("passkeys.json"), passkeys).expect("written");
+                fs::write(file("passkeys.json"), passkeys).unwrap();
                 verifier.arg("--passkeys").arg(file("passkeys.json"));
             }
             let (exit, text) = result(verifier.output().await.expect("a verifier"));
@@ -162,8 +163,8 @@ async fn forge_approval(site: &Site, id: &str, verdicts: &str) {
 async fn audit_reports_verdicts_forged_with_the_database_password() {
     let (site, dir, _) = site_with_evidence().await;
     let Some(mut maria) = site.phone_of("maria").await else { return };
-    let (erased, signed) =
-        (site.request("w1", "drop_database").await, site.request("w2", "drop_database").await);
+    let erased = site.request("w1", "drop_database").await;
+    let signed = site.request("w2", "drop_database").await;
     for id in [&erased, &signed, &site.request("w3", "delete_workspace").await] {
         site.approve(&mut maria, id, "maria").await;
     }
@@ -182,7 +183,7 @@ async fn audit_reports_verdicts_forged_with_the_database_password() {
         (exported.replace("passkeys:maria", "passkeys:noor"), 1, "is from a passkey of"),
         ("{}".to_owned(), 2, "is not from `passkeys list --export`"),
     ] {
-        fs::write(&file, list).expect("written");
+        fs::write(&file, list).unwrap();
         let (code, text) = site.audit(&["--passkeys", &file]).await;
         assert!(code == expected && text.contains(words), "{words}: {code} {text}");
     }

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use approval_api::names::Namespace;
 use approval_client::proto::WatchStart;
 use approval_store::{
-    batch::{Locks, Subjects},
+    batch::{LockMode, Subjects},
     postgres::{Cluster, Keep},
 };
 use jiff::SignedDuration;
@@ -246,8 +246,9 @@ async fn retention_does_not_read_deleted_rows() {
         UPDATE approval_authority.logs SET floor_revision = 20000";
     let database = filled_and(cut).await;
     let log = explain(&database).await;
-    let (store, age) = (database.store(), RETENTION);
-    store.logs_to_cut(age).await.expect("none");
+    let store = database.store();
+    let age = RETENTION;
+    store.logs_to_prune(age).await.expect("none");
     let default = Namespace::default_namespace();
     assert_eq!(store.prune_log(&default, age).await.expect("none"), 0, "the rest is new");
     let plans = log.plans(&database).await;
@@ -291,7 +292,7 @@ async fn pending_approvals_are_counted_once_for_a_batch() {
         calls: vec![&call; 100],
         ..Subjects::default()
     };
-    let (tx, found) = store.lock_and_read(&subjects, Locks::Free).await.expect("read");
+    let (tx, found) = store.lock_and_read(&subjects, LockMode::SkipLocked).await.expect("read");
     tx.rollback().await.expect("ended");
     assert_eq!(found.inputs.len(), subjects.calls.len());
     for inputs in &found.inputs {
@@ -328,7 +329,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
     store.heads(&[Namespace::default_namespace()]).await.expect("the poll's");
     let new = format!("new-{}", uuid::Uuid::new_v4());
     store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
-    for namespace in store.logs_to_cut(age).await.expect("some") {
+    for namespace in store.logs_to_prune(age).await.expect("some") {
         assert!(store.prune_log(&namespace, age).await.expect("cut") > 0);
     }
 

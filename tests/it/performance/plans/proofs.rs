@@ -6,14 +6,15 @@ use approval_store::Store;
 
 /// A log is signed twice, and a receipt is asked for.
 pub async fn proofs(store: &Store, approval: uuid::Uuid) {
-    let (default, (key, _)) =
-        (Namespace::default_namespace(), PrivateKey::new("test", &[7; 32]).expect("a key"));
+    let default = Namespace::default_namespace();
+    let (key, _) = PrivateKey::new("test", &[7; 32]).expect("a key");
     let tree = async || store.trees(Some(&default)).await.expect("trees").remove(0);
     for _ in 0..2 {
         let tree = tree().await;
         let grown =
             store.grow_tree(&tree, None).await.expect("grown").expect("nobody else is at it");
-        let (origin, size) = ("test".to_owned(), grown.size.cast_unsigned());
+        let origin = "test".to_owned();
+        let size = grown.size.cast_unsigned();
         let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
         store.publish_checkpoint(&tree, grown.size, &head).await.expect("published");
     }

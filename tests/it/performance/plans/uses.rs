@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use approval_api::names::{Alias, Namespace, Principal, WorkspaceId};
+use approval_api::{
+    names::{Alias, Namespace, Principal, WorkspaceId},
+    selector::Selector,
+};
 use approval_client::proto::{
     ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
     ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest, WatchApprovalsRequest,
@@ -10,14 +13,11 @@ use approval_client::proto::{
 };
 use approval_core::{
     approval::people::Actor,
-    policy::{
-        Selector,
-        routes::observe::{Count, FieldNames, Group, Outcome},
-    },
+    traffic::{Count, FieldNames, Group, Outcome},
 };
 use approval_store::{
     Store,
-    batch::{Locks, Subjects},
+    batch::{LockMode, Subjects},
     endpoints::LEASE,
     passkeys::PasskeyUse,
     sessions::Session,
@@ -39,7 +39,8 @@ use crate::{
 /// Makes every kind of call at least once.
 pub async fn use_all(database: &Database, server: &TestServer, of_subtree: WatchStart) {
     let backend = server.caller("backend").await;
-    let (alice, viewer) = (server.caller("alice").await, server.caller("viewer").await);
+    let alice = server.caller("alice").await;
+    let viewer = server.caller("viewer").await;
     let admin = server.caller("admin").await;
 
     let held = id(&backend.require("w7", "delete_workspace").await);
@@ -57,8 +58,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
-    let (store, namespace) =
-        (database.store(), approval_api::names::Namespace::default_namespace());
+    let store = database.store();
+    let namespace = approval_api::names::Namespace::default_namespace();
     let used = store.approval(&namespace, held.parse().expect("an id")).await.expect("read");
     store.last_approved(&used.expect("it exists").request).await.expect("searched");
     alice.deny(&id(&backend.require("w8", "delete_workspace").await)).await;
@@ -70,7 +71,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let reason = "changed my mind".to_owned();
     let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
     alice.approvals.clone().revoke_approval(revoke).await.expect("revoked");
-    viewer.get(&held).await.expect("it");
+    viewer.get(&held).await.unwrap();
     for workspace in ["w11", "w12", "w80"] {
         backend.require(workspace, "org_token_mint").await;
     }
@@ -86,11 +87,12 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     lists(&viewer).await;
     periods(&viewer).await;
     // After a restore, no budget allows anything, so no list has read a use.
-    let (default, unknown) = (Namespace::default_namespace(), uuid::Uuid::nil());
+    let default = Namespace::default_namespace();
+    let unknown = uuid::Uuid::nil();
     database.store().budget_use(&default, unknown).await.expect("looked up");
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
-        let request = approval_client::proto::GetStatsRequest::default();
-        caller.approvals.get_stats(request).await.expect("counted");
+        let request = approval_api::proto::v1alpha::GetStatsRequest::default();
+        caller.reports.get_stats(request).await.expect("counted");
     }
     streams(&viewer, of_subtree).await;
 
@@ -122,7 +124,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
 }
 
 async fn request_groups(store: &Store) {
-    let (namespace, now) = (Namespace::default_namespace(), jiff::Timestamp::now());
+    let namespace = Namespace::default_namespace();
+    let now = jiff::Timestamp::now();
     let counts = [(Group::overflow(Outcome::Allowed), Count::once(now, FieldNames::default()))];
     store.add_request_groups(&namespace, "shop", &counts).await.expect("added");
     store.request_groups(&namespace, "shop", now).await.expect("read");
@@ -178,7 +181,7 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
 
 /// A new endpoint, and one that is behind on all logs.
 async fn notifications(store: &Store) {
-    let all = Selector::all();
+    let all = Selector::All;
     let lease = store.take_endpoint("new", false).await.expect("asked").expect("free");
     let default = Selector::Some(vec![Namespace::default_namespace()]);
     assert!(store.begin_cursors(&lease, &default).await.expect("begun"));
@@ -191,7 +194,8 @@ async fn notifications(store: &Store) {
 
 /// Somebody signs in, returns after a while and leaves.
 async fn sessions(database: &Database) {
-    let (store, key) = (database.store(), [7; 32]);
+    let store = database.store();
+    let key = [7; 32];
     let session = Session {
         principal: crate::service::principal("alice"),
         groups: Vec::new(),
@@ -214,7 +218,8 @@ async fn sessions(database: &Database) {
 /// A passkey is registered, announced, used and removed.
 async fn passkeys(database: &Database) {
     use sha2::{Digest, Sha256};
-    let (owner, store) = (database.owners_store(), database.store());
+    let owner = database.owners_store();
+    let store = database.store();
     let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
     let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
     let credential = serde_json::json!({});
@@ -235,7 +240,7 @@ async fn passkeys(database: &Database) {
     owner.remove_passkeys(&[id]).await.expect("removed");
     let namespaces = [Namespace::default_namespace()].into();
     let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
-    let (tx, found) = store.lock_and_read(&subjects, Locks::Awaited).await.expect("locked");
+    let (tx, found) = store.lock_and_read(&subjects, LockMode::Wait).await.expect("locked");
     assert!(found.snapshot.removed_passkeys.contains(&id));
     tx.rollback().await.expect("rolled back");
     owner.end_restored_logins().await.expect("ended");
@@ -245,8 +250,8 @@ async fn lists(viewer: &Caller) {
     let [root, rarely, w80] = ["root", "rare", "w80"].map(|id| vec![id.to_owned()]);
     let pending = vec![ApprovalState::Pending.into()];
     let denied = vec![ApprovalState::Denied.into(), ApprovalState::Consumed.into()];
-    let (deletions, rare) =
-        (vec!["delete_workspace".to_owned()], vec!["org_token_mint".to_owned()]);
+    let deletions = vec!["delete_workspace".to_owned()];
+    let rare = vec!["org_token_mint".to_owned()];
     for (workspace_ids, states, include_descendants, actions) in [
         (vec![], vec![], false, vec![]),
         (vec![], pending.clone(), false, vec![]),

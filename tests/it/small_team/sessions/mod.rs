@@ -58,7 +58,9 @@ impl Session<'_> {
     }
 
     async fn run(self) {
-        let (home, authority, client) = (private_home(), unused_address(), &self.client);
+        let home = private_home();
+        let authority = unused_address();
+        let client = &self.client;
         let read = |file: &str| fs::read_to_string(home.path().join(file)).expect(file);
         let mut shell = self.start(home.path(), authority).await;
         let alice = Caller::with_token(authority, read("gate/alice.token").trim()).await;
@@ -83,8 +85,7 @@ impl Session<'_> {
         let enforced = read("draft.toml").replace("mode = \"observe\"", "");
         let reviewed = enforced + &offered.join("\n").replace("[[", "\n[[") + "\n";
         assert!(reviewed.lines().count() <= 150, "{reviewed}");
-        fs::write(home.path().join("gate/policy.toml"), read("base.toml") + &reviewed)
-            .expect("written");
+        fs::write(home.path().join("gate/policy.toml"), read("base.toml") + &reviewed).unwrap();
         shell.run(RELOAD).await;
 
         let ordinary = shell.run(&format!("{client} ordinary")).await;

@@ -6,7 +6,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::escape::Sentence;
 use reqwest::{
     Client, Url,
-    header::{self, HeaderMap, HeaderName, HeaderValue},
+    header::{
+        HeaderMap, HeaderName, HeaderValue, {self},
+    },
     redirect,
 };
 use serde_json::Value;

@@ -4,9 +4,11 @@ use std::{fs, io, path::Path};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::escape::Sentence;
-use approval_core::{
+use approval_policy::{
+    draft::{
+        Draft, Options, {self},
+    },
     parse::grpc::Descriptors,
-    policy::draft::{self, Draft, Options},
 };
 use http::HeaderMap;
 
@@ -22,7 +24,7 @@ pub(super) async fn draft(location: &str, headers: HeaderMap, options: &Options)
         (location.to_owned(), bytes.with_context(|| format!("cannot read {}", Sentence(location)))?)
     };
     let descriptors = Descriptors::parse(&bytes)
-        .map_err(|why| anyhow!("{} {}", Sentence(&file), Sentence(&why)))?;
+        .map_err(|why| anyhow!("{} {}", Sentence(&file), Sentence(&why.to_string())))?;
     let draft = draft::from_descriptors(&descriptors, &file, options).map_err(Error::msg)?;
     if is_address {
         save(&file, &bytes)?;

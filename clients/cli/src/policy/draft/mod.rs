@@ -3,12 +3,16 @@
 
 use std::{
     ffi::OsString,
-    io::{self, Write},
+    io::{
+        Write, {self},
+    },
 };
 
 use anyhow::{Context, Error, Result};
 use approval_api::names::{BackendName, WorkspaceId};
-use approval_core::policy::draft::{self, Draft, Options};
+use approval_policy::draft::{
+    Draft, Options, {self},
+};
 
 mod description;
 mod descriptors;

@@ -63,7 +63,8 @@ impl Reflection {
         let services = self.services().await?;
         let mut wanted: Vec<_> =
             services.into_iter().map(MessageRequest::FileContainingSymbol).collect();
-        let (mut files, mut bytes) = (BTreeMap::new(), 0);
+        let mut files = BTreeMap::new();
+        let mut bytes = 0;
         while let Some(question) = wanted.pop() {
             let name = match &question {
                 MessageRequest::FileByFilename(name) if files.contains_key(name) => continue,

@@ -49,7 +49,8 @@ struct Client {
 
 impl Client {
     async fn list_tools(mut self) -> Result<Vec<Value>> {
-        let (mut params, mut tools) = (self.initialize().await?, Vec::new());
+        let mut params = self.initialize().await?;
+        let mut tools = Vec::new();
         loop {
             let mut response = self.request("tools/list", &params).await?;
             let Some(Value::Array(page)) = response.pointer_mut("/result/tools") else {

@@ -1,13 +1,12 @@
 //! Explains an operation's budgets. Only the server knows their usage, so they count as unused.
 
-use approval_api::{display::notices::balance, escape::Sentence, money::Unit};
-use approval_core::{
-    approval::{
-        Operation,
-        budget::{Budget, Charge, Usage},
-    },
-    policy::Policy,
+use approval_api::{escape::Sentence, money::Unit};
+use approval_core::approval::{
+    Operation,
+    budget::{Budget, Charge, Usage},
 };
+use approval_display::notices::balance;
+use approval_policy::Policy;
 
 /// Whether an operation is allowed or held, and a line for each budget. `hold` says until when it
 /// is held if no budget has room.
@@ -18,14 +17,16 @@ pub(super) fn explain(
     what: &str,
     hold: &str,
 ) -> String {
-    let (mut lines, mut has_room) = (String::new(), false);
+    let mut lines = String::new();
+    let mut has_room = false;
     for charge in charges {
         let unit = policy.budget_unit(&operation.action, &operation.context, &charge.budget.name);
         lines += &format!("\n{}", describe(&charge.budget, unit.as_ref()));
         // An unused budget has room for a call, so only its sum can be exceeded.
         match charge.excess(&Usage::default()) {
             Some(excess) => {
-                let (amount, max_sum) = (excess.amount.to_string(), excess.max_total.to_string());
+                let amount = excess.amount.to_string();
+                let max_sum = excess.max_total.to_string();
                 let balance = balance(unit.as_ref(), &amount, &max_sum, &max_sum);
                 lines += &format!("\nOver budget: {}.", Sentence(&balance));
             }

@@ -5,9 +5,11 @@ use std::{collections::HashMap, fmt::Write, path::PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Principal};
 use approval_command::files;
-use approval_core::policy::{
+use approval_policy::{
     Policy, Requirement,
-    file::{self, BUILT_IN},
+    file::{
+        BUILT_IN, {self},
+    },
     routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
 };
 use aws_lc_rs::hmac;
@@ -30,7 +32,7 @@ pub(crate) struct ExplainArgs {
     /// The path and the query.
     #[arg(required_unless_present = "action")]
     path: Option<String>,
-    /// The backend that the proxy selects [default: the top-level routes and tools]
+    /// The backend that the proxy selects [default: the policy's only backend]
     #[arg(long, value_name = "NAME", conflicts_with = "action")]
     backend: Option<String>,
     /// A header, such as "X-Team: red"; can be repeated.
@@ -75,7 +77,8 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
     if let Some(explanation) = arguments.operation.explanation(&policy)? {
         return Ok(explanation);
     }
-    let (method, path) = (arguments.method.unwrap_or_default(), arguments.path.unwrap_or_default());
+    let method = arguments.method.unwrap_or_default();
+    let path = arguments.path.unwrap_or_default();
     let body = match arguments.body.strip_prefix('@') {
         Some(file) => std::fs::read(file).with_context(|| format!("cannot read {file}"))?,
         None => arguments.body.into_bytes(),
@@ -102,13 +105,14 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
         let why = "the policy has no routes or tools, so proxy checks are disabled";
         return Ok(format!("refuse: {why}"));
     }
-    let backend = policy.backends().get(arguments.backend.as_deref()).map_err(|why| {
-        let names = policy.backends().iter().filter_map(|backend| backend.name.as_ref());
-        match names.map(|name| name.as_str()).collect::<Vec<_>>().join(", ") {
-            names if names.is_empty() => anyhow!("{why}: omit --backend"),
-            names => anyhow!("{why}: set --backend to one of {names}"),
-        }
-    })?;
+    let names: Vec<&str> = policy.backends().iter().map(|backend| backend.name.as_str()).collect();
+    let advice = format!("set --backend to one of {}", names.join(", "));
+    let name = match (arguments.backend.as_deref(), names.as_slice()) {
+        (_, []) => bail!("the policy has no backends"),
+        (Some(name), _) | (None, &[name]) => name,
+        (None, _) => bail!("the policy has several backends: {advice}"),
+    };
+    let backend = policy.backends().get(Some(name)).map_err(|why| anyhow!("{why}: {advice}"))?;
     // Only the server can read the key, and each hidden value looks the same without it.
     // A policy without a configuration is explained as if there were one.
     let has_key = config.proxy.redaction_key_file.is_some() || !has_config;

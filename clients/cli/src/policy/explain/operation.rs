@@ -8,13 +8,14 @@ use approval_api::{
     escape::Sentence,
     json,
     names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+    selector::Selector,
 };
 use approval_core::{
     approval::{Operation, Terms},
     error::Error,
-    policy::{
-        Case, CaseMatch, CaseTerms, Policy, Requirement, Role, Selector, routes::REQUEST_FIELD,
-    },
+};
+use approval_policy::{
+    Case, CaseMatch, CaseTerms, Policy, Requirement, Role, routes::REQUEST_FIELD,
 };
 use serde_json::Value;
 
@@ -111,11 +112,13 @@ pub(super) fn case_explanation(
     else {
         return String::new();
     };
-    let (mut text, mut has_budget) = (String::new(), false);
+    let mut text = String::new();
+    let mut has_budget = false;
     for (number, (case, fit)) in
         rule.cases.iter().zip(rule.match_cases(operation, Some(path))).enumerate()
     {
-        let (number, when) = (number + 1, case.when.text());
+        let number = number + 1;
+        let when = case.when.text();
         match (fit, &case.terms) {
             (CaseMatch::No, _) => {
                 let values = values_read(case, operation);
@@ -204,7 +207,7 @@ fn approvers(
             && binding.namespaces.selects(namespace)
             && binding.actions.selects(action)
             && match &binding.workspaces {
-                Selector::All(_) => true,
+                Selector::All => true,
                 Selector::Some(roots) => roots.iter().any(|root| path.contains(root)),
             }
     });

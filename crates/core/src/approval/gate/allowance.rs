@@ -7,7 +7,7 @@ use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, applies_to};
 use crate::{
     approval::{
         Event,
-        budget::{BudgetUseEvent, Charge, EarlierUse, Excess, Limit, Use, block_start},
+        budget::{BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Use, block_start},
         people::People,
         transition::after,
     },
@@ -32,7 +32,7 @@ fn obstacle(
     inputs: &RequireInputs,
     events: &[Event],
     now: Timestamp,
-) -> Option<Limit> {
+) -> Option<ExcessCause> {
     let stored = inputs.block_start.max(inputs.other_block_start);
     let block = events.iter().filter_map(block_start).chain(stored).max();
     let mut charges = call.terms.charges.iter();
@@ -41,11 +41,11 @@ fn obstacle(
     if is_other_denied
         || block.is_some_and(|start| charges.any(|charge| charge.is_blocked(start, now)))
     {
-        Some(Limit::Blocked)
+        Some(ExcessCause::Blocked)
     } else if inputs.stale_time().is_some() {
-        Some(Limit::Stale)
+        Some(ExcessCause::Stale)
     } else {
-        inputs.has_other_request_over_budget.then_some(Limit::OpenRequest)
+        inputs.has_other_request_over_budget.then_some(ExcessCause::OpenRequest)
     }
 }
 
@@ -98,7 +98,7 @@ pub(super) fn excess(
 ) -> Option<Excess> {
     let charge = call.terms.charges.first()?;
     let obstacle = obstacle(call, inputs, events, now);
-    let usage = inputs.usages.first().filter(|_| obstacle != Some(Limit::Blocked));
+    let usage = inputs.usages.first().filter(|_| obstacle != Some(ExcessCause::Blocked));
     usage.and_then(|usage| charge.excess(usage)).or_else(|| Some(charge.refusal(obstacle?)))
 }
 

@@ -80,7 +80,9 @@ pub fn require(
     if let Some(open) = &inputs.open {
         if open.has_expired(now) {
             events.push(expire(open, now));
-        } else if let Some(stop) = inputs.stops.iter().find(|stop| ends(stop, open, call, people)) {
+        } else if let Some(stop) =
+            inputs.stops.iter().find(|stop| cancels(stop, open, call, people))
+        {
             events.extend(cancel(open, &stop.cancel_cause(), now));
         } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
@@ -126,7 +128,7 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
     let alias = call.requester_alias.as_ref();
     inputs.stops.iter().any(|stop| {
         !stop.is_resumed && applies_to(stop, call, alias, people)
-            || inputs.open.as_ref().is_some_and(|open| ends(stop, open, call, people))
+            || inputs.open.as_ref().is_some_and(|open| cancels(stop, open, call, people))
     })
 }
 
@@ -164,7 +166,8 @@ fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
 
 /// Whether a repeated call's reason should be added to the pending request.
 fn adds_reason(call: &Require, pending: &Approval) -> bool {
-    let (first, further) = (&pending.request.reason, &pending.status.additional_reasons);
+    let first = &pending.request.reason;
+    let further = &pending.status.additional_reasons;
     !call.reason.is_blank()
         && call.reason != *first
         && further.len() + 1 < MAX_REASONS
@@ -180,7 +183,8 @@ fn join_pending(
     if !adds_reason(call, pending) {
         return Outcome::unchanged(Ok(held(pending.clone(), inputs)));
     }
-    let (requester, reason) = (&call.operation.requested_by, &call.reason);
+    let requester = &call.operation.requested_by;
+    let reason = &call.reason;
     let event = change(pending, EventKind::ReasonAdded, Some(requester), now, |status| {
         status.additional_reasons.push(reason.clone());
     });
@@ -196,8 +200,8 @@ fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &Peopl
 }
 
 /// Whether a stop cancels a call's approval.
-fn ends(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
-    stop.ends(open) && applies_to_call_or_approval(stop, open, call, people)
+fn cancels(stop: &Stop, open: &Approval, call: &Require, people: &People) -> bool {
+    stop.cancels(open) && applies_to_call_or_approval(stop, open, call, people)
 }
 
 /// Whether a stop applies to a call or its approval. The call may lack the alias that the approval

@@ -105,7 +105,8 @@ impl RefundState {
     }
 
     fn ask(&mut self, tenths: u32, key: Option<&'static str>, consumes: Consumes) {
-        let (call, now) = (refund(tenths, key, consumes), self.world.now);
+        let call = refund(tenths, key, consumes);
+        let now = self.world.now;
         let recent = || self.executed.iter().filter(|(time, ..)| now < *time + WINDOW);
         let sum: u32 = recent().map(|(_, tenths, _)| tenths).sum();
         let has_room = sum + tenths <= MAX_TENTHS && recent().count() < MAX_CALLS as usize;
@@ -220,9 +221,11 @@ fn is_serial(world: &World, calls: &[&Require]) -> bool {
         })
     };
     let inputs: Vec<Input<'_>> = calls.iter().map(|call| Input::Require(call)).collect();
-    let (mut batched, mut serial) = (world.clone(), world.clone());
+    let mut batched = world.clone();
+    let mut serial = world.clone();
     let (answers, log) = batched.commit(&inputs);
-    let (mut serial_answers, mut serial_log) = (Vec::new(), Vec::new());
+    let mut serial_answers = Vec::new();
+    let mut serial_log = Vec::new();
     for (input, id) in inputs.into_iter().zip(world.next_id()..) {
         let (answers, log) = serial.commit_with_ids(&[input], id);
         serial_answers.extend(answers);

@@ -39,7 +39,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
     Stop {
         id: Uuid::nil(),
         namespace: Namespace::default_namespace(),
-        workspace_id: everywhere().unwrap(),
+        workspace_id: WorkspaceId::wildcard(),
         requester: None,
         users: Vec::new(),
         reason: Text::empty(),

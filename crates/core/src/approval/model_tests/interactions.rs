@@ -21,7 +21,7 @@ use super::{
 use crate::{
     approval::{
         Approval, Decision, Event, Operation, State, Terms,
-        budget::{Amount, Budget, Charge, Limit},
+        budget::{Amount, Budget, Charge, ExcessCause},
         gate::Require,
         model_tests::world::{Input, World},
         people::Actor,
@@ -110,8 +110,11 @@ struct System {
 
 impl System {
     fn new(quorum: u32, steps: &[BatchStep]) -> Self {
-        let (world, observer) = (World::new(), Observer::default());
-        let (queue, views, left) = (Vec::new(), Vec::new(), StepsLeft(MAX_DEPTH));
+        let world = World::new();
+        let observer = Observer::default();
+        let queue = Vec::new();
+        let views = Vec::new();
+        let left = StepsLeft(MAX_DEPTH);
         steps
             .iter()
             .copied()
@@ -170,7 +173,8 @@ impl System {
     /// The approval index and the command for a call. `None` if the call is not a command, or does
     /// not apply in this state.
     fn command(&self, call: Call) -> Option<(usize, Command)> {
-        let (alice, reason) = (Actor::example("alice"), Text::empty());
+        let alice = Actor::example("alice");
+        let reason = Text::empty();
         let decide = |by, decision, last_run| Command::Decide {
             approver: Actor::example(by),
             decision,
@@ -195,7 +199,7 @@ impl System {
             }
             Sweep(on) => {
                 let approval = self.world.approvals.get(on)?;
-                let stop = self.world.stop.as_ref().filter(|stop| stop.ends(approval))?;
+                let stop = self.world.stop.as_ref().filter(|stop| stop.cancels(approval))?;
                 (on, Command::Cancel(stop.cancel_cause()))
             }
         };
@@ -241,7 +245,8 @@ impl System {
                 _ => None,
             }) == Some(true)
         };
-        let (quorum, stop) = (self.quorum as usize, self.world.stop.as_ref());
+        let quorum = self.quorum as usize;
+        let stop = self.world.stop.as_ref();
         let mut observer = self.observer.clone();
         observer.observe(
             &entries,
@@ -375,7 +380,7 @@ const OVER_BUDGET: [BatchStep; 2] = [Commit(Deploy(0, Backend)); 2];
 fn no_path_hands_a_refused_operation_to_a_budget() {
     explore(1, &[&OVER_BUDGET[..], &[Tick]].concat(), |system| {
         let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
-        excess.is_some_and(|excess| excess.limit == Limit::Blocked)
+        excess.is_some_and(|excess| excess.cause == ExcessCause::Blocked)
     });
 }
 
@@ -384,7 +389,7 @@ fn no_path_hands_a_refused_operation_to_a_budget() {
 fn no_path_overtakes_the_sweep_of_a_stop() {
     explore(1, &[&OVER_BUDGET[..], &[Tick, StopOrResume]].concat(), |system| {
         let excess = system.world.approvals.last().and_then(|last| last.request.excess.as_ref());
-        excess.is_some_and(|excess| excess.limit == Limit::Blocked)
+        excess.is_some_and(|excess| excess.cause == ExcessCause::Blocked)
     });
 }
 
@@ -461,7 +466,8 @@ proptest! {
         quorum in 1..=2_u32,
         choices in vec((select(vec![0, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3]), any::<prop::sample::Index>()), 0..60),
     ) {
-        let (mut system, mut steps) = (System::new(quorum, &[]), Vec::new());
+        let mut system = System::new(quorum, &[]);
+        let mut steps = Vec::new();
         for (kind, choice) in choices {
             let mut calls = system.calls();
             calls.extend([Deploy(0, WithKey), Deploy(0, WithKeyAndNoBudget), Deploy(1, BackendForSam)]);

@@ -244,7 +244,7 @@ impl Model for Approvals {
             }
             ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
-                if stop.ends(&before.world.approvals[on]) {
+                if stop.cancels(&before.world.approvals[on]) {
                     after.world.apply(on, &Command::Cancel(stop.cancel_cause()));
                 }
             }

@@ -5,25 +5,26 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-use approval_api::names::{IdempotencyKey, Namespace, Principal, Text};
+use approval_api::names::{IdempotencyKey, Namespace, Principal, Text, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 use stateright::{Checker, HasDiscoveries, Model, Property};
 use uuid::Uuid;
 
-use self::world::{Input, World};
-use crate::approval::{
-    Approval, Decision, EventKind, Operation, OperationResult, State, Terms,
-    people::Actor,
-    stop::{Stop, everywhere},
-    transition::{Command, Outcome},
+use self::{
+    examples::{StepsLeft, call, group, stop_of_everything},
+    world::{Input, World},
 };
 use crate::{
-    approval::gate::{Consumes, Permission, Require},
+    approval::{
+        Approval, Decision, EventKind, Operation, OperationResult, State, Terms,
+        gate::{Consumes, Permission, Require},
+        people::Actor,
+        stop::Stop,
+        transition::{Command, Outcome},
+    },
     error::Error,
     test_util::example_principal,
 };
-
-use self::examples::{StepsLeft, call, group, stop_of_everything};
 
 mod budgets;
 mod examples;

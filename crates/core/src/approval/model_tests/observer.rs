@@ -63,7 +63,7 @@ impl Observer {
         for entry in entries {
             match entry {
                 Entry::Approval(event) => self.observe_event(event, batch),
-                Entry::Allowed(event) => self.observe_use(event, batch),
+                Entry::BudgetUsed(event) => self.observe_use(event, batch),
                 Entry::Workspace(_) | Entry::Stop(_) => {}
             }
         }
@@ -121,7 +121,8 @@ impl Observer {
     }
 
     fn observe_use(&mut self, event: &BudgetUseEvent, batch: &BatchContext<'_>) {
-        let (version, principal) = (version_of(&event.used.request_hash), event.actor.to_string());
+        let version = version_of(&event.used.request_hash);
+        let principal = event.actor.to_string();
         self.violation = self.violation.or(self.budget_obstacle(version, &principal, event.time));
         let awaits_sweep = self.requests.iter().any(|request| {
             request.version == version
@@ -155,7 +156,8 @@ impl Observer {
     }
 
     fn observe_request(&mut self, event: &Event) {
-        let (request, status) = (&event.approval.request, &event.approval.status);
+        let request = &event.approval.request;
+        let status = &event.approval.status;
         let version = version_of(&request.operation.request_hash.to_string());
         let principal = request.operation.requested_by.to_string();
         let is_marked_stale = status.stale_time.is_some();
@@ -194,7 +196,8 @@ impl Observer {
         if event.is_request() {
             return self.observe_request(event);
         }
-        let (approval, now) = (&event.approval, event.time);
+        let approval = &event.approval;
+        let now = event.time;
         let index = self.requests.iter().position(|request| request.id == approval.id()).unwrap();
         let before = self.requests[index].clone();
         let request = &mut self.requests[index];
@@ -255,7 +258,8 @@ impl Observer {
         request: &ObservedRequest,
         batch: &BatchContext<'_>,
     ) {
-        let (version, approval) = (request.version, &event.approval);
+        let version = request.version;
+        let approval = &event.approval;
         let made_stale = self.first_other_run(version, request.runs_before);
         let is_informed = |(_, seen): &&(String, usize)| {
             let is_other_approval =

@@ -122,7 +122,8 @@ impl Model for Theft {
     type Action = TheftStep;
 
     fn init_states(&self) -> Vec<TheftState> {
-        let (world, honest) = (World::new(), BTreeSet::new());
+        let world = World::new();
+        let honest = BTreeSet::new();
         vec![TheftState { world, honest, has_run_after_removal: false, violation: None }]
     }
 

@@ -9,7 +9,9 @@ use uuid::Uuid;
 
 use crate::approval::{
     Approval, Entry, State,
-    batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
+    batch::{
+        Answer, BlockKey, Changes, Snapshot, Step, {self},
+    },
     budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
     gate::{Permission, Require, RequireInputs},
     people::People,
@@ -123,7 +125,7 @@ impl World {
                         None => self.approvals.push(new),
                     }
                 }
-                Entry::Allowed(event) => {
+                Entry::BudgetUsed(event) => {
                     // No rule reads the id, and it would multiply the states.
                     let mut event = event.clone();
                     event.used.id = Uuid::nil();

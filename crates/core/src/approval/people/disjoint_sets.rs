@@ -11,7 +11,8 @@ impl DisjointSets {
     }
 
     pub(super) fn join(&mut self, one: usize, other: usize) {
-        let (one, other) = (self.root(one), self.root(other));
+        let one = self.root(one);
+        let other = self.root(other);
         self.parents[one.max(other)] = one.min(other);
     }
 

@@ -3,7 +3,7 @@
 use proptest::{collection::vec, option, prelude::*, sample::select};
 
 use super::*;
-use crate::approval::stop::target::Target;
+use crate::approval::people::target::Target;
 
 /// Few parts, so that names often collide in one spelling or another.
 const PARTS: [&str; 24] = [

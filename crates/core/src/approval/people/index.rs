@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use super::{Person, spellings};
 use crate::approval::{
     case_fold::{NameSet, fold},
-    stop::target,
+    people::target,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -14,6 +14,7 @@ use super::case_fold::{Words, fold, personal_part, without_mail_domains};
 
 mod disjoint_sets;
 mod index;
+pub mod target;
 
 /// Separates the values of an issuer's `alias_claim` when a token has several.
 const ALIAS_SEPARATOR: &str = "; ";
@@ -101,7 +102,8 @@ impl People {
         let actors: Vec<ResolvedActor> = actors.into_iter().map(|one| self.resolve(one)).collect();
         // Joins all pairs for which `may_be` holds, without comparing each pair.
         let mut persons = DisjointSets::new(actors.len());
-        let (mut by_principal, mut by_entry) = (HashMap::new(), HashMap::new());
+        let mut by_principal = HashMap::new();
+        let mut by_entry = HashMap::new();
         let mut unlisted_by_name = HashMap::new();
         for (index, actor) in actors.iter().enumerate() {
             persons.join(index, *by_principal.entry(actor.principal).or_insert(index));

@@ -149,7 +149,8 @@ fn principals_that_share_a_name_are_one_person() {
         ("tokens:alice", "corp:7 bob@corp.example", false),
         ("matrix:@alice:corp.example", "matrix:@bob:corp.example", false),
     ] {
-        let (one, other) = (&actor_with_alias(one), &actor_with_alias(other));
+        let one = &actor_with_alias(one);
+        let other = &actor_with_alias(other);
         for (one, other) in [(one, other), (other, one)] {
             assert_eq!(
                 People::default().are_same_person(one, other),
@@ -193,8 +194,10 @@ fn only_the_policy_distinguishes_people_with_the_same_name() {
 
 #[test]
 fn a_third_login_can_show_that_two_are_one_person() {
-    let (nobody, both) = (People::default(), actor_with_alias("corp:alice asmith@corp.example"));
-    let (one, other) = (actor_with_alias("tokens:alice"), actor_with_alias("tokens:asmith"));
+    let nobody = People::default();
+    let both = actor_with_alias("corp:alice asmith@corp.example");
+    let one = actor_with_alias("tokens:alice");
+    let other = actor_with_alias("tokens:asmith");
     assert_eq!(nobody.count([&one, &other]), 2);
     for order in [[&one, &other, &both], [&both, &one, &other], [&one, &both, &other]] {
         assert_eq!(nobody.count(order), 1);

@@ -198,7 +198,9 @@ fn decide(
     people: &People,
 ) -> Result<Option<Event>, Error> {
     let request = &approval.request;
-    let (approver, decision, now) = (verdict.actor(), verdict.decision, verdict.time);
+    let approver = verdict.actor();
+    let decision = verdict.decision;
+    let now = verdict.time;
     let cooldown = if allow_retry { SignedDuration::ZERO } else { request.deny_cooldown };
     if decision == Decision::Approve || allow_retry {
         quorum::may_approve(request, &approver, people)?;

@@ -23,6 +23,11 @@ const P256_PREFIX: &[u8] = b"\x30\x59\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x0
 /// the database's clock back.
 const CLOCK_TOLERANCE_SECONDS: i64 = 60;
 
+/// Why a file is not an export of passkeys.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ExportError(String);
+
 /// All passkeys that were ever registered, as `passkeys list --export` prints them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -49,11 +54,19 @@ impl PasskeyList {
     }
 
     /// Parses an exported file.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    ///
+    /// # Errors
+    ///
+    /// If the file is malformed, or has an unknown format.
+    pub fn parse(text: &str) -> Result<Self, ExportError> {
         match serde_json::from_str::<Self>(text) {
             Ok(list) if list.format == FORMAT => Ok(list),
-            Ok(_) => Err(format!("the format of the list of passkeys is not {FORMAT}")),
-            Err(why) => Err(format!("the file is not from `passkeys list --export`: {why}")),
+            Ok(_) => {
+                Err(ExportError(format!("the format of the list of passkeys is not {FORMAT}")))
+            }
+            Err(why) => {
+                Err(ExportError(format!("the file is not from `passkeys list --export`: {why}")))
+            }
         }
     }
 

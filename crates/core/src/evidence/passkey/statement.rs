@@ -31,6 +31,21 @@ const REQUIRED_FLAGS: u8 = 0b101;
 /// Limits what an approver can make the log store. Browsers send about 300 bytes.
 const MAX_SIGNED_BYTES: usize = 4096;
 
+/// Why a signature proves nothing. The message completes the sentence "The signature ...".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SignatureError {
+    #[error("is invalid")]
+    Invalid,
+    #[error("is malformed")]
+    Malformed,
+    #[error("is not for its statement")]
+    OtherStatement,
+    #[error("was made on another site")]
+    OtherSite,
+    #[error("was made without user verification")]
+    UserNotVerified,
+}
+
 /// One decision on one approval. The order of the fields is part of the format.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Statement {
@@ -105,7 +120,8 @@ impl StatementGroup {
         let signatures = (0..size).zip(&self.texts).map(|(index, text)| {
             let path = self.tiles.proof(index.into(), size.into())?;
             let path = path.iter().map(|hash| Base64(hash.to_vec())).collect();
-            let (statement, assertion) = (text.clone(), assertion.clone());
+            let statement = text.clone();
+            let assertion = assertion.clone();
             Some(Signature { statement, index, size, path, assertion })
         });
         let signatures = signatures.collect::<Option<Vec<Signature>>>()?;
@@ -127,37 +143,41 @@ struct ClientData {
 
 /// Returns the statement if the key in the signature has signed it, on the statement's origin and
 /// after verifying its user (WebAuthn Level 3, section 7.2). It does not check whose key that is.
-/// The error completes the sentence "The signature ...".
 ///
 /// The counter is ignored, because an old signature is as good as a new one here.
-pub fn verify(signature: &Signature) -> Result<Statement, &'static str> {
+///
+/// # Errors
+///
+/// If any of these checks fails.
+pub fn verify(signature: &Signature) -> Result<Statement, SignatureError> {
     let Signature { statement: text, index, size, path, assertion } = signature;
-    let (authenticator, client) = (&assertion.authenticator_data.0, &assertion.client_data_json.0);
+    let authenticator = &assertion.authenticator_data.0;
+    let client = &assertion.client_data_json.0;
     let signed = [authenticator.as_slice(), Sha256::digest(client).as_slice()].concat();
     if authenticator.len() + client.len() > MAX_SIGNED_BYTES
         || !is_signed_by(&assertion.public_key.0, &signed, &assertion.signature.0)
     {
-        return Err("is invalid");
+        return Err(SignatureError::Invalid);
     }
-    let client: ClientData = serde_json::from_slice(client).or(Err("is malformed"))?;
-    let statement = Statement::parse(text).ok_or("is malformed")?;
+    let client: ClientData = serde_json::from_slice(client).or(Err(SignatureError::Malformed))?;
+    let statement = Statement::parse(text).ok_or(SignatureError::Malformed)?;
     let path: Option<Vec<Hash>> =
         path.iter().map(|hash| Hash::try_from(hash.0.as_slice()).ok()).collect();
     let leaf = leaf_hash(text.as_bytes());
     let root = path.and_then(|path| root_from_proof(leaf, (*index).into(), (*size).into(), &path));
     let expected = root.map(|root| URL_SAFE_NO_PAD.encode(challenge(&root)));
     if client.r#type != "webauthn.get" || Some(client.challenge) != expected {
-        return Err("is not for its statement");
+        return Err(SignatureError::OtherStatement);
     }
     let authority = statement.origin.split_once("://").map_or("", |(_, authority)| authority);
     let host = authority.split_once(':').map_or(authority, |(host, _)| host);
     if client.origin != statement.origin
         || !authenticator.starts_with(Sha256::digest(host).as_slice())
     {
-        return Err("was made on another site");
+        return Err(SignatureError::OtherSite);
     }
     match authenticator.get(32) {
         Some(flags) if flags & REQUIRED_FLAGS == REQUIRED_FLAGS => Ok(statement),
-        Some(_) | None => Err("was made without user verification"),
+        Some(_) | None => Err(SignatureError::UserNotVerified),
     }
 }

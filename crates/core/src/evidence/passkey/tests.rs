@@ -40,7 +40,8 @@ fn signatures_are_checked_as_in_the_vectors() {
             Err(VerifyError::Altered(why)) => (1, why),
             Err(VerifyError::CannotVerify(why)) => (2, why),
         };
-        let (name, (exit, text)) = (&case["name"], check(Some(&passkeys)));
+        let name = &case["name"];
+        let (exit, text) = check(Some(&passkeys));
         assert_eq!(case["exit"], exit, "{name}: {text}");
         assert!(text.contains(case["says"].as_str().unwrap()), "{name}: {text}");
         let (exit, text) = check(None);

@@ -108,7 +108,7 @@ impl<'a> Verdicts<'a> {
     ) -> Result<Proof, VerifyError> {
         let sentence = |why: &str| format!("the signature of {} {why}", quoted(&verdict.approver));
         let altered = |why: &str| VerifyError::Altered(sentence(why));
-        let statement = verify(signature).map_err(altered)?;
+        let statement = verify(signature).map_err(|error| altered(&error.to_string()))?;
         if !self.statements.insert(&signature.statement) {
             return Err(altered("was used before"));
         }
@@ -116,7 +116,8 @@ impl<'a> Verdicts<'a> {
         if let Some(what) = difference(&statement, &subject, leaf, verdict) {
             return Err(altered(&format!("is for another {what}")));
         }
-        let (passkey, origin) = (signature.assertion.passkey, statement.origin);
+        let passkey = signature.assertion.passkey;
+        let origin = statement.origin;
         let Some(list) = self.passkeys else { return Ok(Proof::Claimed { passkey, origin }) };
         let Some(known) = list.find(passkey) else {
             let why =
@@ -204,7 +205,8 @@ impl Proof {
             Self::Confirmed { passkey, origin, remove_time } => {
                 let removed = remove_time
                     .map(|time| format!("; it was removed at {}", time.strftime("%F %T UTC")));
-                let (origin, removed) = (Sentence(origin), removed.unwrap_or_default());
+                let origin = Sentence(origin);
+                let removed = removed.unwrap_or_default();
                 format!("{what} signed with {name}'s passkey {passkey} on {origin}{removed}")
             }
         }

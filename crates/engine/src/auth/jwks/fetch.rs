@@ -154,9 +154,9 @@ impl Refresher {
         let next = match self.fetch().await {
             Ok((keys, lifetime)) => {
                 if keys.is_empty() {
-                    self.outage.refuses("the issuer has no usable key");
+                    self.outage.record_refusal("the issuer has no usable key");
                 } else {
-                    self.outage.works();
+                    self.outage.record_success();
                     tracing::debug!(issuer, ?keys, "fetched the issuer's keys");
                 }
                 publish.send_replace(Arc::new(keys));
@@ -169,8 +169,12 @@ impl Refresher {
             }
             Err(error) => {
                 match publish.borrow().is_empty() {
-                    true => self.outage.refuses(format!("{error:#}; its tokens are rejected")),
-                    false => self.outage.fails(format!("{error:#}; keeping the cached keys")),
+                    true => {
+                        self.outage.record_refusal(format!("{error:#}; its tokens are rejected"))
+                    }
+                    false => {
+                        self.outage.record_failure(format!("{error:#}; keeping the cached keys"))
+                    }
                 }
                 self.policy.retry_delay
             }

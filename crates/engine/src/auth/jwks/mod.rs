@@ -20,6 +20,11 @@ mod fetch;
 /// Shortest accepted RSA key.
 const MIN_RSA_BITS: usize = 2048;
 
+/// Why a document is not a JWK set. The message continues a sentence about it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidKeySet(String);
+
 /// A key that verifies tokens.
 #[derive(Clone)]
 pub struct VerifyingKey {
@@ -107,13 +112,18 @@ pub struct KeySet(Vec<VerifyingKey>);
 
 impl KeySet {
     /// Reads a JWK set. Skips keys for other purposes, as RFC 7517 requires.
-    pub fn parse(json: &[u8]) -> Result<Self, String> {
+    ///
+    /// # Errors
+    ///
+    /// If the document is not JSON with a list of keys.
+    pub fn parse(json: &[u8]) -> Result<Self, InvalidKeySet> {
         #[derive(Deserialize)]
         struct Document {
             keys: Vec<Value>,
         }
-        let document: Document =
-            serde_json::from_slice(json).map_err(|error| format!("is not a JWK set: {error}"))?;
+        let document: Document = serde_json::from_slice(json)
+            .map_err(|error| format!("is not a JWK set: {error}"))
+            .map_err(InvalidKeySet)?;
         let mut keys = Vec::new();
         for (at, jwk) in document.keys.into_iter().enumerate() {
             match VerifyingKey::read(jwk) {

@@ -83,7 +83,8 @@ mod tests {
             max_lifetime: SignedDuration::MAX,
             keys: Keys::Static(keys.clone()),
         }]);
-        let (before, expires) = (Timestamp::MIN, Timestamp::UNIX_EPOCH);
+        let before = Timestamp::MIN;
+        let expires = Timestamp::UNIX_EPOCH;
         let identity = Identity::new(Principal::parse("corp:sam").expect("a name"), Some(expires));
         // Neither token would pass verification, so only the cache can accept them.
         for (token, key) in

@@ -46,7 +46,7 @@ fn issuers(keys: &[u8]) -> Result<Issuers, String> {
         audience_claim: None,
         subject_claim: "sub".to_owned(),
         max_lifetime: SignedDuration::from_hours(24),
-        keys: Keys::Static(Arc::new(KeySet::parse(keys)?)),
+        keys: Keys::Static(Arc::new(KeySet::parse(keys).map_err(|error| error.to_string())?)),
     };
     Ok([corp].into_iter().collect())
 }
@@ -100,7 +100,8 @@ fn parts() -> impl Strategy<Value = TokenPart> {
 
 #[test]
 fn modified_token_is_refused() {
-    let (valid, issuers) = (valid(), issuers(published().as_bytes()).unwrap());
+    let valid = valid();
+    let issuers = issuers(published().as_bytes()).unwrap();
     for token in &valid {
         assert!(authenticated(&issuers, token).is_some());
     }
@@ -255,7 +256,8 @@ fn signed_token_is_accepted_only_with_valid_header_and_claims() {
 /// However a set of keys is corrupted, it verifies nothing that its issuer has not signed.
 #[test]
 fn corrupted_key_set_accepts_no_forged_token() {
-    let (published, valid) = (published(), valid());
+    let published = published();
+    let valid = valid();
     let claims =
         json!({"iss": "https://corp", "aud": "us", "exp": NOW + 60, "sub": "alice"}).to_string();
     let forged: Vec<String> = [r#"{"alg":"EdDSA","kid":"ed"}"#, r#"{"alg":"EdDSA"}"#]

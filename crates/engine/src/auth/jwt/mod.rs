@@ -205,7 +205,8 @@ impl Issuer {
         let claim = &self.subject_claim;
         let subject = claims.text(claim)?.ok_or_else(|| missing(claim))?;
         let principal = Principal::new(&self.name, subject);
-        let principal = principal.map_err(|why| TokenError::Subject(claim.clone(), why))?;
+        let principal =
+            principal.map_err(|why| TokenError::Subject(claim.clone(), why.to_string()))?;
         let (alias, may_approve) = self.alias(claims);
         let (groups, no_groups) = match self.groups(claims) {
             Ok(groups) => (groups, None),
@@ -399,6 +400,10 @@ impl Issuers {
 
     /// Verifies the ID token of a login (OpenID Connect Core 1.0, section 3.1.3.7), in addition to
     /// the checks of [`authenticate`](Self::authenticate).
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the token is invalid or has expired.
     pub async fn verify_login(
         &self,
         token: &str,
@@ -433,6 +438,10 @@ impl Issuers {
 
     /// Verifies a token, unless it was verified before and is still valid. Logs refusals without
     /// the token.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the token is invalid or has expired.
     pub async fn authenticate(&self, token: &str, now: Timestamp) -> Result<Arc<Verified>, Error> {
         let digest = Sha256::digest(token).into();
         if let Some(verified) = self.verified.get(&digest).filter(|one| self.is_valid(one, now)) {
@@ -469,6 +478,10 @@ impl Issuers {
     }
 
     /// The holder of a verified token, if it is still valid.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the token is invalid or has expired.
     pub fn revalidate(&self, verified: &Verified, now: Timestamp) -> Result<Identity, Error> {
         let identity = &verified.identity;
         if self.is_valid(verified, now) {
@@ -482,17 +495,5 @@ impl Issuers {
 
 #[cfg(test)]
 mod fuzz_tests;
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn refusal_logs_are_rate_limited_and_suppressed_ones_counted() {
-        let (refusals, now) = (RefusalLogLimiter::default(), Instant::now());
-        let at = |milliseconds| refusals.try_log(now + Duration::from_millis(milliseconds));
-        let logged: Vec<Option<u64>> = (0..13).map(|_| at(999)).collect();
-        assert_eq!(logged, [[Some(0); 10].as_slice(), &[None; 3]].concat());
-        assert_eq!([at(1_998), at(1_999), at(2_000)], [None, Some(4), Some(0)]);
-    }
-}
+mod tests;

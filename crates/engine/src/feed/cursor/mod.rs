@@ -47,12 +47,18 @@ impl Cursor {
     }
 
     /// Parses a cursor of this namespace. Any other string is [`Error::CursorInvalid`].
+    ///
+    /// # Errors
+    ///
+    /// If the cursor is malformed, or belongs to another namespace.
     pub fn decode(text: &str, namespace: &Namespace) -> Result<Self, Error> {
         let cursor = URL_SAFE_NO_PAD.decode(text).ok().and_then(|bytes| parse(&bytes));
         cursor.filter(|cursor| cursor.namespace == *namespace).ok_or(Error::CursorInvalid)
     }
 
     /// Finds the cursor's position in the current log.
+    ///
+    /// # Errors
     ///
     /// [`Error::CursorExpired`] if retention has deleted the next event. [`Error::HistoryChanged`]
     /// if the log has a new history, has lost its end, or has another event at this revision.

@@ -8,7 +8,8 @@ use super::{
 };
 
 pub fn no_window_exceeds_the_budget(indexed: &IndexedHistory) -> Vec<String> {
-    let (uses, (calls, within)) = (&indexed.history.uses, indexed.history.terms.budget);
+    let uses = &indexed.history.uses;
+    let (calls, within) = indexed.history.terms.budget;
     let exceeds = |(place, last): &(usize, &Use)| {
         let recent = uses[..=*place].iter().rev().take_while(|one| last.time < one.time + within);
         recent.filter(|one| one.by == last.by).count() > calls

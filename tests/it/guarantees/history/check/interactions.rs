@@ -63,7 +63,9 @@ fn replaces(indexed: &IndexedHistory, run: Request, other: Request) -> bool {
 }
 
 pub fn no_budget_allows_a_refused_or_waiting_operation(indexed: &IndexedHistory) -> Vec<String> {
-    let (mut refused, mut open, mut broken) = (HashSet::new(), HashMap::new(), Vec::new());
+    let mut refused = HashSet::new();
+    let mut open = HashMap::new();
+    let mut broken = Vec::new();
     for entry in log(indexed) {
         let request = entry.request(indexed);
         track(&mut open, entry);
@@ -95,7 +97,8 @@ pub fn no_budget_allows_a_refused_or_waiting_operation(indexed: &IndexedHistory)
 /// The same transaction marks them and voids their verdicts. A run on a budget spares those that
 /// were stale already.
 pub fn run_makes_other_requests_stale(indexed: &IndexedHistory) -> Vec<String> {
-    let (mut open, mut broken) = (HashMap::new(), Vec::new());
+    let mut open = HashMap::new();
+    let mut broken = Vec::new();
     for entry in log(indexed) {
         track(&mut open, entry);
         let Some(time) = entry.run_time() else { continue };

@@ -225,7 +225,8 @@ pub fn a_key_consumes_once(indexed: &IndexedHistory) -> Vec<String> {
 pub fn only_the_requester_withdraws_or_reports_first(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     for pair in indexed.events.values().flat_map(|events| events.windows(2)) {
-        let (before, event) = (pair[0], pair[1]);
+        let before = pair[0];
+        let event = pair[1];
         let is_first_report = event.kind == EventKind::ResultReported && before.result.is_none();
         let requester = &indexed.row(event).operation.requested_by;
         if (event.kind == EventKind::Withdrawn || is_first_report)

@@ -16,7 +16,8 @@ fn refused(inputs: &RequireInputs, consumes: Consumes, now: Timestamp) -> Error 
 
 #[test]
 fn refusal_comes_before_requests_denials_and_approvals() {
-    let (approved, now) = (Approval::example_in(Approved), Approval::example().request.create_time);
+    let approved = Approval::example_in(Approved);
+    let now = Approval::example().request.create_time;
     for (inputs, consumes) in [
         (no_inputs(), Consumes::Any),
         (no_inputs().denial(denied()), Consumes::Any),

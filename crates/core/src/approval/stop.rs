@@ -1,0 +1,168 @@
+//! Stops: while one is active, nothing in its scope is allowed.
+
+use approval_api::names::{OnBehalfOf, WorkspaceId};
+
+use super::{
+    Approval,
+    people::{Actor, People},
+};
+use crate::approval::people::target::{Target, significant_name};
+pub(crate) use crate::model::stop::EVERYWHERE;
+pub use crate::model::stop::{CancelCause, Stop, StopEvent, is_everywhere};
+
+/// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
+/// issuer may have this name.
+pub const OWNER_AUTHENTICATOR: &str = "database";
+
+impl Stop {
+    /// Whether it names a workspace on a `path`: a workspace, followed by its ancestors. With
+    /// `ignores_case`, the first may differ in the case of ASCII letters.
+    pub fn is_on_path(&self, path: &[WorkspaceId], ignores_case: bool) -> bool {
+        let is_alike =
+            |own: &WorkspaceId| own.as_str().eq_ignore_ascii_case(self.workspace_id.as_str());
+        path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
+    }
+
+    /// Whether it applies to one requester in all workspaces.
+    pub fn targets_requester_everywhere(&self) -> bool {
+        self.is_everywhere() && self.requester.is_some()
+    }
+
+    /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.
+    pub fn applies_to(
+        &self,
+        requester: &Actor,
+        on_behalf_of: Option<&OnBehalfOf>,
+        people: &People,
+    ) -> bool {
+        self.requester.as_ref().is_none_or(|name| {
+            self.users.contains(&requester.principal)
+                || Target::new(name, people).reaches(requester, on_behalf_of)
+        })
+    }
+
+    /// Whether it applies to the requester of an approval.
+    pub fn applies_to_request(&self, approval: &Approval, people: &People) -> bool {
+        let request = &approval.request;
+        let principal = request.operation.requested_by.clone();
+        let requester = Actor { principal, alias: request.requester_alias.clone() };
+        self.applies_to(&requester, request.operation.on_behalf_of.as_ref(), people)
+    }
+
+    /// Whether it may name an actor. False positives are possible.
+    pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
+        self.requester.as_ref().is_some_and(|name| {
+            people.may_mean(&significant_name(name), actor) || self.applies_to(actor, None, people)
+        })
+    }
+
+    /// Whether it cancels an approval in its scope, which it does if the approval is open and
+    /// older.
+    pub fn cancels(&self, approval: &Approval) -> bool {
+        approval.state().is_open() && self.is_newer_than(approval)
+    }
+
+    /// Whether it began after the request. Any approval consumed since then is newer, because the
+    /// stop has cancelled all older ones.
+    pub fn is_newer_than(&self, approval: &Approval) -> bool {
+        approval.request.create_time <= self.stop_time
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::{Alias, Namespace, Principal, Text};
+    use jiff::Timestamp;
+    use uuid::Uuid;
+
+    use super::*;
+    use crate::approval::people::Person;
+
+    /// `corp:7 sam@corp.example` is a principal and the value of its `alias_claim`.
+    fn bars(people: &People, stopped: &str, actor: &str) -> bool {
+        let (principal, alias) = actor.split_once(' ').unwrap_or((actor, ""));
+        let principal = Principal::parse(principal).unwrap();
+        let stop = Stop {
+            id: Uuid::nil(),
+            namespace: Namespace::default_namespace(),
+            workspace_id: WorkspaceId::wildcard(),
+            requester: Some(OnBehalfOf::parse(stopped).unwrap()),
+            users: Vec::new(),
+            reason: Text::empty(),
+            stopped_by: principal.clone(),
+            stop_time: Timestamp::UNIX_EPOCH,
+            is_resumed: false,
+        };
+        stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
+    }
+
+    const ALICE: [&str; 8] = [
+        "tokens:alice",
+        "corp:alice@acme.example",
+        "corp:7 alice+acme@acme.example",
+        "corp:7 Alice Smith",
+        "corp:ACME\\alice",
+        "mtls:alice.acme.example",
+        "mtls:spiffe://acme.example/people/alice",
+        "matrix:@alice:acme.example",
+    ];
+
+    #[test]
+    fn shared_domains_and_ignored_text_bar_nobody() {
+        for stopped in [
+            "tokens:acme",
+            "acme",
+            "example",
+            "people",
+            "bot@acme.example",
+            "bot@alice.example",
+            "bot+alice@acme.example",
+            "matrix:@bot:acme.example",
+            "backend (alice bob)",
+            "tokens:backend (alice bob)",
+            "Alice Bob <bot@acme.example>",
+            "Alice Bob (ci) <bot@acme.example>",
+        ] {
+            for actor in ALICE {
+                assert!(!bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_everybody_who_could_be_its_target() {
+        for stopped in [
+            "alice",
+            "tokens:alice",
+            "ALICE@acme.example",
+            "alice+ci@other.example",
+            "alice (via chat)",
+            "Somebody <alice@acme.example>",
+            "agent 7 of Alice",
+            "matrix:@alice:acme.example",
+        ] {
+            // A first name within a longer string does not mention "Alice Smith".
+            let is_partial = stopped.starts_with("agent") || stopped.starts_with("matrix");
+            for actor in ALICE.iter().filter(|actor| !(is_partial && actor.ends_with("Smith"))) {
+                assert!(bars(&People::default(), stopped, actor), "{stopped}: {actor}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_stop_bars_a_listed_person_by_each_name() {
+        let person = |name: &str, principal: &str| Person {
+            name: Alias::parse(name).unwrap(),
+            principals: vec![Principal::parse(principal).unwrap()],
+            aliases: Vec::new(),
+        };
+        let listed = vec![person("Sam Jones", "corp:00u1"), person("kim", "k8s:system:sa:x")];
+        let people = People::new(listed, Vec::new());
+        // `sam` matches requests on behalf of "Sam Jones".
+        for stopped in ["corp:00u1", "sam jones", "sam"] {
+            assert!(bars(&people, stopped, "corp:00u1"), "{stopped}");
+            assert!(!bars(&people, stopped, "k8s:system:sa:x"), "{stopped}");
+        }
+        assert!(bars(&people, "system:sa:x", "corp:8 kim"));
+    }
+}

@@ -1,0 +1,174 @@
+//! Compares two values: objects by field, lists by item and strings by line.
+
+use std::{
+    collections::BTreeSet,
+    hash::Hash,
+    ops::Range,
+    time::{Duration, Instant},
+};
+
+use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline};
+
+use super::tree::{Change, Label, Line, Node};
+
+/// The time for one diff. Requesters choose the values, and a page waits for the result.
+pub(super) const TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Sequences whose lengths have a smaller product are compared without a deadline, so a busy server
+/// still shows everyday diffs.
+const MAX_UNTIMED_PAIRS: usize = 250_000;
+
+/// The lines of a diff. Those that are not added make up the old value, and those that are not
+/// removed the new one.
+pub(super) struct Diff {
+    pub(super) lines: Vec<Line>,
+    /// If so, all old lines are removed and all new lines added.
+    pub(super) timed_out: bool,
+}
+
+struct TimedOut;
+
+impl Diff {
+    /// `None` stands for a missing value.
+    pub(super) fn new(old: Option<&Node>, new: Option<&Node>, timeout: Duration) -> Self {
+        let mut differ = Differ { lines: Vec::new(), deadline: Instant::now() + timeout };
+        let timed_out = differ.optional(Label::None, 0, old, new).is_err();
+        if timed_out {
+            let lines = |node: Option<&Node>| node.map(|node| node.lines(Label::None, 0));
+            differ.lines.clear();
+            differ.push(Change::Removed, lines(old).unwrap_or_default());
+            differ.push(Change::Added, lines(new).unwrap_or_default());
+        }
+        Self { lines: differ.lines, timed_out }
+    }
+}
+
+struct Differ {
+    lines: Vec<Line>,
+    deadline: Instant,
+}
+
+impl Differ {
+    fn push(&mut self, change: Change, lines: impl IntoIterator<Item = Line>) {
+        self.lines.extend(lines.into_iter().map(|line| Line { change, ..line }));
+    }
+
+    fn optional(
+        &mut self,
+        label: Label<'_>,
+        depth: usize,
+        old: Option<&Node>,
+        new: Option<&Node>,
+    ) -> Result<(), TimedOut> {
+        match (old, new) {
+            (Some(old), Some(new)) => self.values(label, depth, old, new)?,
+            (Some(old), None) => self.push(Change::Removed, old.lines(label, depth)),
+            (None, Some(new)) => self.push(Change::Added, new.lines(label, depth)),
+            (None, None) => {}
+        }
+        Ok(())
+    }
+
+    fn values(
+        &mut self,
+        label: Label<'_>,
+        depth: usize,
+        old: &Node,
+        new: &Node,
+    ) -> Result<(), TimedOut> {
+        let first_line = old.first_line(label, depth);
+        let is_nested = old.scalar().is_none() && first_line == new.first_line(label, depth);
+        let inner_depth = label.inner_depth(depth);
+        match (old, new) {
+            (Node::Object { fields: old, .. }, Node::Object { fields: new, .. }) if is_nested => {
+                self.lines.extend(first_line);
+                let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+                names.into_iter().try_for_each(|name| {
+                    self.optional(Label::Field(name), inner_depth, old.get(name), new.get(name))
+                })
+            }
+            (Node::List(old), Node::List(new)) if is_nested => {
+                self.lines.extend(first_line);
+                self.items(inner_depth, old, new)
+            }
+            _ => self.by_line(&old.lines(label, depth), &new.lines(label, depth)),
+        }
+    }
+
+    /// Aligns equal items first, so that removing the first item does not change all others.
+    fn items(&mut self, depth: usize, old: &[Node], new: &[Node]) -> Result<(), TimedOut> {
+        let lines = |items: &[Node]| -> Vec<Line> {
+            items.iter().flat_map(|item| item.lines(Label::Item, depth)).collect()
+        };
+        for (tag, old_range, new_range) in self.align(old, new)? {
+            let old = &old[old_range];
+            let new = &new[new_range];
+            if tag == DiffTag::Equal {
+                self.lines.extend(lines(new));
+            } else if old.len() == new.len() {
+                for (old, new) in old.iter().zip(new) {
+                    self.values(Label::Item, depth, old, new)?;
+                }
+            } else {
+                self.by_line(&lines(old), &lines(new))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn by_line(&mut self, old: &[Line], new: &[Line]) -> Result<(), TimedOut> {
+        fn key(line: &Line) -> (usize, usize, bool, &str, &str) {
+            (line.depth, line.bullets, line.is_verbatim(), &line.text, &line.source)
+        }
+        let [old_keys, new_keys] = [old, new].map(|lines| Vec::from_iter(lines.iter().map(key)));
+        for (tag, old_range, new_range) in self.align(&old_keys, &new_keys)? {
+            let mut old = old[old_range].to_vec();
+            let mut new = new[new_range].to_vec();
+            if tag == DiffTag::Equal {
+                self.lines.append(&mut new);
+                continue;
+            }
+            if old.len() == new.len() {
+                old.iter_mut().zip(&mut new).for_each(|(old, new)| emphasise(old, new));
+            }
+            self.push(Change::Removed, old);
+            self.push(Change::Added, new);
+        }
+        Ok(())
+    }
+
+    fn align<T: Eq + Hash>(&self, old: &[T], new: &[T]) -> Result<Vec<Edit>, TimedOut> {
+        let is_large = old.len().saturating_mul(new.len()) > MAX_UNTIMED_PAIRS;
+        let deadline = is_large.then_some(self.deadline);
+        let edits = capture_diff_slices_deadline(Algorithm::Myers, old, new, deadline);
+        // After its deadline, `similar` returns a coarser diff without saying so.
+        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+            return Err(TimedOut);
+        }
+        Ok(edits.iter().map(DiffOp::as_tag_tuple).collect())
+    }
+}
+
+/// An edit operation, with its range in the old sequence and its range in the new one.
+type Edit = (DiffTag, Range<usize>, Range<usize>);
+
+/// Emphasises the words between the common start and the common end of two lines.
+fn emphasise(old: &mut Line, new: &mut Line) {
+    fn common_words(pairs: impl Iterator<Item = (char, char)>) -> usize {
+        let mut bytes = 0;
+        let mut boundary = 0;
+        for (c, _) in pairs.take_while(|(old, new)| old == new) {
+            bytes += c.len_utf8();
+            if !c.is_alphanumeric() {
+                boundary = bytes;
+            }
+        }
+        boundary
+    }
+    let start = common_words(old.text.chars().zip(new.text.chars()));
+    let end = common_words(old.text[start..].chars().rev().zip(new.text[start..].chars().rev()));
+    if start + end > 0 {
+        old.emphasis = start..old.text.len() - end;
+        new.emphasis = start..new.text.len() - end;
+    }
+}

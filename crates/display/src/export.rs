@@ -1,0 +1,226 @@
+//! The CSV export (RFC 4180): one row for each approval or budget use.
+//!
+//! Requesters choose most of the text, and auditors open the file in a spreadsheet. So no cell may
+//! start a formula (CWE-1236), even if the spreadsheet splits lines at semicolons, as it does in
+//! much of Europe. There, the quotes no longer enclose cells. So line breaks and tabs are escaped,
+//! and the text after a semicolon is treated like the start of a cell.
+
+use std::{fmt::Write, io};
+
+use approval_api::{
+    escape::{is_invisible, is_misleading, quoted},
+    proto::{Approval, ApprovalState, BudgetUse, Decision, OperationResult, Struct},
+};
+use csv::{QuoteStyle, Terminator, WriterBuilder};
+
+use super::record::{Record, context_json, is_erased, utc};
+
+macro_rules! columns {
+    ($($column:ident)+) => {
+        /// The cells of a row. Those that do not apply are empty.
+        #[derive(Default)]
+        struct Row { $($column: String),+ }
+
+        const HEADER: &[&str] = &[$(stringify!($column)),+];
+
+        impl Row {
+            fn cells(&self) -> impl Iterator<Item = &str> {
+                [$(self.$column.as_str()),+].into_iter()
+            }
+        }
+    };
+}
+
+columns! {
+    id requested_utc decided_utc ran_utc closed_utc workspace action title context requester person
+    reason approvers approver_reasons outcome result closed_by close_reason budget amount
+    request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
+    erased_utc stop_id
+}
+
+/// The first line of an export.
+///
+/// # Errors
+///
+/// If the CSV writer fails.
+pub fn header() -> io::Result<Vec<u8>> {
+    let mut writer = writer();
+    writer.write_record(HEADER)?;
+    writer.into_inner().map_err(|error| error.into_error())
+}
+
+/// One line for each record, in UTF-8.
+///
+/// # Errors
+///
+/// Fails if a context is invalid.
+pub fn rows(records: &[Record<'_>]) -> io::Result<Vec<u8>> {
+    let mut writer = writer();
+    for record in records {
+        let row = match record {
+            Record::Approval(approval) => approval_row(approval),
+            Record::BudgetUse(used) => use_row(used),
+        };
+        let invalid = |why| io::Error::other(format!("the context of {} {why}", record.id()));
+        writer.write_record(row.map_err(invalid)?.cells().map(text_cell))?;
+    }
+    writer.into_inner().map_err(|error| error.into_error())
+}
+
+fn writer() -> csv::Writer<Vec<u8>> {
+    let mut builder = WriterBuilder::new();
+    builder.quote_style(QuoteStyle::Always).terminator(Terminator::CRLF).from_writer(Vec::new())
+}
+
+fn approval_row(approval: &Approval) -> Result<Row, String> {
+    let approving = || approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
+    let approvers: Vec<String> = approving().map(|verdict| quoted(&verdict.approver)).collect();
+    // Quoted, so that a reason cannot pass for the reason of another approver.
+    let approver_reasons: Vec<String> = approving()
+        .filter(|verdict| !verdict.reason.is_empty())
+        .map(|verdict| format!("{}: {}", quoted(&verdict.approver), quoted(&verdict.reason)))
+        .collect();
+    let name = |value: &str, prefix| value.trim_start_matches(prefix).to_ascii_lowercase();
+    let follow_up = |state| {
+        approval.follow_up.clone().filter(|_| approval.state() == state).unwrap_or_default()
+    };
+    let [report, lift] = [ApprovalState::Consumed, ApprovalState::Denied].map(follow_up);
+    Ok(Row {
+        id: approval.id.clone(),
+        requested_utc: utc(approval.create_time),
+        decided_utc: utc(approval.decide_time),
+        ran_utc: utc(approval.consume_time),
+        closed_utc: utc(approval.close_time),
+        workspace: approval.workspace_id.clone(),
+        action: approval.action.clone(),
+        title: approval.title.clone(),
+        context: context_cell(approval.context.as_ref(), approval.erase_time.is_some())?,
+        requester: approval.requested_by.clone(),
+        person: approval.on_behalf_of.clone(),
+        reason: super::reasons(approval).collect::<Vec<_>>().join("\n"),
+        approvers: approvers.join(", "),
+        approver_reasons: approver_reasons.join(", "),
+        outcome: name(approval.state().as_str_name(), "APPROVAL_STATE_"),
+        result: match approval.result() {
+            OperationResult::Unspecified => String::new(),
+            result => name(result.as_str_name(), "OPERATION_RESULT_"),
+        },
+        closed_by: approval.closed_by.clone(),
+        close_reason: approval.close_reason.clone(),
+        request_hash: approval.request_hash.clone(),
+        policy_digest: approval.policy_digest.clone(),
+        result_reported_by: report.actor,
+        result_note: report.note,
+        lifted_utc: utc(lift.time),
+        lifted_by: lift.actor,
+        lift_reason: lift.note,
+        erased_utc: utc(approval.erase_time),
+        stop_id: approval.cancellation.clone().unwrap_or_default().stop_id,
+        ..Row::default()
+    })
+}
+
+fn use_row(used: &BudgetUse) -> Result<Row, String> {
+    Ok(Row {
+        id: used.id.clone(),
+        requested_utc: utc(used.use_time),
+        ran_utc: utc(used.use_time),
+        workspace: used.workspace_id.clone(),
+        action: used.action.clone(),
+        title: used.title.clone(),
+        context: context_cell(used.context.as_ref(), is_erased(used))?,
+        requester: used.requested_by.clone(),
+        person: used.on_behalf_of.clone(),
+        reason: used.reason.clone(),
+        outcome: "allowed".to_owned(),
+        budget: used.budget.clone(),
+        amount: used.amount.clone(),
+        request_hash: used.request_hash.clone(),
+        policy_digest: used.policy_digest.clone(),
+        ..Row::default()
+    })
+}
+
+/// Empty if the context was erased, because `{}` would say that there were no parameters.
+fn context_cell(context: Option<&Struct>, is_erased: bool) -> Result<String, String> {
+    Ok(if is_erased {
+        String::new()
+    } else {
+        json_cell(&context_json(context).map_err(|error| error.to_string())?)
+    })
+}
+
+/// Whether a spreadsheet could read the text as a formula. It may drop leading spaces and quotes.
+fn starts_formula(text: &str) -> bool {
+    let text = text.trim_start_matches(|c: char| c.is_whitespace() || is_invisible(c) || c == '"');
+    text.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+}
+
+/// Escapes control and invisible characters, and puts an apostrophe before a formula.
+fn text_cell(text: &str) -> String {
+    let mut cell = String::with_capacity(text.len());
+    for part in text.split_inclusive(';') {
+        if starts_formula(part) {
+            cell.push('\'');
+        }
+        for c in part.chars() {
+            if is_misleading(c) {
+                cell.extend(c.escape_default());
+            } else {
+                cell.push(c);
+            }
+        }
+    }
+    cell
+}
+
+/// Uses JSON's own escapes for everything that [`text_cell`] would change. So the cell keeps its
+/// value, and the request hash can be computed from it.
+fn json_cell(json: &str) -> String {
+    let mut cell = String::with_capacity(json.len());
+    for (at, c) in json.char_indices() {
+        if is_misleading(c) || c == ';' && starts_formula(&json[at + 1..]) {
+            for unit in c.encode_utf16(&mut [0; 2]) {
+                // Writing to a string cannot fail.
+                let _ = write!(cell, "\\u{unit:04x}");
+            }
+        } else {
+            cell.push(c);
+        }
+    }
+    cell
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[test]
+    fn no_cell_starts_a_formula_wherever_the_line_is_split() {
+        for (text, cell) in [
+            ("=1+1", "'=1+1"),
+            (" +1", "' +1"),
+            ("-1", "'-1"),
+            ("@SUM(1)", "'@SUM(1)"),
+            ("＝1+1", "'＝1+1"),
+            ("\t=1+1", r"'\t=1+1"),
+            ("a\r\n=1+1", r"a\r\n=1+1"),
+            ("a;=1+1;b", "a;'=1+1;b"),
+            ("a; \"=1+1", "a;' \"=1+1"),
+            ("a\u{202e}b", r"a\u{202e}b"),
+            ("1+1=2; Grüße, 削除", "1+1=2; Grüße, 削除"),
+        ] {
+            assert_eq!(text_cell(text), cell);
+        }
+    }
+
+    #[test]
+    fn context_keeps_its_value() {
+        let context = json!({ "a;=1": "b; -1;\n\u{7f}\u{e0041}", "c": "d;", "e": "\\;+1" });
+        let cell = text_cell(&json_cell(&context.to_string()));
+        assert_eq!(serde_json::from_str::<Value>(&cell).unwrap(), context);
+        assert!(cell.is_ascii() && !cell.split(';').any(starts_formula), "{cell}");
+    }
+}

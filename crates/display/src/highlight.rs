@@ -1,0 +1,126 @@
+//! Finds the lines that contain one of an action's `highlight` strings.
+
+use std::{mem, ops::Range};
+
+use approval_api::escape::{is_invisible, is_mark};
+
+use super::tree::Line;
+
+/// The `highlight` strings of an action.
+pub(super) struct Highlighter<'a> {
+    /// Each string as written, and normalised.
+    patterns: Vec<(&'a str, String)>,
+}
+
+/// A line that has one of the strings, or a part of it.
+pub(super) struct Match<'a> {
+    /// The line's index.
+    pub(super) line: usize,
+    /// The string, as written.
+    pub(super) pattern: &'a str,
+    /// The normalised words of the string that are on this line.
+    words: String,
+    /// Whether the string continues on a later line.
+    continues: bool,
+}
+
+impl<'a> Highlighter<'a> {
+    pub(super) fn new(patterns: &'a [String]) -> Self {
+        let patterns = patterns.iter().map(|text| (text.as_str(), normalise(text)));
+        Self { patterns: patterns.filter(|(_, normal)| !normal.trim().is_empty()).collect() }
+    }
+
+    /// Searches the lines of one value as one text, in linear time. Each line break counts as a
+    /// space, so `DELETE FROM` matches across lines, and `rm -rf` across the items of a list.
+    pub(super) fn matches<'l>(&self, lines: impl IntoIterator<Item = &'l Line>) -> Vec<Match<'a>> {
+        if self.patterns.is_empty() {
+            return Vec::new();
+        }
+        let mut text = " ".to_owned();
+        let mut spans = Vec::new();
+        for (index, line) in lines.into_iter().enumerate() {
+            let normal = normalise(&line.source);
+            let words = normal.trim();
+            if !words.is_empty() {
+                spans.push((index, text.len()..text.len() + words.len()));
+                text.extend([words, " "]);
+            }
+        }
+        let mut matches: Vec<Match<'a>> = Vec::new();
+        for &(pattern, ref normal) in &self.patterns {
+            let mut from = 0;
+            while let Some(at) = text[from..].find(normal.as_str()) {
+                // Without the spaces around the match, which the next one may share.
+                let start = from + at + usize::from(normal.starts_with(' '));
+                let end = start + normal.trim().len();
+                let later = &spans[spans.partition_point(|(_, span)| span.end <= start)..];
+                for (line, span) in later.iter().take_while(|(_, span)| span.start < end) {
+                    if matches
+                        .last()
+                        .is_none_or(|last| (last.line, last.pattern) != (*line, pattern))
+                    {
+                        let words = text[start.max(span.start)..end.min(span.end)].to_owned();
+                        matches.push(Match {
+                            line: *line,
+                            pattern,
+                            words,
+                            continues: span.end < end,
+                        });
+                    }
+                }
+                from = end;
+            }
+        }
+        matches
+    }
+
+    /// Marks the matches in the lines of one value.
+    pub(super) fn mark<'l>(&self, lines: impl IntoIterator<Item = &'l mut Line>) {
+        let mut lines: Vec<&mut Line> = lines.into_iter().collect();
+        for found in self.matches(lines.iter().map(|line| &**line)) {
+            let line = &mut *lines[found.line];
+            if !mem::replace(&mut line.is_highlighted, true) {
+                // An escape within the match leaves the line marked, but without emphasis.
+                line.emphasis = found.range_in(&line.text).unwrap_or(line.emphasis.clone());
+            }
+        }
+    }
+}
+
+impl Match<'_> {
+    /// Its words in an escaped text. `DROP ` skips `dropped`, because an excerpt around that word
+    /// would make the warning look like a false alarm.
+    fn range_in(&self, text: &str) -> Option<Range<usize>> {
+        // A space may be shown as a mark or an escape, and a value may end in a quote.
+        let is_gap = |c: char| c.is_whitespace() || is_mark(c) || matches!(c, '"' | '⟨' | '\\');
+        let text = text.to_ascii_lowercase();
+        let Self { pattern, words, continues, .. } = self;
+        let mut ranges = text.match_indices(words.as_str()).map(|(at, _)| at..at + words.len());
+        if *continues {
+            return ranges.last();
+        }
+        ranges.find(|range| {
+            let before = text[..range.start].chars().next_back();
+            let after = text[range.end..].chars().next();
+            (!pattern.starts_with(char::is_whitespace) || before.is_none_or(is_gap))
+                && (!pattern.ends_with(char::is_whitespace) || after.is_none_or(is_gap))
+        })
+    }
+}
+
+/// Folds case, drops invisible characters, and turns each run of white space into one space.
+fn normalise(text: &str) -> String {
+    let mut normal = String::with_capacity(text.len());
+    for c in text.chars() {
+        if c.is_whitespace() {
+            if !normal.ends_with(' ') {
+                normal.push(' ');
+            }
+        } else if c.is_ascii_graphic() {
+            normal.push(c.to_ascii_lowercase());
+        } else if !c.is_control() && !is_invisible(c) {
+            normal.extend(c.to_uppercase().flat_map(char::to_lowercase));
+        }
+    }
+    normal
+}

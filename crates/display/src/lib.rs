@@ -1,0 +1,471 @@
+//! The display strings for an approval, shared by the inbox page, the terminal and notifications.
+//!
+//! Each of these adds its own layout and time format, so every sentence is defined only once.
+
+use approval_api::{
+    escape::{Visible, quoted},
+    names::Namespace,
+    proto::{Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult},
+    quorum::count_represented,
+};
+use jiff::Timestamp;
+use prost_types::Timestamp as ProtoTimestamp;
+
+pub mod block;
+pub mod comparison;
+mod diff;
+pub mod difference;
+pub mod export;
+pub mod groups;
+mod highlight;
+pub mod notices;
+pub mod parameters;
+pub mod record;
+pub mod stats;
+mod tree;
+
+/// Maximum number of open approvals that are counted for a stop.
+pub const MAX_COUNTED_APPROVALS: u32 = 1_000;
+
+/// The length of a short id in hexadecimal digits. Among a thousand approvals, two share one with a
+/// probability of 1 in 10,000.
+pub const SHORT_ID_DIGITS: usize = 8;
+
+/// Stands for a context that was erased.
+pub const ERASED: &str = "erased";
+
+/// An approval's short id: its random suffix. Ids begin with a timestamp, so those from the same
+/// minute look alike.
+pub fn short_id(id: &str) -> &str {
+    id.len().checked_sub(SHORT_ID_DIGITS).and_then(|at| id.get(at..)).unwrap_or(id)
+}
+
+/// Stands for a requester whose name was erased.
+pub const ERASED_REQUESTER: &str = "someone (erased)";
+
+const SIGNED: &str = "signed with a passkey";
+
+/// One line about an approval: `denied by tokens:bob, today 14:05: still needed`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Line {
+    /// What happened: `denied`.
+    pub word: &'static str,
+    /// The acting principal. Empty if the authority acted, nobody has yet, or the name was erased.
+    pub by: String,
+    /// When it happened. `None` for the state of an open approval.
+    pub time: Option<ProtoTimestamp>,
+    /// More details: `result: succeeded`.
+    pub note: String,
+    /// The principal's reason, as it was written. Escape it before you show it.
+    pub reason: String,
+}
+
+/// The state and the time left, without names, reasons and counts: `pending, 12 min left`.
+pub fn state_alone(approval: &Approval, now: Timestamp) -> String {
+    let Line { word, .. } = state(approval, now);
+    match approval.state() {
+        ApprovalState::Pending | ApprovalState::Approved => {
+            format!("{word}, {}", time_left(approval, now))
+        }
+        ApprovalState::Denied
+        | ApprovalState::Consumed
+        | ApprovalState::Expired
+        | ApprovalState::Withdrawn
+        | ApprovalState::Revoked
+        | ApprovalState::Cancelled
+        | ApprovalState::Unspecified => word.to_owned(),
+    }
+}
+
+/// How long an approval is still open: `12 min left`.
+pub fn time_left(approval: &Approval, now: Timestamp) -> String {
+    let end = approval.expire_time.and_then(|end| Timestamp::new(end.seconds, end.nanos).ok());
+    format!("{} left", length(end.map_or(0, |end| end.duration_since(now).as_secs())))
+}
+
+/// The state: how it ended, or how many approvals are missing and how much time is left.
+pub fn state(approval: &Approval, now: Timestamp) -> Line {
+    let left = time_left(approval, now);
+    let note = match approval.state() {
+        ApprovalState::Pending => {
+            let from = match approval.approvers_from.as_slice() {
+                [] => String::new(),
+                groups => format!("one approver from each of: {}, ", quoted(&groups.join(", "))),
+            };
+            match quorum(approval) {
+                (given, needed @ 2..) => format!("{given} of {needed} approvals, {from}{left}"),
+                _ => format!("{from}{left}"),
+            }
+        }
+        ApprovalState::Approved => format!("it can run once, {left}"),
+        ApprovalState::Denied => {
+            let is_signed = approval.verdicts.last().is_some_and(|last| last.signed_with_passkey);
+            let retry = allows_retry(approval).then_some("it can be requested again");
+            Vec::from_iter(is_signed.then_some(SIGNED).into_iter().chain(retry)).join("; ")
+        }
+        ApprovalState::Consumed => format!("result: {}", result(approval.result())),
+        ApprovalState::Expired => why_expired(approval).to_owned(),
+        ApprovalState::Cancelled => why_cancelled(approval).to_owned(),
+        ApprovalState::Withdrawn | ApprovalState::Revoked | ApprovalState::Unspecified => {
+            String::new()
+        }
+    };
+    Line {
+        word: state_word(approval.state()),
+        by: actor(approval, &approval.closed_by),
+        time: approval.close_time,
+        note,
+        reason: approval.close_reason.clone(),
+    }
+}
+
+/// `1 of 2 approvals`, for the requester. Empty unless the request is pending, needs several
+/// approvers, and has at least one that counts.
+pub fn progress(approval: &Approval) -> String {
+    match (approval.state(), quorum(approval)) {
+        (ApprovalState::Pending, (given @ 1.., needed)) => format!("{given} of {needed} approvals"),
+        _ => String::new(),
+    }
+}
+
+/// How many of a pending request's approvals count, and how many it needs. Each unrepresented group
+/// keeps a place free. At least one is missing, because a reload can keep a verdict from counting.
+fn quorum(approval: &Approval) -> (usize, usize) {
+    let required = usize::try_from(approval.approvals_required).unwrap_or_default();
+    let needed = required.max(approval.approvers_from.len());
+    let persons: Vec<Vec<&String>> =
+        approval.verdicts.iter().map(|verdict| verdict.groups.iter().collect()).collect();
+    let groups = approval.approvers_from.as_slice();
+    let unrepresented = groups.len() - count_represented(groups, &persons);
+    (persons.len().min(needed.saturating_sub(unrepresented.max(1))), needed)
+}
+
+/// A state as people read it.
+pub fn state_word(state: ApprovalState) -> &'static str {
+    match state {
+        ApprovalState::Pending => "pending",
+        ApprovalState::Approved => "approved",
+        ApprovalState::Denied => "denied",
+        ApprovalState::Consumed => "used",
+        ApprovalState::Expired => "expired",
+        ApprovalState::Withdrawn => "withdrawn",
+        ApprovalState::Revoked => "revoked",
+        ApprovalState::Cancelled => "cancelled",
+        ApprovalState::Unspecified => "unspecified",
+    }
+}
+
+/// The change after the final state: a lifted denial, or a result that was reported with a detail.
+pub fn follow_up(approval: &Approval) -> Option<Line> {
+    let FollowUp { actor: by, time, note } = approval.follow_up.as_ref()?;
+    let word = match approval.state() {
+        ApprovalState::Denied => "lifted",
+        _ if note.is_empty() => return None,
+        _ => "reported",
+    };
+    Some(Line {
+        word,
+        by: actor(approval, by),
+        time: *time,
+        note: String::new(),
+        reason: note.clone(),
+    })
+}
+
+/// A principal in a [`Line`]. An erased approval has only placeholders.
+fn actor(approval: &Approval, principal: &str) -> String {
+    if approval.erase_time.is_some() { String::new() } else { quoted(principal) }
+}
+
+/// Whether an approval was denied without a cooldown.
+pub fn allows_retry(approval: &Approval) -> bool {
+    approval.cooldown_end_time.is_some_and(|end| Some(end) == approval.decide_time)
+}
+
+/// A sentence for a requester who repeats an operation after a denial without a cooldown. It starts
+/// with a space. Empty if there was no such denial.
+pub fn previous_denial(approval: &Approval) -> String {
+    match approval.previous_denial_reason.as_str() {
+        "" => String::new(),
+        reason => format!(" An approver denied the previous request: \"{}\".", Visible(reason)),
+    }
+}
+
+/// A result as people read it.
+pub fn result(result: OperationResult) -> &'static str {
+    match result {
+        OperationResult::Unspecified => "not reported",
+        OperationResult::Succeeded => "succeeded",
+        OperationResult::Failed => "failed",
+        OperationResult::Unknown => "unknown",
+    }
+}
+
+fn why_expired(approval: &Approval) -> &'static str {
+    match approval.decide_time {
+        Some(_) => "it was approved, but not used in time",
+        None => "nobody decided in time",
+    }
+}
+
+fn why_cancelled(approval: &Approval) -> &'static str {
+    match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
+        Some(CancellationCause::Stop) => "it was stopped",
+        Some(CancellationCause::Restore) => "the database was restored from a backup",
+        Some(CancellationCause::Unspecified) | None => "",
+    }
+}
+
+/// The scope of a stop: `everything in w1 for sam`. An empty name means all.
+pub fn stopped(workspace: &str, requester: &str) -> String {
+    stopped_with(workspace, requester, quoted)
+}
+
+/// Like [`stopped`], but formats names with `name`.
+pub fn stopped_with(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
+    let part = |word: &str, text: &str| match text {
+        "" => String::new(),
+        text => format!(" {word} {}", name(text)),
+    };
+    format!("everything{}{}", part("in", workspace), part("for", requester))
+}
+
+/// Describes the effect of a stop. `ended` is the number of requests and approvals that it cancels,
+/// or `None` if unknown.
+pub fn reached(ended: Option<u32>, warning: &str) -> String {
+    let ended = match ended {
+        None => "Open requests and approvals will be cancelled".to_owned(),
+        Some(0) => "No requests or approvals are open".to_owned(),
+        Some(1) => "1 open request or approval will be cancelled".to_owned(),
+        Some(MAX_COUNTED_APPROVALS) => {
+            format!("{MAX_COUNTED_APPROVALS} or more open requests and approvals will be cancelled")
+        }
+        Some(count) => format!("{count} open requests and approvals will be cancelled"),
+    };
+    if warning.is_empty() { format!("{ended}.") } else { format!("{ended}: {warning}.") }
+}
+
+/// The approving verdicts, oldest first. A denial closes the approval, so [`state`] reports it.
+pub fn approvals(approval: &Approval) -> impl Iterator<Item = Line> {
+    let given = approval.verdicts.iter().filter(|one| one.decision() == Decision::Approve);
+    given.map(|verdict| Line {
+        word: "approved",
+        by: actor(approval, &verdict.approver),
+        time: verdict.time,
+        note: if verdict.signed_with_passkey { SIGNED.to_owned() } else { String::new() },
+        reason: verdict.reason.clone(),
+    })
+}
+
+/// The requester's reasons, oldest first. Escape them before you show them.
+pub fn reasons(approval: &Approval) -> impl Iterator<Item = &str> {
+    let all = std::iter::once(&approval.reason).chain(&approval.additional_reasons);
+    all.map(String::as_str).filter(|reason| !reason.is_empty())
+}
+
+/// A principal without its authenticator: `alice` for `corp:alice`.
+pub fn subject(principal: &str) -> &str {
+    principal.split_once(':').map_or(principal, |(_, subject)| subject)
+}
+
+/// The requester: the principal, and the person or agent for whom it asks.
+pub fn requester(approval: &Approval) -> String {
+    requester_with(approval, quoted)
+}
+
+/// Like [`requester`], but formats names with `name`.
+pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
+    if approval.erase_time.is_some() {
+        return ERASED_REQUESTER.to_owned();
+    }
+    let requester = name(&approval.requested_by);
+    match approval.on_behalf_of.as_str() {
+        "" => requester,
+        person => format!("{requester} for {}", name(person)),
+    }
+}
+
+/// A warning about recent denials of the same workspace and action. Empty if there were none.
+pub fn denials(approval: &Approval) -> String {
+    let times = match approval.recent_denials {
+        ..1 => return String::new(),
+        1 => "once".to_owned(),
+        count => format!("{count} times"),
+    };
+    format!("The same action was denied here {times} in the 24 hours before this request")
+}
+
+/// How many lines of the context contain one of the action's `highlight` strings. The approval
+/// need not have its context.
+pub fn highlight_count(approval: &Approval) -> usize {
+    let lines = approval.display.as_ref().map_or(0, |display| display.highlighted_lines);
+    usize::try_from(lines).unwrap_or_default()
+}
+
+/// The `highlight` strings that those lines contain.
+pub fn highlighted_strings(approval: &Approval) -> &[String] {
+    approval.display.as_ref().map(|display| display.highlights.as_slice()).unwrap_or_default()
+}
+
+/// A warning about those lines: `2 highlighted lines contain "DROP"`. Empty if there are none. It
+/// quotes only the policy, so it is safe to show where the context is not.
+pub fn highlights(approval: &Approval) -> String {
+    let found =
+        highlighted_strings(approval).iter().map(|text| format!("\"{}\"", Visible(text.trim())));
+    let found = found.collect::<Vec<_>>().join(" or ");
+    match highlight_count(approval) {
+        0 => String::new(),
+        1 => format!("1 highlighted line contains {found}"),
+        count => format!("{count} highlighted lines contain {found}"),
+    }
+}
+
+/// The namespace. Empty if it is the default one, which needs no mention.
+pub fn namespace(approval: &Approval) -> &str {
+    match approval.namespace.as_str() {
+        name if name == Namespace::default_namespace().as_str() => "",
+        name => name,
+    }
+}
+
+/// The approval's exact identifiers with their labels, for looking it up in other systems.
+pub fn identifiers(approval: &Approval) -> Vec<(&'static str, String)> {
+    let all = [
+        ("namespace", namespace(approval)),
+        ("workspace", approval.workspace_id.as_str()),
+        ("action", &approval.action),
+        ("id", &approval.id),
+        ("hash", if approval.erase_time.is_some() { "" } else { &approval.request_hash }),
+        ("policy", &approval.policy_digest),
+        ("condition", &approval.condition),
+        ("budget", approval.budget_excess.as_ref().map_or("", |excess| &excess.budget)),
+    ];
+    let named = all.into_iter().filter(|(_, name)| !name.is_empty());
+    named.map(|(label, name)| (label, Visible(name).to_string())).collect()
+}
+
+/// The first characters of a terminal's challenge. The page and the terminal both show them so that
+/// the user can compare.
+pub fn letters(challenge: &str) -> String {
+    challenge.chars().filter(char::is_ascii_alphanumeric).take(6).collect::<String>().to_uppercase()
+}
+
+/// A duration in one unit, rounded down: `12 min`.
+pub fn length(seconds: i64) -> String {
+    match seconds / 60 {
+        ..1 => "less than a minute".to_owned(),
+        minutes @ 1..120 => format!("{minutes} min"),
+        minutes @ 120..2_880 => format!("{} h", minutes / 60),
+        minutes => format!("{} days", minutes / 1_440),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: i64) -> Option<ProtoTimestamp> {
+        Some(ProtoTimestamp { seconds, nanos: 0 })
+    }
+
+    #[test]
+    fn a_state_says_what_is_missing_or_how_it_ended() {
+        let summary = |approval: &Approval| {
+            let Line { word, by, note, .. } = state(approval, Timestamp::UNIX_EPOCH);
+            [word, &by, &note].join("|")
+        };
+        let mut approval = Approval { expire_time: at(720), ..Default::default() };
+        approval.set_state(ApprovalState::Pending);
+        assert_eq!(summary(&approval), "pending||12 min left");
+        approval.approvals_required = 2;
+        assert_eq!(summary(&approval), "pending||0 of 2 approvals, 12 min left");
+        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "pending, 12 min left");
+        approval.set_state(ApprovalState::Approved);
+        assert_eq!(summary(&approval), "approved||it can run once, 12 min left");
+        approval.set_state(ApprovalState::Consumed);
+        approval.closed_by = "tokens:backend".to_owned();
+        assert_eq!(summary(&approval), "used|tokens:backend|result: not reported");
+        approval.set_result(OperationResult::Failed);
+        assert_eq!(summary(&approval), "used|tokens:backend|result: failed");
+        assert_eq!(state_alone(&approval, Timestamp::UNIX_EPOCH), "used");
+    }
+
+    #[test]
+    fn progress_of_a_pending_request_is_never_complete() {
+        for (state, verdicts, approvals_required, expected) in [
+            (ApprovalState::Pending, 0, 2, ""),
+            (ApprovalState::Pending, 1, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 2, 2, "1 of 2 approvals"),
+            (ApprovalState::Pending, 1, 1, ""),
+            (ApprovalState::Expired, 1, 2, ""),
+        ] {
+            let state = state.into();
+            let verdicts = vec![Default::default(); verdicts];
+            let approval = Approval { state, verdicts, approvals_required, ..Default::default() };
+            assert_eq!(progress(&approval), expected);
+        }
+    }
+
+    #[test]
+    fn progress_keeps_a_place_for_each_unrepresented_group() {
+        let groups = |letters: &str| letters.chars().map(String::from).collect::<Vec<_>>();
+        for (approvals_required, from, approvers, expected) in [
+            (2, "ab", &[""][..], ""),
+            (2, "ab", &["ab"], "1 of 2 approvals"),
+            (3, "ab", &["", ""], "1 of 3 approvals"),
+            (3, "abc", &["a", "a"], "1 of 3 approvals"),
+            (3, "abc", &["ab", "a"], "2 of 3 approvals"),
+            (3, "abc", &["abc", ""], "1 of 3 approvals"),
+        ] {
+            let verdict = |of: &&str| approval_api::proto::Verdict {
+                groups: groups(of),
+                ..Default::default()
+            };
+            let approval = Approval {
+                state: ApprovalState::Pending.into(),
+                verdicts: approvers.iter().map(verdict).collect(),
+                approvals_required,
+                approvers_from: groups(from),
+                ..Default::default()
+            };
+            assert_eq!(progress(&approval), expected, "{from} {approvers:?}");
+        }
+    }
+
+    #[test]
+    fn expired_approval_shows_the_cause() {
+        let mut approval =
+            Approval { expire_time: at(60), close_time: at(60), ..Default::default() };
+        assert_eq!(why_expired(&approval), "nobody decided in time");
+        approval.decide_time = at(30);
+        assert_eq!(why_expired(&approval), "it was approved, but not used in time");
+    }
+
+    #[test]
+    fn cancelled_approval_shows_the_cause() {
+        for (cause, expected) in [
+            (CancellationCause::Stop, "it was stopped"),
+            (CancellationCause::Restore, "the database was restored from a backup"),
+        ] {
+            let cancellation =
+                approval_api::proto::Cancellation { cause: cause.into(), ..Default::default() };
+            let approval = Approval { cancellation: Some(cancellation), ..Default::default() };
+            assert_eq!(why_cancelled(&approval), expected);
+        }
+    }
+
+    #[test]
+    fn a_length_of_time_has_one_unit() {
+        for (minutes, text) in [
+            (-5, "less than a minute"),
+            (0, "less than a minute"),
+            (1, "1 min"),
+            (119, "119 min"),
+            (120, "2 h"),
+            (48 * 60 - 1, "47 h"),
+            (48 * 60, "2 days"),
+        ] {
+            assert_eq!(length(minutes * 60 + 59), text);
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads a displayed diff back into values, using only what an approver sees.
+
+use std::{collections::VecDeque, iter::repeat_n};
+
+use proptest::prelude::*;
+use serde_json::{Map, json};
+
+use super::{
+    tests::{context, rule},
+    *,
+};
+
+/// Few distinct strings make equal items likely. Most of them imitate the layout.
+const STRINGS: [&str; 14] =
+    ["a", "b", "", "1", "null", "[]", "a: 1", "a:", "• a", "| a", "+ a", "- a", "\"a\"", "DROP a"];
+
+fn value() -> impl Strategy<Value = Value> {
+    let string = || prop::sample::select(STRINGS.to_vec());
+    let leaf = prop_oneof![
+        Just(Value::Null),
+        (0..3).prop_map(|number: i32| json!(number)),
+        string().prop_map(Value::from),
+        prop::collection::vec(string(), 2..30).prop_map(|lines| json!(lines.join("\n"))),
+        (1..7_usize).prop_map(|count| json!("\n".repeat(count))),
+    ];
+    leaf.prop_recursive(4, 60, 8, |inner| {
+        let name = prop::sample::select(vec!["a", "b", "name", "", "• a", "-"]);
+        prop_oneof![
+            prop::collection::vec(inner.clone(), 0..8).prop_map(Value::Array),
+            prop::collection::btree_map(name, inner, 0..5).prop_map(|fields| json!(fields)),
+        ]
+    })
+}
+
+/// Keeps, drops or replaces parts of a value, as the choices say.
+fn edit(value: &Value, choices: &mut impl Iterator<Item = u8>, other: &Value) -> Option<Value> {
+    Some(match (choices.next().unwrap_or(u8::MAX), value) {
+        (0, _) => return None,
+        (1, _) => other.clone(),
+        (_, Value::Array(items)) => items.iter().filter_map(|v| edit(v, choices, other)).collect(),
+        (_, Value::Object(fields)) => {
+            fields.iter().filter_map(|(name, v)| Some((name, edit(v, choices, other)?))).collect()
+        }
+        (_, Value::String(text)) => {
+            let lines = text.split('\n').filter(|_| choices.next() != Some(0));
+            json!(lines.collect::<Vec<_>>().join("\n"))
+        }
+        (_, value) => value.clone(),
+    })
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum Token {
+    Bullet,
+    Verbatim(String),
+    Text(String),
+}
+
+/// Tokens with their depths.
+type Tokens = VecDeque<(usize, Token)>;
+
+fn tokens(line: &Line) -> Tokens {
+    let indent = line.indent();
+    let depth = indent.chars().count() / 2;
+    let mut tokens: Tokens =
+        (depth - indent.matches('•').count()..depth).map(|at| (at, Token::Bullet)).collect();
+    let empty = line.text.strip_prefix('⟨').and_then(|rest| rest.split(' ').next()?.parse().ok());
+    match (line.is_verbatim(), empty) {
+        (true, Some(count)) => {
+            tokens.extend(repeat_n((depth, Token::Verbatim(String::new())), count))
+        }
+        (true, None) => tokens.push_back((depth, Token::Verbatim(line.text.clone()))),
+        (false, _) if line.text.is_empty() => {}
+        (false, _) => tokens.push_back((depth, Token::Text(line.text.clone()))),
+    }
+    tokens
+}
+
+fn scalar(text: &str) -> Value {
+    serde_json::from_str(text).unwrap_or_else(|_| json!(text))
+}
+
+/// The name in `name: value`, and the rest after the colon.
+fn field(text: &str) -> Option<(String, &str)> {
+    let (name, rest) = text.split_once(':')?;
+    match name.starts_with('"') {
+        true => Some((serde_json::from_str(name).ok()?, rest.trim_start())),
+        false => Some((name.to_owned(), rest.trim_start())),
+    }
+}
+
+fn read(tokens: &mut Tokens, depth: usize) -> Option<Value> {
+    let mut items = Vec::new();
+    let mut lines = Vec::new();
+    let mut fields = Map::new();
+    while tokens.front().is_some_and(|(at, _)| *at == depth) {
+        match tokens.pop_front()?.1 {
+            Token::Bullet => items.push(read(tokens, depth + 1)?),
+            Token::Verbatim(line) => lines.push(line),
+            Token::Text(text) => match field(&text) {
+                Some((name, "")) => drop(fields.insert(name, read(tokens, depth + 1)?)),
+                Some((name, rest)) => drop(fields.insert(name, scalar(rest))),
+                None => return Some(scalar(&text)),
+            },
+        }
+    }
+    match (items.is_empty(), lines.is_empty(), fields.is_empty()) {
+        (false, true, true) => Some(json!(items)),
+        (true, false, true) => Some(json!(lines.join("\n"))),
+        (true, true, false) => Some(json!(fields)),
+        _ => None,
+    }
+}
+
+proptest! {
+    #[test]
+    fn displayed_changes_turn_before_into_after(
+        before in value(),
+        other in value(),
+        choices in prop::collection::vec(0..12_u8, 0..60),
+    ) {
+        let after = edit(&before, &mut choices.into_iter(), &other).unwrap_or(other);
+        let rule = rule(&["DROP "]);
+        let shown = |value| Parameters::new(&context(&value), &rule).diff.expect("a diff").block;
+        let mut old: Tokens = shown(json!({ "before": before })).lines().flat_map(tokens).collect();
+        prop_assert_eq!(read(&mut old.clone(), 0), Some(before.clone()));
+
+        let mut new = Tokens::new();
+        for section in shown(json!({ "before": before, "after": after })).sections {
+            for line in &section.lines {
+                // A reader takes folded lines to be unchanged, whatever they are.
+                let change = if section.is_folded { Change::Same } else { line.change };
+                prop_assert!(!(section.is_folded && line.text.contains("DROP")));
+                for token in tokens(line) {
+                    if change != Change::Added {
+                        prop_assert_eq!(old.pop_front(), Some(token.clone()));
+                    }
+                    if change != Change::Removed {
+                        new.push_back(token);
+                    }
+                }
+            }
+        }
+        prop_assert_eq!(read(&mut new, 0), Some(after));
+        prop_assert!(old.is_empty() && new.is_empty());
+    }
+}

@@ -1,0 +1,269 @@
+//! An operation's parameters as approvers read them, with the action's `diff`, `highlight` and
+//! `money` applied. This is only a view: the request hash covers the context as it was sent.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    iter::once,
+};
+
+use approval_api::{digest::Context, escape::exact_line, money::Money, proto::ActionPolicy};
+use approval_shell::field::{
+    ShellLine, {self},
+};
+use serde_json::Value;
+
+pub use super::tree::{Change, Line};
+use super::{
+    block::Block,
+    diff::{
+        Diff, {self},
+    },
+    highlight::Highlighter,
+    tree::{
+        Fields, Label, Node, field_name, {self},
+    },
+};
+
+/// A longer list is a block, with a line for each item.
+const MAX_INLINE_LIST_BYTES: usize = 80;
+
+/// An object below a longer path is a block, because each of its rows would repeat the path.
+const MAX_PATH_BYTES: usize = 100;
+
+/// Longer values come after all others.
+const MAX_SHORT_VALUE_BYTES: usize = 200;
+
+/// All values of a context.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Parameters {
+    /// Commands and `required_context` come first, then the short ones, then the long ones.
+    pub rows: Vec<Row>,
+    /// The two fields in the action's `diff`. `None`: the context has neither.
+    pub diff: Option<FieldDiff>,
+}
+
+/// One value of a context.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Row {
+    /// Its path, such as `spec.ports`.
+    pub name: String,
+    /// The value. Its text is empty if there is a block.
+    pub line: Line,
+    /// A value of several lines.
+    pub block: Option<Block>,
+}
+
+/// Two fields of a context as one diff.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FieldDiff {
+    /// Both paths: `before → after`.
+    pub name: String,
+    /// Says that the old value is only the requester's claim, or which field is missing.
+    pub note: String,
+    pub block: Block,
+}
+
+/// The lines of a context that contain `highlight` strings.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Highlights {
+    /// A line that both fields of a `diff` have counts once.
+    pub lines: usize,
+    /// The strings that were found, in the policy's order.
+    pub found: Vec<String>,
+}
+
+impl Parameters {
+    pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
+        let highlighter = Highlighter::new(&rule.highlight);
+        let (values, [old, new]) = split(context, rule);
+        let rows = values.into_iter().map(|Leaf { name, mut line, mut lines }| {
+            highlighter.mark(once(&mut line).chain(&mut lines));
+            Row { name, line, block: (!lines.is_empty()).then(|| Block::of_value(lines)) }
+        });
+        let mut rows: Vec<Row> = rows.collect();
+        let shell = rule.fields.iter().filter(|(_, kind)| *kind == field::FIELD_TYPE);
+        let mut first: Vec<String> = shell.map(|(name, _)| name.clone()).collect();
+        first.sort();
+        sort(&mut rows, &[first, rule.required_context.clone()].concat());
+        let diff = match rule.diff.as_slice() {
+            [before, after] if old.is_some() || new.is_some() => {
+                let Diff { mut lines, timed_out } =
+                    Diff::new(old.as_ref(), new.as_ref(), diff::TIMEOUT);
+                // Each side by itself, or a removed line could split a match in the new value.
+                for other_side in [Change::Removed, Change::Added] {
+                    highlighter.mark(lines.iter_mut().filter(|line| line.change != other_side));
+                }
+                let claim = format!("\"{before}\" is the requester's claim, and is not verified");
+                let note = match (&old, &new) {
+                    (None, _) => format!("The requester sent no \"{before}\""),
+                    (_, None) => format!("The requester sent no \"{after}\". {claim}"),
+                    (Some(_), Some(_)) => claim,
+                };
+                let block = Block::of_diff(lines, timed_out);
+                Some(FieldDiff { name: format!("{before} → {after}"), note, block })
+            }
+            _ => None,
+        };
+        Self { rows, diff }
+    }
+
+    /// The blocks, with their names.
+    pub fn blocks(&self) -> impl Iterator<Item = (&str, &Block)> {
+        let rows = self.rows.iter().filter_map(|row| Some((&*row.name, row.block.as_ref()?)));
+        self.diff.iter().map(|diff| (&*diff.name, &diff.block)).chain(rows)
+    }
+
+    /// The highlighted lines, each with its place: `sql, line 37`.
+    pub fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
+        let rows = self.rows.iter().filter(|row| row.line.is_highlighted);
+        let blocks = self.blocks().flat_map(|(name, block)| {
+            block.highlighted().map(move |(place, line)| match place.is_empty() {
+                true => (name.to_owned(), line),
+                false => (format!("{name}, {place}"), line),
+            })
+        });
+        rows.map(|row| (row.name.clone(), &row.line)).chain(blocks)
+    }
+}
+
+impl Highlights {
+    /// Takes linear time, because it computes no diff.
+    pub fn new(context: &Context, rule: &ActionPolicy) -> Self {
+        let highlighter = Highlighter::new(&rule.highlight);
+        let mut found = BTreeSet::new();
+        let mut matching_lines = |lines: Vec<&Line>| -> BTreeSet<usize> {
+            let matches = highlighter.matches(lines);
+            found.extend(matches.iter().map(|one| one.pattern));
+            matches.iter().map(|one| one.line).collect()
+        };
+        let (values, sides) = split(context, rule);
+        let rows = values.iter().map(|leaf| once(&leaf.line).chain(&leaf.lines).collect());
+        let in_rows: usize = rows.map(|lines| matching_lines(lines).len()).sum();
+        let mut in_diff: HashMap<(usize, String), [usize; 2]> = HashMap::new();
+        for (side, node) in sides.iter().enumerate() {
+            let lines: Vec<Line> =
+                node.iter().flat_map(|node| node.lines(Label::None, 0)).collect();
+            for at in matching_lines(lines.iter().collect()) {
+                in_diff.entry((lines[at].depth, lines[at].text.clone())).or_default()[side] += 1;
+            }
+        }
+        let in_diff: usize = in_diff.values().map(|[old, new]| old.max(new)).sum();
+        let found = rule.highlight.iter().filter(|text| found.contains(text.as_str()));
+        Self { lines: in_rows + in_diff, found: found.cloned().collect() }
+    }
+}
+
+/// A row before its layout.
+struct Leaf {
+    name: String,
+    line: Line,
+    lines: Vec<Line>,
+}
+
+/// The values for rows, and the two for the action's diff.
+fn split(context: &Context, rule: &ActionPolicy) -> (Vec<Leaf>, [Option<Node>; 2]) {
+    let mut fields = with_money(context, rule);
+    let sides = match rule.diff.as_slice() {
+        [before, after] => [before, after].map(|path| tree::take(&mut fields, path)),
+        _ => [None, None],
+    };
+    let mut leaves = Vec::new();
+    for (name, node) in &fields {
+        match commands(context, rule, name) {
+            Some(lines) => {
+                leaves.push(Leaf { name: field_name(name), line: Line::default(), lines })
+            }
+            None => flatten(field_name(name), name, node, &mut leaves),
+        }
+    }
+    (leaves, sides)
+}
+
+/// A line for each command of a shell field. `None` for other fields, and if it cannot be parsed.
+fn commands(context: &Context, rule: &ActionPolicy, field: &str) -> Option<Vec<Line>> {
+    rule.fields.get(field).filter(|kind| *kind == field::FIELD_TYPE)?;
+    let values = serde_json::from_str(context.as_str()).ok()?;
+    let line =
+        ShellLine::parse(&values, field).filter(|line| !line.analysis.commands.is_empty())?;
+    let lines = line.pieces().into_iter().map(|(number, text, is_match)| Line {
+        text: exact_line(text),
+        source: text.to_owned(),
+        number: Some(number),
+        is_highlighted: is_match,
+        is_command: true,
+        ..Line::default()
+    });
+    Some(lines.collect())
+}
+
+/// The fields of a context, with amounts as money: `14.99 EUR (sent as 1499)`.
+pub(super) fn with_money(context: &Context, rule: &ActionPolicy) -> Fields {
+    let mut fields = tree::parse(context);
+    if rule.money.is_empty() {
+        return fields;
+    }
+    let values: serde_json::Map<String, Value> =
+        serde_json::from_str(context.as_str()).unwrap_or_default();
+    for (name, declared) in &rule.money {
+        let decimals = declared.decimals.clone().into_iter().collect();
+        let money = Money { currency: declared.currency.clone(), decimals };
+        let Some((shown, node)) = money.format(name, &values).zip(fields.get_mut(name)) else {
+            continue;
+        };
+        let Some(sent) = node.scalar() else { continue };
+        *node = Node::Literal(match shown.split(' ').next() == Some(sent) {
+            true => shown,
+            false => format!("{shown} (sent as {})", node.scalar_text(|_| false)),
+        });
+    }
+    fields
+}
+
+/// `name` is the escaped path, and `source` the same without escapes.
+fn flatten(name: String, source: &str, node: &Node, leaves: &mut Vec<Leaf>) {
+    let (text, value, lines) = match (node, node.scalar()) {
+        (_, Some(value)) => (node.scalar_text(|_| false), value.to_owned(), Vec::new()),
+        (Node::Object { fields, .. }, None) if name.len() <= MAX_PATH_BYTES => {
+            for (field, node) in fields {
+                let name = format!("{name}.{}", field_name(field));
+                flatten(name, &format!("{source}.{field}"), node, leaves);
+            }
+            return;
+        }
+        (_, None) => match inline_list(node) {
+            Some((text, value)) => (text, value, Vec::new()),
+            None => (String::new(), String::new(), node.lines(Label::None, 0)),
+        },
+    };
+    let line = Line { text, source: format!("{source}: {value}"), ..Line::default() };
+    leaves.push(Leaf { name, line, lines });
+}
+
+/// A short list of scalars on one line, and its items without escapes.
+fn inline_list(node: &Node) -> Option<(String, String)> {
+    let Node::List(items) = node else { return None };
+    let sources: Vec<&str> = items.iter().map(Node::scalar).collect::<Option<_>>()?;
+    let texts: Vec<String> = items.iter().map(|item| item.scalar_text(|_| true)).collect();
+    let text = format!("[{}]", texts.join(", "));
+    (text.len() <= MAX_INLINE_LIST_BYTES).then(|| (text, sources.join(" ")))
+}
+
+/// `required` has names of fields, or paths.
+fn sort(rows: &mut [Row], required: &[String]) {
+    let required: Vec<[String; 2]> =
+        required.iter().map(|path| [field_name(path), path.to_owned()]).collect();
+    rows.sort_by_cached_key(|row| {
+        let is_in = |path: &String| {
+            let rest = row.name.strip_prefix(path.as_str());
+            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        };
+        let rank = required.iter().position(|paths| paths.iter().any(is_in));
+        let is_long = row.block.is_some() || row.line.text.len() > MAX_SHORT_VALUE_BYTES;
+        (rank.unwrap_or(required.len()), rank.is_none() && is_long)
+    });
+}
+
+#[cfg(test)]
+mod fuzz_tests;
+#[cfg(test)]
+pub(super) mod tests;

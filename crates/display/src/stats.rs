@@ -1,0 +1,204 @@
+//! The figures and hints of Insights, as the page and the terminal show them.
+
+use approval_api::proto::v1alpha::{ActionStats, GetStatsResponse, Stats};
+use jiff::{SignedDuration, Timestamp, civil::Time, tz::Offset};
+use prost_types::{Duration, Timestamp as ProtoTimestamp};
+
+use super::record::retention_warning;
+
+/// A hint needs this many requests. With fewer, any share can be chance.
+const MIN_SAMPLE_SIZE: i32 = 20;
+
+/// The headings of [`action_cells`].
+pub const ACTION_HEADINGS: [&str; 9] = [
+    "Action",
+    "Requests",
+    "Approved",
+    "Denied",
+    "Expired",
+    "Never used",
+    "Failed",
+    "Median",
+    "By budget",
+];
+
+/// The requests that all shares are based on. Pending, withdrawn and cancelled ones do not count,
+/// because approvers may have had no time to answer them.
+pub fn settled(stats: &Stats) -> i32 {
+    stats.approved + stats.denied + stats.expired
+}
+
+/// Advice about one action, where its figures are clear.
+pub fn hints(stats: &Stats) -> Vec<String> {
+    let Stats { approved, denied, expired, used, unused, failed, .. } = *stats;
+    let settled = settled(stats);
+    let reaches = |part: i32, whole: i32, percent: i64| {
+        whole >= MIN_SAMPLE_SIZE && 100 * i64::from(part) >= percent * i64::from(whole)
+    };
+    // One denial shows that the question can matter.
+    let always_approved = (denied == 0 && reaches(approved, settled, 90)).then(|| {
+        let median = duration(stats.decision_median);
+        format!("{approved} of {settled} approved, median {median}. Consider a case or a budget.")
+    });
+    let often = |part, whole, percent, text: &str| {
+        reaches(part, whole, percent).then(|| format!("{} {text}", share(part, whole)))
+    };
+    let hints = [
+        always_approved,
+        often(
+            expired,
+            settled,
+            25,
+            "expire undecided. Check that approvers are notified, or raise pending_ttl.",
+        ),
+        often(denied, settled, 50, "are denied. Find out why requesters keep asking."),
+        often(
+            unused,
+            used + unused,
+            25,
+            "of approvals are never used. Check that the requester retries, or raise approved_ttl.",
+        ),
+        often(failed, used, 25, "of approved operations fail. Validate them before asking."),
+    ];
+    hints.into_iter().flatten().collect()
+}
+
+/// A row of the table of actions. The name is not escaped.
+pub fn action_cells(action: &ActionStats) -> [String; 9] {
+    let stats = action.stats.unwrap_or_default();
+    let settled = settled(&stats);
+    [
+        action_name(action).to_owned(),
+        stats.requests.to_string(),
+        share(stats.approved, settled),
+        share(stats.denied, settled),
+        share(stats.expired, settled),
+        stats.unused.to_string(),
+        stats.failed.to_string(),
+        duration(stats.decision_median),
+        stats.budget_uses.to_string(),
+    ]
+}
+
+pub fn action_name(action: &ActionStats) -> &str {
+    if action.action.is_empty() { "(other actions)" } else { &action.action }
+}
+
+/// A rounded percentage: `30 %`. It never rounds to 0 % or 100 %.
+pub fn share(part: i32, whole: i32) -> String {
+    let part = i64::from(part);
+    let whole = i64::from(whole);
+    match part {
+        _ if whole <= 0 => "–".to_owned(),
+        0 => "0 %".to_owned(),
+        _ if part == whole => "100 %".to_owned(),
+        _ => format!("{} %", ((200 * part + whole) / (2 * whole)).clamp(1, 99)),
+    }
+}
+
+/// A time to a decision in one unit, rounded down: `4 s`, `12 min`.
+pub fn duration(duration: Option<Duration>) -> String {
+    match duration.map(|duration| duration.seconds) {
+        None => "–".to_owned(),
+        Some(seconds @ ..120) => format!("{seconds} s"),
+        Some(seconds) => super::length(seconds),
+    }
+}
+
+/// The period: `1 Dec 2026 to 30 Dec 2026, UTC`. If it ends at midnight, this names its last day.
+pub fn period(stats: &GetStatsResponse) -> String {
+    let until = timestamp(stats.end_time);
+    let last =
+        until.checked_sub(SignedDuration::from_hours(24)).ok().filter(|_| is_midnight(until));
+    format!("{} to {}, UTC", moment(timestamp(stats.start_time)), moment(last.unwrap_or(until)))
+}
+
+/// Why the figures may cover less than the requested period.
+pub fn warnings(stats: &GetStatsResponse) -> Vec<String> {
+    let truncated = stats.truncated.then(|| {
+        let since = moment(timestamp(stats.start_time));
+        format!(
+            "The period has too many requests to count at once. These figures begin at {since} UTC."
+        )
+    });
+    let retention = stats.deleted_until_time.map(retention_warning);
+    truncated.into_iter().chain(retention).collect()
+}
+
+fn timestamp(time: Option<ProtoTimestamp>) -> Timestamp {
+    time.and_then(|time| Timestamp::from_second(time.seconds).ok()).unwrap_or_default()
+}
+
+fn is_midnight(time: Timestamp) -> bool {
+    Offset::UTC.to_datetime(time).time() == Time::midnight()
+}
+
+fn moment(time: Timestamp) -> String {
+    time.strftime(if is_midnight(time) { "%-d %b %Y" } else { "%-d %b %Y %H:%M" }).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hints_need_clear_figures() {
+        let decision_median = Some(Duration { seconds: 4, nanos: 0 });
+        for ([approved, denied, expired, used, unused, failed], expected) in [
+            (
+                [412, 0, 0, 412, 0, 0],
+                "412 of 412 approved, median 4 s. Consider a case or a budget.",
+            ),
+            ([18, 0, 2, 18, 0, 0], "18 of 20 approved"),
+            ([70, 0, 30, 70, 0, 0], "30 % expire undecided."),
+            ([10, 10, 0, 10, 0, 0], "50 % are denied."),
+            ([20, 1, 0, 15, 5, 0], "25 % of approvals are never used."),
+            ([20, 1, 0, 20, 0, 5], "25 % of approved operations fail."),
+            ([411, 1, 0, 411, 0, 0], ""),
+            ([19, 0, 0, 0, 19, 0], ""),
+            ([76, 0, 24, 76, 0, 0], ""),
+            ([0, 0, 0, 0, 0, 0], ""),
+        ] {
+            let stats = Stats {
+                approved,
+                denied,
+                expired,
+                used,
+                unused,
+                failed,
+                decision_median,
+                pending: 500,
+                ..Stats::default()
+            };
+            let hints = hints(&stats);
+            assert_eq!(hints.len(), usize::from(!expected.is_empty()), "{stats:?}: {hints:?}");
+            assert!(hints.concat().starts_with(expected), "{hints:?}");
+        }
+    }
+
+    #[test]
+    fn shares_leave_out_pending_requests() {
+        let stats = Stats { requests: 9, approved: 3, denied: 1, pending: 5, ..Stats::default() };
+        let cells = action_cells(&ActionStats { stats: Some(stats), ..ActionStats::default() });
+        assert_eq!(cells[1..5], ["9", "75 %", "25 %", "0 %"]);
+    }
+
+    #[test]
+    fn rounding_hides_no_exception() {
+        let shares = [(0, 0), (0, 9), (1, 999), (2, 3), (998, 999), (9, 9)];
+        let shares = shares.map(|(part, whole)| share(part, whole));
+        assert_eq!(shares, ["–", "0 %", "1 %", "67 %", "99 %", "100 %"]);
+    }
+
+    #[test]
+    fn period_names_its_last_day() {
+        let time = |seconds| Some(ProtoTimestamp { seconds, nanos: 0 });
+        let until = |end| GetStatsResponse {
+            start_time: time(0),
+            end_time: time(end),
+            ..Default::default()
+        };
+        assert_eq!(period(&until(7 * 86_400)), "1 Jan 1970 to 7 Jan 1970, UTC");
+        assert_eq!(period(&until(3_600)), "1 Jan 1970 to 1 Jan 1970 01:00, UTC");
+    }
+}

@@ -1,0 +1,239 @@
+//! A context as a tree of values, and a value as indented lines.
+//!
+//! Two different values never have the same lines: strings that could pass for another value are
+//! quoted, and so are names that could pass for a path.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use approval_api::{
+    digest::Context,
+    escape::{Sentence, exact, exact_line},
+    json,
+};
+use serde_json::{Value, value::RawValue};
+
+/// The fields of a proxied `request` that hold JSON in a string.
+const ENCODED_FIELDS: [&str; 3] = ["arguments", "body", "graphql"];
+
+pub(super) type Fields = BTreeMap<String, Node>;
+
+/// A JSON value.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Node {
+    /// A number with all its digits, a boolean or null. It needs no escaping.
+    Literal(String),
+    String(String),
+    List(Vec<Node>),
+    /// If `is_encoded`, the context holds the object as a JSON string.
+    Object {
+        fields: Fields,
+        is_encoded: bool,
+    },
+}
+
+/// What introduces a value.
+#[derive(Clone, Copy)]
+pub(super) enum Label<'a> {
+    None,
+    Field(&'a str),
+    Item,
+}
+
+/// Which side of a diff has a line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Change {
+    /// Both, or the line is not part of a diff.
+    #[default]
+    Same,
+    Removed,
+    Added,
+}
+
+/// One line of a value. Show its marks apart from its text, so that no text can imitate them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Line {
+    pub change: Change,
+    /// Escaped, and without line breaks.
+    pub text: String,
+    /// For a line of a multi-line string: its number, from 1. Only a removed line has its number in
+    /// the old value.
+    pub number: Option<usize>,
+    /// Whether it contains one of the policy's `highlight` strings, or a dangerous command.
+    pub is_highlighted: bool,
+    /// Whether it is part of a shell command, whose words must not be broken.
+    pub is_command: bool,
+    /// The bytes of `text` that are highlighted, or else those that changed. May be empty.
+    pub emphasis: Range<usize>,
+    pub(super) depth: usize,
+    /// How many list items start on this line.
+    pub(super) bullets: usize,
+    /// The text before escaping and quoting.
+    pub(super) source: String,
+}
+
+impl Line {
+    /// Whether it is a line of a multi-line string. Mark it, or it could pass for a field.
+    pub fn is_verbatim(&self) -> bool {
+        self.number.is_some()
+    }
+
+    /// The indentation and the bullets that precede the text.
+    pub fn indent(&self) -> String {
+        "  ".repeat(self.depth) + &"• ".repeat(self.bullets)
+    }
+}
+
+/// The fields of a context.
+pub(super) fn parse(context: &Context) -> Fields {
+    // The context was checked before it was stored.
+    let root = serde_json::from_str(context.as_str()).ok().map(Node::new);
+    let Some(Node::Object { mut fields, .. }) = root else { return Fields::new() };
+    if let Some(Node::Object { fields: request, .. }) = fields.get_mut("request") {
+        for (_, node) in
+            request.iter_mut().filter(|(name, _)| ENCODED_FIELDS.contains(&name.as_str()))
+        {
+            if let Some(fields) = node.decoded() {
+                *node = Node::Object { fields, is_encoded: true };
+            }
+        }
+    }
+    fields
+}
+
+/// Removes the value at a path such as `plan.before`, and the objects that this leaves empty.
+pub(super) fn take(fields: &mut Fields, path: &str) -> Option<Node> {
+    let Some((name, rest)) = path.split_once('.') else { return fields.remove(path) };
+    let Node::Object { fields: inner, .. } = fields.get_mut(name)? else { return None };
+    let taken = take(inner, rest)?;
+    if inner.is_empty() {
+        fields.remove(name);
+    }
+    Some(taken)
+}
+
+impl Node {
+    fn new(raw: &RawValue) -> Self {
+        let node = match raw.get().as_bytes().first() {
+            Some(b'{') => json::members(raw).map(|members| Self::Object {
+                fields: members.into_iter().map(|(name, raw)| (name, Self::new(raw))).collect(),
+                is_encoded: false,
+            }),
+            Some(b'[') => {
+                json::items(raw).map(|items| Self::List(items.into_iter().map(Self::new).collect()))
+            }
+            Some(b'"') => json::text(raw).map(Self::String),
+            Some(_) | None => None,
+        };
+        node.unwrap_or_else(|| Self::Literal(Sentence(raw.get()).to_string()))
+    }
+
+    /// The fields of the object in a string, if it is spelled as the proxy gate stores JSON.
+    fn decoded(&self) -> Option<Fields> {
+        let Self::String(text) = self else { return None };
+        let raw = json::written(text.as_bytes()).ok().filter(|raw| json::compact(raw) == *text)?;
+        match Self::new(raw) {
+            Self::Object { fields, .. } if !fields.is_empty() => Some(fields),
+            _ => None,
+        }
+    }
+
+    /// The unescaped text of a value that takes one line. `None` for all others.
+    pub(super) fn scalar(&self) -> Option<&str> {
+        match self {
+            Self::Literal(text) => Some(text),
+            Self::String(text) => Some(text.as_str()).filter(|text| !text.contains('\n')),
+            Self::List(items) => items.is_empty().then_some("[]"),
+            Self::Object { fields, .. } => fields.is_empty().then_some("{}"),
+        }
+    }
+
+    /// The escaped text of a [scalar](Self::scalar). A string is quoted if `must_quote` says so, or
+    /// if it looks like another value.
+    pub(super) fn scalar_text(&self, must_quote: impl Fn(&str) -> bool) -> String {
+        let Self::String(text) = self else { return self.scalar().unwrap_or_default().to_owned() };
+        let is_ambiguous = text.is_empty()
+            || text.starts_with(['"', '[', '{'])
+            || serde_json::from_str::<&RawValue>(text).is_ok();
+        if is_ambiguous || must_quote(text) { quote(text) } else { exact(text) }
+    }
+
+    pub(super) fn lines(&self, label: Label<'_>, depth: usize) -> Vec<Line> {
+        let mut lines = Vec::new();
+        self.push_lines(label, depth, &mut lines);
+        lines
+    }
+
+    fn push_lines(&self, label: Label<'_>, depth: usize, lines: &mut Vec<Line>) {
+        lines.extend(self.first_line(label, depth));
+        let depth = label.inner_depth(depth);
+        match self {
+            Self::String(text) if text.contains('\n') => {
+                lines.extend(text.split('\n').zip(1..).map(|(line, number)| Line {
+                    text: exact_line(line),
+                    source: line.to_owned(),
+                    number: Some(number),
+                    depth,
+                    ..Line::default()
+                }));
+            }
+            Self::List(items) => {
+                items.iter().for_each(|item| item.push_lines(Label::Item, depth, lines));
+            }
+            Self::Object { fields, .. } => {
+                for (name, node) in fields {
+                    node.push_lines(Label::Field(name), depth, lines);
+                }
+            }
+            Self::Literal(_) | Self::String(_) => {}
+        }
+    }
+
+    /// The line with the label, and with the value if that is a scalar. `None`: there is neither.
+    pub(super) fn first_line(&self, label: Label<'_>, depth: usize) -> Option<Line> {
+        let looks_structured =
+            |text: &str| text.contains(": ") || text.ends_with(':') || text.starts_with(['•', '|']);
+        let (text, source) = match (label, self.scalar()) {
+            (Label::None, None) => return None,
+            (Label::Item, None) => Default::default(),
+            (Label::None | Label::Item, Some(source)) => {
+                (self.scalar_text(looks_structured), source.to_owned())
+            }
+            (Label::Field(name), Some(source)) => (
+                format!("{}: {}", field_name(name), self.scalar_text(|_| false)),
+                format!("{name}: {source}"),
+            ),
+            (Label::Field(name), None) => {
+                let is_encoded = matches!(self, Self::Object { is_encoded: true, .. });
+                let note = if is_encoded { " ⟨JSON⟩" } else { "" };
+                (format!("{}:{note}", field_name(name)), format!("{name}:"))
+            }
+        };
+        let bullets = usize::from(matches!(label, Label::Item));
+        Some(Line { text, source, depth, bullets, ..Line::default() })
+    }
+}
+
+impl Label<'_> {
+    /// The depth of the lines below this label.
+    pub(super) fn inner_depth(self, depth: usize) -> usize {
+        match self {
+            Self::None => depth,
+            Self::Field(_) | Self::Item => depth + 1,
+        }
+    }
+}
+
+/// Whether a field's name is shown without quotes. A leading `-` would look like a diff mark.
+fn is_plain_name(name: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    !name.is_empty() && !name.starts_with('-') && name.chars().all(is_plain)
+}
+
+pub(super) fn field_name(name: &str) -> String {
+    if is_plain_name(name) { name.to_owned() } else { quote(name) }
+}
+
+/// A string as JSON, which escapes backslashes and control characters itself.
+fn quote(text: &str) -> String {
+    Sentence(&Value::from(text).to_string()).to_string()
+}

@@ -1,0 +1,10 @@
+//! Background work that is retried.
+
+use approval_core::error::Error;
+
+/// Logs a failure of work that will be retried. The store has already logged its own failures.
+pub fn log_retry(error: &Error, work: &str) {
+    if !matches!(error, Error::StoreUnavailable | Error::StoreFull) {
+        tracing::warn!(%error, "{work}");
+    }
+}

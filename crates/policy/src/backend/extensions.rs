@@ -1,0 +1,148 @@
+//! The `context_extensions` of a check: what the proxy itself states about a request.
+//!
+//! Clients cannot set them through headers, so they are trusted as far as the proxy's credential
+//! is. `docs/proxy.md` describes the keys.
+
+use std::collections::HashMap;
+
+use approval_api::names::OnBehalfOf;
+use approval_core::{approval::gate::Consumes, error::Error};
+use uuid::Uuid;
+
+const BACKEND: &str = "backend";
+const USER: &str = "user";
+const USER_HEADER: &str = "user_header";
+const REQUEST_ID: &str = "request_id";
+const APPROVAL_ID: &str = "approval_id";
+const CONSUME: &str = "consume";
+const SEPARATE_WAIT: &str = "separate_wait";
+const HEADERS_ONLY: &str = "headers_only";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Extensions {
+    /// The backend whose routes and tools apply.
+    pub backend: Option<String>,
+    /// The sender of the request. It replaces `proxy.on_behalf_of`.
+    pub user: Option<OnBehalfOf>,
+    /// The header in which the backend gets `user`, in lower case. Like the one in
+    /// `proxy.on_behalf_of`, it is never hidden, and a case need not name it.
+    pub user_header: Option<String>,
+    /// The same in all checks of one request, so that a check can be retried after a lost response.
+    pub request_id: Option<String>,
+    /// `approval_id` and `consume`. A check that consumes nothing lets no gated request pass.
+    pub consumes: Consumes,
+    /// The policy's `wait` applies only to a check that consumes nothing, which is safe to cancel.
+    pub separate_wait: bool,
+    /// The body of the gRPC call is still to come. The check never reaches the gate.
+    pub headers_only: bool,
+}
+
+impl Extensions {
+    /// # Errors
+    ///
+    /// Also fails on an unknown key, because a misspelled `backend` or `consume` must not fall back
+    /// to a default.
+    pub fn parse(map: &HashMap<String, String>) -> Result<Self, Error> {
+        let mut parsed = Self::default();
+        let problems = map.iter().filter_map(|(key, value)| {
+            parsed.set(key, value).err().map(|why| format!("{key:?} {why}"))
+        });
+        let mut problems: Vec<String> = problems.collect();
+        if map.contains_key(USER_HEADER) && !map.contains_key(USER) {
+            problems.push(format!("{USER:?} is required with {USER_HEADER:?}"));
+        }
+        if problems.is_empty() {
+            return Ok(parsed);
+        }
+        problems.sort();
+        Err(Error::invalid("attributes.context_extensions", problems.join("; ")))
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<(), String> {
+        match (key, value) {
+            (BACKEND, name) => self.backend = Some(name.to_owned()),
+            (_, "") => return Err("must not be empty".to_owned()),
+            (USER, name) => {
+                self.user = Some(OnBehalfOf::parse(name).map_err(|error| error.to_string())?)
+            }
+            (USER_HEADER, name) => self.user_header = Some(name.to_ascii_lowercase()),
+            (REQUEST_ID, id) => self.request_id = Some(id.to_owned()),
+            (APPROVAL_ID, id) => {
+                let id = Uuid::try_parse(id).map_err(|_| "must be a UUID")?;
+                self.consumes = Consumes::new(Some(id), self.consumes.may_consume());
+            }
+            (CONSUME, flag) => {
+                let may_consume = flag.parse().map_err(|_| "must be true or false")?;
+                self.consumes = Consumes::new(self.consumes.named(), may_consume);
+            }
+            (SEPARATE_WAIT, flag) => {
+                self.separate_wait = flag.parse().map_err(|_| "must be true or false")?;
+            }
+            (HEADERS_ONLY, flag) => {
+                self.headers_only = flag.parse().map_err(|_| "must be true or false")?;
+            }
+            _ => return Err("is not a known key".to_owned()),
+        }
+        Ok(())
+    }
+
+    /// The map that [`Self::parse`] reads, without the keys that have their default.
+    pub fn to_map(&self) -> HashMap<String, String> {
+        let Self { backend, user, user_header, request_id, consumes, separate_wait, headers_only } =
+            self;
+        let entries = [
+            (BACKEND, backend.clone()),
+            (USER, user.as_ref().map(ToString::to_string)),
+            (USER_HEADER, user_header.clone()),
+            (REQUEST_ID, request_id.clone()),
+            (APPROVAL_ID, consumes.named().map(|id| id.to_string())),
+            (CONSUME, (!consumes.may_consume()).then(|| false.to_string())),
+            (SEPARATE_WAIT, separate_wait.then(|| true.to_string())),
+            (HEADERS_ONLY, headers_only.then(|| true.to_string())),
+        ];
+        entries.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(entries: &[(&str, &str)]) -> Result<Extensions, Error> {
+        Extensions::parse(&entries.iter().map(|&(key, value)| (key.into(), value.into())).collect())
+    }
+
+    #[test]
+    fn extensions_survive_the_wire() {
+        let id = Uuid::from_u128(7);
+        for consumes in [Consumes::Any, Consumes::Nothing, Consumes::Only(id), Consumes::NotYet(id)]
+        {
+            let extensions = Extensions {
+                backend: Some("files".to_owned()),
+                user: OnBehalfOf::parse("sam").ok(),
+                user_header: Some("x-user".to_owned()),
+                request_id: Some("r1".to_owned()),
+                consumes,
+                separate_wait: true,
+                headers_only: true,
+            };
+            assert_eq!(Extensions::parse(&extensions.to_map()), Ok(extensions));
+        }
+        assert!(Extensions::default().to_map().is_empty());
+    }
+
+    #[test]
+    fn error_names_every_invalid_or_unknown_key() {
+        let invalid = [
+            ("request_id", ""),
+            ("user", "a\nb"),
+            ("approval_id", "7"),
+            ("consume", "no"),
+            ("transport", "mcp-stdio"),
+        ];
+        let error = parse(&invalid).expect_err("invalid").to_string();
+        for (key, _) in invalid {
+            assert!(error.contains(&format!("{key:?} ")), "{key}: {error}");
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Finds bindings without a scan, so that a call costs the same however many there are.
+
+use std::collections::HashMap;
+
+use approval_api::{
+    names::{Action, Namespace, Principal},
+    selector::Selector,
+};
+use approval_core::approval::people::{Actor, People};
+
+use super::{Binding, Policy, Role, approvers};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct BindingIndex {
+    /// Indices of bindings.
+    by_principal: HashMap<Principal, Vec<usize>>,
+    by_group: HashMap<Principal, Vec<usize>>,
+    approver_sets: Vec<ApproverSet>,
+    /// Indices of approver sets. The key `None` is for those that cover all namespaces.
+    approver_sets_by_namespace: HashMap<Option<Namespace>, Vec<usize>>,
+}
+
+/// The approvers of all bindings that have the same namespaces and actions.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct ApproverSet {
+    actions: Selector<Action>,
+    /// As [`approvers::named`] returns them.
+    named: Option<Vec<Actor>>,
+}
+
+impl BindingIndex {
+    pub(super) fn new(bindings: &[Binding], people: &People) -> Self {
+        let mut index = Self::default();
+        let mut alike: HashMap<_, Vec<usize>> = HashMap::new();
+        for (at, binding) in bindings.iter().enumerate() {
+            for principal in &binding.principals {
+                index.by_principal.entry(principal.clone()).or_default().push(at);
+            }
+            for group in &binding.groups {
+                index.by_group.entry(group.clone()).or_default().push(at);
+            }
+            if binding.role == Role::Approver {
+                alike.entry((&binding.namespaces, &binding.actions)).or_default().push(at);
+            }
+        }
+        // In the order of the file, so that all servers count approvers in the same order.
+        let mut alike: Vec<_> = alike.into_iter().collect();
+        alike.sort_by(|(_, one), (_, other)| one.cmp(other));
+        for (set, ((namespaces, actions), alike)) in alike.into_iter().enumerate() {
+            let named = approvers::named(alike.into_iter().map(|at| &bindings[at]), people);
+            index.approver_sets.push(ApproverSet { actions: actions.clone(), named });
+            let keys = match namespaces {
+                Selector::All => vec![None],
+                Selector::Some(namespaces) => namespaces.iter().cloned().map(Some).collect(),
+            };
+            for key in keys {
+                index.approver_sets_by_namespace.entry(key).or_default().push(set);
+            }
+        }
+        index
+    }
+
+    /// The principals that are named as approvers of an action, possibly with duplicates. `None` if
+    /// groups are approvers, too.
+    pub(super) fn named_approvers(
+        &self,
+        namespace: &Namespace,
+        action: &Action,
+    ) -> Option<impl Iterator<Item = &Actor>> {
+        let keys = [Some(namespace.clone()), None];
+        let sets = keys.iter().filter_map(|key| self.approver_sets_by_namespace.get(key)).flatten();
+        let sets = sets.map(|set| &self.approver_sets[*set]);
+        let named = sets.filter(|set| set.actions.selects(action)).map(|set| set.named.as_ref());
+        Some(named.collect::<Option<Vec<_>>>()?.into_iter().flatten())
+    }
+}
+
+impl Policy {
+    /// The bindings of a principal and its groups, as ascending indices of [`Policy::bindings`]. A
+    /// distrusted principal has no approver bindings.
+    pub fn bindings_of(&self, principal: &Principal, groups: &[Principal]) -> Vec<usize> {
+        let BindingIndex { by_principal, by_group, .. } = &self.binding_index;
+        let of_groups = groups.iter().filter_map(|group| by_group.get(group));
+        let mut found: Vec<usize> =
+            of_groups.chain(by_principal.get(principal)).flatten().copied().collect();
+        found.sort_unstable();
+        found.dedup();
+        if self.people.distrusted.contains(principal) {
+            found.retain(|at| self.bindings[*at].role != Role::Approver);
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod fuzz_tests {
+    use std::collections::BTreeSet;
+
+    use proptest::{
+        collection::vec,
+        prelude::*,
+        sample::{select, subsequence},
+    };
+
+    use super::*;
+    use crate::file;
+
+    fn principal() -> impl Strategy<Value = Principal> {
+        select(&["corp:a", "corp:b", "corp:c", "tokens:a"][..])
+            .prop_map(|name| Principal::parse(name).unwrap())
+    }
+
+    fn selector<T: TryFrom<String, Error = approval_api::names::NameError> + std::fmt::Debug>()
+    -> impl Strategy<Value = Selector<T>> {
+        prop_oneof![Just(vec!["*"]), subsequence(vec!["x", "y"], 1..=2)].prop_map(|names| {
+            names.into_iter().map(str::to_owned).collect::<Vec<_>>().try_into().unwrap()
+        })
+    }
+
+    fn binding() -> impl Strategy<Value = Binding> {
+        let role = select(&[Role::Approver, Role::Requester][..]);
+        let groups = prop_oneof![3 => Just(Vec::new()), 1 => vec(principal(), 1..3)];
+        (role, vec(principal(), 0..3), groups, selector(), selector()).prop_map(
+            |(role, principals, groups, namespaces, actions)| {
+                let workspaces = Selector::All;
+                Binding { role, principals, groups, namespaces, workspaces, actions }
+            },
+        )
+    }
+
+    fn policy() -> impl Strategy<Value = Policy> {
+        let empty = file::parse(file::BUILT_IN).unwrap();
+        (vec(binding(), 0..8), vec(principal(), 0..2)).prop_map(move |(bindings, distrusted)| {
+            let people = People::new(Vec::new(), distrusted);
+            let binding_index = BindingIndex::new(&bindings, &people);
+            Policy { bindings, binding_index, people: people.into(), ..empty.clone() }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn bindings_are_found_as_in_a_scan(
+            policy in policy(), principal in principal(), groups in vec(principal(), 0..3),
+        ) {
+            let is_distrusted = policy.people.distrusted.contains(&principal);
+            let scanned = policy.bindings.iter().enumerate().filter(|(_, binding)| {
+                let is_bound = binding.principals.contains(&principal)
+                    || binding.groups.iter().any(|group| groups.contains(group));
+                is_bound && !(is_distrusted && binding.role == Role::Approver)
+            });
+            let scanned: Vec<usize> = scanned.map(|(at, _)| at).collect();
+            prop_assert_eq!(policy.bindings_of(&principal, &groups), scanned);
+        }
+
+        #[test]
+        fn approvers_are_found_as_in_a_scan(policy in policy(), namespace in "[xz]", action in "[yz]") {
+            let namespace = Namespace::parse(namespace).unwrap();
+            let action = Action::parse(action).unwrap();
+            let bindings = policy.bindings.iter().filter(|binding| {
+                binding.namespaces.selects(&namespace) && binding.actions.selects(&action)
+            });
+            let scanned: Option<BTreeSet<Principal>> = approvers::named(bindings, &policy.people)
+                .map(|named| named.into_iter().map(|one| one.principal).collect());
+            let found = policy.binding_index.named_approvers(&namespace, &action);
+            let found = found.map(|named| named.map(|one| one.principal.clone()).collect());
+            prop_assert_eq!(found, scanned);
+        }
+    }
+}

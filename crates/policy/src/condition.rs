@@ -1,0 +1,486 @@
+//! The conditions of a policy's cases, in CEL (Common Expression Language).
+//!
+//! CEL silently evaluates some mistakes to `false`: a string never equals a number, so `!=` would
+//! be true. Conditions are therefore type-checked when the policy loads. They may read only
+//! permitted fields, and compare only values of the same type.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::{Arc, LazyLock},
+};
+
+use approval_api::names::WorkspaceId;
+use approval_shell::field::ShellLine;
+use cel::{
+    Context, Env, IdedExpr, Program, Value,
+    common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, operators as op},
+};
+use serde::Deserialize;
+use serde_json::{Map, Value as Json};
+
+static CEL: LazyLock<Arc<Env>> = LazyLock::new(|| Arc::new(Env::stdlib()));
+
+/// The string functions that conditions may use.
+const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
+
+/// The variable with the ids of the shell rules that match.
+const RULES_VARIABLE: &str = "rules";
+
+/// The type of a context field that conditions read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum FieldType {
+    Number,
+    String,
+    /// A string with a command line in bash syntax.
+    Shell,
+    Boolean,
+}
+
+impl FieldType {
+    /// Whether a value has this type.
+    pub fn matches(self, value: Option<&Json>) -> bool {
+        match self {
+            Self::Number => value.is_some_and(Json::is_number),
+            Self::String | Self::Shell => value.is_some_and(Json::is_string),
+            Self::Boolean => value.is_some_and(Json::is_boolean),
+        }
+    }
+
+    /// The keyword in the policy file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Number => "number",
+            Self::String => "string",
+            Self::Shell => approval_shell::field::FIELD_TYPE,
+            Self::Boolean => "boolean",
+        }
+    }
+}
+
+/// The context fields that an action's conditions read.
+pub type FieldTypes = BTreeMap<String, FieldType>;
+
+pub(super) fn shell_fields(fields: &FieldTypes) -> impl Iterator<Item = &String> {
+    fields.iter().filter(|(_, kind)| **kind == FieldType::Shell).map(|(name, _)| name)
+}
+
+/// The ids of the rules that match. `None` if a field cannot be parsed.
+fn matching_rules(fields: &FieldTypes, context: &Map<String, Json>) -> Option<Vec<&'static str>> {
+    let mut ids = Vec::new();
+    for field in shell_fields(fields) {
+        ids.extend(ShellLine::parse(context, field)?.rules().iter().map(|one| one.rule.id));
+    }
+    Some(ids)
+}
+
+/// A checked condition.
+#[derive(Clone)]
+pub struct Condition {
+    text: Arc<str>,
+    program: Arc<Program>,
+    /// The context fields that it reads.
+    pub reads: BTreeSet<String>,
+    /// Whether it reads the workspace's path.
+    pub reads_path: bool,
+    reads_rules: bool,
+}
+
+/// The inputs of a condition.
+pub struct ConditionInputs<'a> {
+    pub workspace: &'a WorkspaceId,
+    /// The workspace and its ancestors. `None` if the workspace is not in the tree.
+    pub path: Option<&'a [WorkspaceId]>,
+    pub context: &'a Map<String, Json>,
+}
+
+impl Condition {
+    /// Parses and checks a condition. The error describes the problem.
+    pub(crate) fn parse(text: &str, fields: &FieldTypes) -> Result<Self, String> {
+        let condition = Self::parse_refusal(text, fields)?;
+        let why = "reads rules, which only a refusal can: a command that matches no rule can still \
+             be dangerous";
+        if condition.reads_rules { Err(why.to_owned()) } else { Ok(condition) }
+    }
+
+    /// Like `parse`, but the condition may read the shell rules that match.
+    pub(super) fn parse_refusal(text: &str, fields: &FieldTypes) -> Result<Self, String> {
+        let program = CEL.compile(text).map_err(|why| {
+            // The parser's own message can quote the input.
+            let column = why.errors.first().map_or(0, |error| error.pos.1);
+            format!("is not valid CEL: see character {column}")
+        })?;
+        let mut check = TypeChecker {
+            fields,
+            item: None,
+            reads: BTreeSet::new(),
+            reads_path: false,
+            reads_rules: false,
+        };
+        match check.kind(program.expression())? {
+            ExprType::Boolean => {}
+            other => return Err(format!("must be a boolean, but is a {other}")),
+        }
+        let TypeChecker { reads, reads_path, reads_rules, .. } = check;
+        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path, reads_rules })
+    }
+
+    /// The parsed CEL expression.
+    pub(super) fn expression(&self) -> &IdedExpr {
+        self.program.expression()
+    }
+
+    /// The condition as it was written.
+    pub fn text(&self) -> &Arc<str> {
+        &self.text
+    }
+
+    /// Whether the condition is true. `None` if it cannot be evaluated, for example because the
+    /// workspace is not in the tree.
+    pub fn holds(&self, inputs: &ConditionInputs<'_>, fields: &FieldTypes) -> Option<bool> {
+        if self.reads_path && inputs.path.is_none() {
+            return None;
+        }
+        let text = |text: &str| Value::String(Arc::new(text.to_owned()));
+        let read = fields.keys().filter_map(|name| {
+            let value = match inputs.context.get(name)? {
+                // All numbers are doubles, as in google.protobuf.Struct.
+                Json::Number(number) => Value::Float(number.as_f64()?),
+                Json::String(field) => text(field),
+                Json::Bool(field) => Value::Bool(*field),
+                Json::Null | Json::Array(_) | Json::Object(_) => return None,
+            };
+            Some((name.clone(), value))
+        });
+        let mut context = Context::with_env(CEL.clone());
+        let path = inputs.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
+        let values: std::collections::HashMap<String, Value> = read.collect();
+        context.add_variable_from_value("context", values);
+        context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
+        context.add_variable_from_value("path", path.collect::<Vec<Value>>());
+        if self.reads_rules {
+            let rules = matching_rules(fields, inputs.context)?.into_iter().map(text);
+            context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
+        }
+        match self.program.execute(&context) {
+            Ok(Value::Bool(holds)) => Some(holds),
+            Ok(_) | Err(_) => None,
+        }
+    }
+}
+
+impl fmt::Debug for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
+impl PartialEq for Condition {
+    fn eq(&self, other: &Self) -> bool {
+        self.text == other.text
+    }
+}
+
+impl Eq for Condition {}
+
+/// The type of an expression.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ExprType {
+    /// A floating-point number, like every number in a context.
+    Number,
+    /// An integer literal. It can be compared with a [`ExprType::Number`], but CEL does not allow
+    /// arithmetic that mixes the two.
+    Integer,
+    String,
+    Boolean,
+    Numbers,
+    Strings,
+}
+
+impl ExprType {
+    fn is_number(self) -> bool {
+        matches!(self, Self::Number | Self::Integer)
+    }
+
+    fn is_comparable_with(self, other: Self) -> bool {
+        self == other || self.is_number() && other.is_number()
+    }
+}
+
+impl fmt::Display for ExprType {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Number | Self::Integer => "number",
+            Self::String => "string",
+            Self::Boolean => "boolean",
+            Self::Numbers | Self::Strings => "list",
+        })
+    }
+}
+
+/// Infers the type of each subexpression of a condition.
+struct TypeChecker<'a> {
+    fields: &'a FieldTypes,
+    /// The variable of the enclosing macro.
+    item: Option<&'a str>,
+    reads: BTreeSet<String>,
+    reads_path: bool,
+    reads_rules: bool,
+}
+
+impl<'a> TypeChecker<'a> {
+    fn kind(&mut self, expression: &'a IdedExpr) -> Result<ExprType, String> {
+        match &expression.expr {
+            Expr::Literal(literal) => match literal {
+                LiteralValue::Boolean(_) => Ok(ExprType::Boolean),
+                LiteralValue::Double(_) => Ok(ExprType::Number),
+                LiteralValue::Int(_) => Ok(ExprType::Integer),
+                LiteralValue::String(_) => Ok(ExprType::String),
+                LiteralValue::Bytes(_) | LiteralValue::UInt(_) | LiteralValue::Null => {
+                    Err("has an unsupported literal: use numbers, strings, true or false".into())
+                }
+            },
+            Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::String),
+            Expr::Ident(name) => match name.as_str() {
+                "workspace" => Ok(ExprType::String),
+                "path" => {
+                    self.reads_path = true;
+                    Ok(ExprType::Strings)
+                }
+                RULES_VARIABLE if shell_fields(self.fields).next().is_none() => {
+                    Err("reads rules, which needs a field of the type \"shell\"".to_owned())
+                }
+                RULES_VARIABLE => {
+                    self.reads.extend(shell_fields(self.fields).cloned());
+                    self.reads_rules = true;
+                    Ok(ExprType::Strings)
+                }
+                _ => {
+                    Err(format!("reads {name}; it can only read workspace, path and context.FIELD"))
+                }
+            },
+            Expr::Select(select) => self.field(select),
+            Expr::List(list) if list.optional_indices.is_empty() => {
+                let kinds = list.elements.iter().map(|element| self.kind(element));
+                let kinds = kinds.collect::<Result<Vec<ExprType>, String>>()?;
+                if kinds.iter().all(|kind| *kind == ExprType::String) {
+                    Ok(ExprType::Strings)
+                } else if kinds.iter().all(|kind| kind.is_number()) {
+                    Ok(ExprType::Numbers)
+                } else {
+                    Err("has a list that is not all strings or all numbers".to_owned())
+                }
+            }
+            Expr::Call(call) => self.call(call),
+            Expr::Comprehension(comprehension) => self.comprehension(comprehension),
+            Expr::List(_) | Expr::Map(_) | Expr::Struct(_) | Expr::Unspecified => {
+                Err("has an object, which no field can equal".to_owned())
+            }
+        }
+    }
+
+    fn field(&mut self, select: &SelectExpr) -> Result<ExprType, String> {
+        let SelectExpr { operand, field, test } = select;
+        if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
+            return Err(format!(
+                "reads .{field}; it can only read workspace, path and context.FIELD"
+            ));
+        }
+        if *test {
+            return Err(
+                "uses has(), which is always true, because every field in `fields` is required"
+                    .into(),
+            );
+        }
+        self.reads.insert(field.clone());
+        match self.fields.get(field) {
+            Some(FieldType::Number) => Ok(ExprType::Number),
+            Some(FieldType::String | FieldType::Shell) => Ok(ExprType::String),
+            Some(FieldType::Boolean) => Ok(ExprType::Boolean),
+            None => Err(format!("reads context.{field}: declare it and its type in `fields`")),
+        }
+    }
+
+    fn call(&mut self, call: &'a CallExpr) -> Result<ExprType, String> {
+        let CallExpr { func_name, target, args } = call;
+        let operands = target.iter().map(|target| &**target).chain(args);
+        let operands =
+            operands.map(|one| self.kind(one)).collect::<Result<Vec<ExprType>, String>>()?;
+        match (func_name.as_str(), &operands[..]) {
+            (op::LOGICAL_AND | op::LOGICAL_OR, [ExprType::Boolean, ExprType::Boolean])
+            | (op::LOGICAL_NOT, [ExprType::Boolean]) => Ok(ExprType::Boolean),
+            (op::EQUALS | op::NOT_EQUALS, [one, other]) if one.is_comparable_with(*other) => {
+                Ok(ExprType::Boolean)
+            }
+            (op::LESS | op::LESS_EQUALS | op::GREATER | op::GREATER_EQUALS, [one, other])
+                if one.is_number() && other.is_number() =>
+            {
+                Ok(ExprType::Boolean)
+            }
+            (op::ADD | op::SUBSTRACT | op::MULTIPLY | op::DIVIDE, [one, other])
+                if one.is_number() && other.is_number() =>
+            {
+                if one == other {
+                    Ok(*one)
+                } else {
+                    Err("does arithmetic with an integer: write 1.0, not 1".to_owned())
+                }
+            }
+            (op::NEGATE, [one]) if one.is_number() => Ok(*one),
+            (op::IN, [ExprType::String, ExprType::Strings]) => {
+                check_rule_id(args).map(|()| ExprType::Boolean)
+            }
+            (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
+            (test, [ExprType::String, ExprType::String])
+                if target.is_some() && STRING_FUNCTIONS.contains(&test) =>
+            {
+                Ok(ExprType::Boolean)
+            }
+            (name, operands) => {
+                let name = op::find_operator(name).unwrap_or(name);
+                let name = name.trim_matches(['_', '@', '!']);
+                let kinds = operands.iter().map(ExprType::to_string).collect::<Vec<_>>().join(", ");
+                Err(format!("uses {name:?} with unsupported argument types: {kinds}"))
+            }
+        }
+    }
+
+    /// `path.exists(one, ...)` or `path.all(one, ...)`. Nested macros would let a requester inflate
+    /// the evaluation time.
+    fn comprehension(&mut self, macro_: &'a ComprehensionExpr) -> Result<ExprType, String> {
+        let ComprehensionExpr { iter_range, iter_var, accu_init, loop_step, .. } = macro_;
+        if self.item.is_some() {
+            return Err("has a nested macro".to_owned());
+        }
+        let is_test = matches!(&accu_init.expr, Expr::Literal(LiteralValue::Boolean(_)));
+        let Expr::Call(CallExpr { args, .. }) = &loop_step.expr else {
+            return Err("has an unsupported macro: use exists or all".to_owned());
+        };
+        if !is_test || self.kind(iter_range)? != ExprType::Strings {
+            return Err("has an unsupported macro: use path.exists or path.all".to_owned());
+        }
+        if ["workspace", "path", "context", RULES_VARIABLE].contains(&iter_var.as_str()) {
+            return Err(format!("uses the reserved name {iter_var} as a macro variable"));
+        }
+        self.item = Some(iter_var);
+        // The first operand is the accumulator.
+        let kinds = args.iter().skip(1).map(|one| self.kind(one)).collect::<Result<Vec<_>, _>>();
+        self.item = None;
+        match kinds?[..] {
+            [ExprType::Boolean] => Ok(ExprType::Boolean),
+            _ => Err("has a macro whose predicate is not a boolean".to_owned()),
+        }
+    }
+}
+
+/// A misspelt id in `"ID" in rules` would never refuse anything.
+fn check_rule_id(operands: &[IdedExpr]) -> Result<(), String> {
+    let [one, list] = operands else { return Ok(()) };
+    match (&one.expr, &list.expr) {
+        (Expr::Literal(LiteralValue::String(id)), Expr::Ident(list)) if list == RULES_VARIABLE => {
+            let id: &str = id.inner();
+            approval_shell::rule(id)
+                .map(drop)
+                .ok_or(format!("names {id:?}, which is no shell rule"))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn fields() -> FieldTypes {
+        let kinds = [
+            ("amount", FieldType::Number),
+            ("currency", FieldType::String),
+            ("test", FieldType::Boolean),
+        ];
+        kinds.map(|(name, kind)| (name.to_owned(), kind)).into()
+    }
+
+    fn holds(condition: &str, context: Json, path: Option<&[&str]>) -> Option<bool> {
+        let condition = Condition::parse(condition, &fields()).expect(condition);
+        let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
+        let path: Option<Vec<WorkspaceId>> = path.map(|path| path.iter().map(id).collect());
+        let context = context.as_object().cloned().expect("an object");
+        let inputs =
+            ConditionInputs { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
+        condition.holds(&inputs, &fields())
+    }
+
+    #[test]
+    fn conditions_evaluate_to_true_false_or_unknown() {
+        let refund = |amount: Json| json!({ "amount": amount, "currency": "EUR", "test": false });
+        let small = "context.currency == 'EUR' && context.amount > 0 && context.amount <= 20";
+        for (amount, expected) in [
+            (json!(20), Some(true)),
+            (json!(0.01), Some(true)),
+            (json!(20.01), Some(false)),
+            (json!(0), Some(false)),
+            (json!(-5), Some(false)),
+            (json!("20"), None),
+            (json!(null), None),
+        ] {
+            assert_eq!(holds(small, refund(amount.clone()), None), expected, "{amount}");
+        }
+        for (condition, expected) in [
+            ("context.amount in [10, 20.0]", true),
+            ("context.amount * 2.0 < 41.0", true),
+            ("context.currency in ['USD', 'EUR']", true),
+            ("!context.test", true),
+            ("workspace.startsWith('w')", true),
+            ("context.amount / 0.0 == 1.0", false),
+        ] {
+            let result = holds(condition, refund(json!(20)), None);
+            assert_eq!(result, Some(expected), "{condition}");
+        }
+    }
+
+    #[test]
+    fn path_condition_is_unknown_for_an_unregistered_workspace() {
+        for (condition, path, expected) in [
+            ("!('prod' in path)", Some(&["w1", "team"][..]), Some(true)),
+            ("!('prod' in path)", Some(&["w1", "prod"]), Some(false)),
+            ("!('prod' in path)", None, None),
+            ("true || 'prod' in path", None, None),
+            ("path.exists(one, one.startsWith('te'))", Some(&["w1", "team"]), Some(true)),
+            ("path.all(one, one != 'prod')", Some(&["w1", "prod"]), Some(false)),
+        ] {
+            assert_eq!(holds(condition, json!({}), path), expected, "{condition}");
+        }
+    }
+
+    #[test]
+    fn ill_typed_or_unsupported_conditions_are_rejected() {
+        for (condition, why) in [
+            ("context.amount = 3", "is not valid CEL"),
+            ("context.amount", "must be a boolean"),
+            ("context.currency != 20", "unsupported"),
+            ("context.currency in [20]", "unsupported"),
+            ("context.amount == '20'", "unsupported"),
+            ("context.amount + 1 > 2", "write 1.0"),
+            ("context.note == 'x'", "declare it"),
+            ("context.amount.value == 1", "can only read"),
+            ("context['amount'] > 1", "can only read"),
+            ("context == {}", "can only read"),
+            ("on_behalf_of == 'sam'", "can only read"),
+            ("has(context.amount)", "always true"),
+            ("context.amount != null", "unsupported literal"),
+            ("int(context.amount) <= 20", "unsupported"),
+            ("size(context.currency) == 3", "unsupported"),
+            ("path.exists(a, path.exists(b, a == b))", "nested macro"),
+            ("path.exists(context, context == 'x')", "reserved name"),
+            ("path.exists_one(a, a == 'x')", "unsupported"),
+            ("path.map(a, a) == path", "unsupported"),
+            ("[1, 2].exists(a, a == 1)", "unsupported"),
+        ] {
+            let refused = Condition::parse(condition, &fields()).expect_err(condition);
+            assert!(refused.contains(why), "{condition}: {refused}");
+        }
+    }
+}

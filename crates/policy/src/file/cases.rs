@@ -1,0 +1,123 @@
+//! The cases of an action: `[[actions.NAME.cases]]`.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use approval_api::names::Principal;
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::{
+    Case, CaseTerms,
+    condition::{Condition, FieldTypes},
+    parse::document::FileErrors,
+    severity::Severity,
+};
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CaseTable {
+    pub(super) when: Spanned<String>,
+    #[serde(default)]
+    allow: bool,
+    #[serde(default)]
+    extra_fields: Vec<String>,
+    approvals_required: Option<u32>,
+    approvers_from: Option<Vec<Principal>>,
+    severity: Option<Severity>,
+    budget: Option<Spanned<super::budgets::BudgetTable>>,
+}
+
+/// Parses the cases. Unset terms default to the action's, which are the strictest.
+pub(super) fn cases(
+    tables: &[CaseTable],
+    fields: &FieldTypes,
+    (strictest, groups, severest): (u32, &[Principal], Severity),
+    errors: &mut FileErrors,
+) -> Vec<Case> {
+    let mut cases: Vec<Case> = Vec::new();
+    for table in tables {
+        let CaseTable {
+            when,
+            allow,
+            extra_fields,
+            approvals_required,
+            approvers_from,
+            severity,
+            budget,
+        } = table;
+        let span = when.span();
+        let sets_terms =
+            approvals_required.is_some() || approvers_from.is_some() || severity.is_some();
+        if *allow == sets_terms {
+            errors.add(
+                &span,
+                "a case sets either allow = true, or approvals_required, approvers_from or severity",
+            );
+        }
+        let required = approvals_required.unwrap_or(strictest);
+        let from = approvers_from.clone().unwrap_or_else(|| groups.to_vec());
+        let severity = severity.unwrap_or(severest);
+        if !(1..=strictest).contains(&required)
+            || from.iter().any(|one| !groups.contains(one))
+            || severity > severest
+        {
+            errors.add(
+                &span,
+                "a case must not be stricter than its action, which is the fallback when no \
+                 case matches",
+            );
+        }
+        check_groups(&from, required, &span, errors);
+        let mut when = match Condition::parse(when.get_ref(), fields) {
+            Ok(when) => when,
+            Err(why) => {
+                errors.add(&span, format!("the condition {why}"));
+                continue;
+            }
+        };
+        if budget.is_some() && !*allow {
+            errors.add(&span, "budget requires allow = true");
+        }
+        let budget =
+            budget.as_ref().map(|table| table.get_ref().budget(fields, &table.span(), errors));
+        // A sum limits nothing if the context can contain a second amount.
+        when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
+        if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
+            let message = "a case with allow must not read path, or follow a case that does, because an \
+                 admin can move a workspace";
+            errors.add(&span, message);
+        }
+        if !extra_fields.is_empty() && (!*allow || when.reads.is_empty()) {
+            let message = "extra_fields requires allow = true and a condition that reads the context: other \
+                 cases already match regardless of extra fields";
+            errors.add(&span, message);
+        }
+        let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
+        cases.push(Case { when, extra_fields: extra_fields.clone(), terms, budget, severity });
+    }
+    cases
+}
+
+/// For an action with a refusal that reads the path.
+pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
+    for table in tables.iter().filter(|table| table.allow) {
+        let message = "a case with allow must not follow a refusal that reads path, because an \
+             admin can move a workspace";
+        errors.add(&table.when.span(), message);
+    }
+}
+
+/// One person counts for one group, so more groups than people could never be filled.
+pub(super) fn check_groups(
+    groups: &[Principal],
+    required: u32,
+    span: &Range<usize>,
+    errors: &mut FileErrors,
+) {
+    if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
+        errors.add(span, "approvers_from lists a group twice");
+    }
+    if groups.len() > required as usize {
+        errors.add(span, "approvers_from must not have more groups than approvals_required");
+    }
+}

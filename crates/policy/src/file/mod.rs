@@ -1,0 +1,425 @@
+//! Reads `policy.toml` into a [`Policy`].
+
+use std::{collections::BTreeMap, io, ops::Range};
+
+use approval_api::{
+    digest::{canonical, sha256_hex},
+    names::{Action, BackendName, Namespace, Principal, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::approval::{
+    case_fold::fold,
+    people::{People, Person},
+};
+use jiff::SignedDuration;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{
+    Binding, Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
+    refusal::RefusalTable, routes::Source, severity::Severity, title::Title,
+};
+use crate::parse::{
+    document::{
+        FileError, FileErrors, {self},
+    },
+    duration::HumanDuration,
+};
+
+mod backends;
+mod budgets;
+mod cases;
+mod descriptors;
+mod presentation;
+mod routes;
+mod series;
+mod warnings;
+
+pub use self::{
+    descriptors::{ReadFile, named_files},
+    warnings::warnings,
+};
+
+/// The policy of a deployment without a policy file. It gives nobody a role.
+pub const BUILT_IN: &str = include_str!("built_in.toml");
+
+/// The only version of the file format.
+const VERSION: i64 = 1;
+
+/// Longest duration in a rule.
+const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 366);
+
+/// Maximum number of escalation steps.
+const MAX_ESCALATION_STEPS: usize = 16;
+
+/// The span of an error that concerns the whole file.
+const WHOLE_FILE: Range<usize> = 0..0;
+
+type ActionTables = BTreeMap<Spanned<Action>, RuleTable>;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct PolicyFile {
+    /// Read by [`check_version`].
+    #[serde(rename = "version")]
+    _version: Option<i64>,
+    unlisted_actions: Option<UnlistedActions>,
+    #[serde(default)]
+    defaults: RuleTable,
+    actions: Option<ActionTables>,
+    #[serde(default)]
+    bindings: Vec<Spanned<BindingTable>>,
+    #[serde(default)]
+    people: Vec<Spanned<Person>>,
+    #[serde(default)]
+    distrusted: Vec<Principal>,
+    #[serde(default)]
+    ignore: Vec<Source>,
+    #[serde(default)]
+    backends: BTreeMap<Spanned<BackendName>, backends::BackendTable>,
+    #[serde(default)]
+    link_hosts: Vec<Spanned<String>>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct RuleTable {
+    title: Option<Spanned<Title>>,
+    description: Option<String>,
+    severity: Option<Severity>,
+    approvals_required: Option<Spanned<i64>>,
+    approvers_from: Option<Spanned<Vec<Principal>>>,
+    fields: FieldTypes,
+    refuse: Vec<RefusalTable>,
+    cases: Vec<cases::CaseTable>,
+    pending_ttl: Option<Spanned<HumanDuration>>,
+    approved_ttl: Option<Spanned<HumanDuration>>,
+    deny_cooldown: Option<Spanned<HumanDuration>>,
+    escalate_after: Option<Spanned<Vec<HumanDuration>>>,
+    max_pending: Option<Spanned<i64>>,
+    required_context: Option<Vec<String>>,
+    series_key: Option<Vec<String>>,
+    series: Option<Action>,
+    require_reason: Option<bool>,
+    require_known_person: Option<bool>,
+    self_approval: Option<bool>,
+    confirm: Option<Confirmation>,
+    diff: Option<Spanned<Vec<String>>>,
+    highlight: Option<Spanned<Vec<String>>>,
+    money: BTreeMap<Spanned<String>, presentation::MoneyTable>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct BindingTable {
+    role: Role,
+    #[serde(default)]
+    principals: Vec<Principal>,
+    #[serde(default)]
+    groups: Vec<Principal>,
+    namespaces: Option<Selector<Namespace>>,
+    workspaces: Selector<WorkspaceId>,
+    actions: Option<Selector<Action>>,
+}
+
+/// Parses a policy that names no other files. See [`parse_with`].
+///
+/// # Errors
+///
+/// The first syntax error, or all semantic errors.
+pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
+    parse_with(text, &|_: &str| Err(io::ErrorKind::NotFound.into()))
+}
+
+/// Parses a policy and the descriptor sets that it names.
+///
+/// # Errors
+///
+/// Fails with the first syntax error, or with all semantic errors.
+pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileError>> {
+    check_version(text)?;
+    let file: PolicyFile = document::read(text)?;
+    let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
+    let mut errors = FileErrors::of(text);
+
+    let people = People::new(listed(file.people, &mut errors), file.distrusted);
+    let bindings: Vec<Binding> =
+        file.bindings.into_iter().map(|table| binding(table, &mut errors)).collect();
+    let approvers_are_known = errors.is_empty();
+    let defaults = file.defaults.rule(&Rule::default(), &mut errors);
+    if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
+        errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
+    }
+    if !defaults.refusals.is_empty() {
+        errors.add(&WHOLE_FILE, "refuse belongs to one action, not to [defaults]");
+    }
+    if defaults.series_key.is_some() || defaults.series.is_some() {
+        errors.add(&WHOLE_FILE, "series_key and series belong to one action, not to [defaults]");
+    }
+    if defaults.diff.is_some() || !defaults.money.is_empty() {
+        errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
+    }
+    let lists_actions = file.actions.is_some();
+    let actions = rules(file.actions, &built_in, &defaults, &mut errors);
+    budgets::check_shared(&actions, &mut errors);
+    series::check_shared(&actions, &mut errors);
+    // A file that was truncated before this key must not allow everything.
+    let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
+
+    if people.listed.is_empty()
+        && actions.values().chain([&defaults]).any(|rule| rule.require_known_person)
+    {
+        errors.add(&WHOLE_FILE, "require_known_person is set, but there are no [[people]]");
+    }
+    let listed = actions.iter().map(|(name, rule)| (Some(name), rule));
+    let gated = listed.chain((unlisted == UnlistedActions::Gate).then_some((None, &defaults)));
+    // A policy without approvers may be unfinished.
+    let has_approvers = bindings.iter().any(|binding| binding.role == Role::Approver);
+    for (name, rule) in gated.filter(|_| approvers_are_known && has_approvers) {
+        let required = rule.approvals_required;
+        let action = name.map(Spanned::get_ref);
+        let approvers = bindings.iter().filter(|binding| binding.decides(action));
+        match approvers::named(approvers, &people).map(|named| people.count(&named)) {
+            Some(named) if named < required as usize => {
+                let action = name.map_or("unlisted actions", |name| name.get_ref().as_str());
+                let message = format!(
+                    "{action}: approvals_required is {required}, but the number of named approvers \
+                     is {named}"
+                );
+                errors.add(&name.map_or(WHOLE_FILE, Spanned::span), message);
+            }
+            Some(_) | None => {}
+        }
+    }
+    let known = routes::ActionRules {
+        listed: actions.iter().map(|(name, rule)| (name.get_ref(), rule)).collect(),
+        defaults: &defaults,
+        unlisted,
+    };
+    let descriptor_paths = descriptors::paths(&file.backends);
+    let mut backends = backends::backends(file.backends, &file.ignore, &known, &mut errors);
+    descriptors::load(descriptor_paths, &mut backends, read, &mut errors);
+    let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
+    errors.finish()?;
+    let omitted = built_in.into_keys().filter(|name| !actions.contains_key(name));
+    let unlisted_built_ins = omitted.map(Spanned::into_inner).collect();
+    let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
+    let digest = descriptors::digest(digest(text)?, &backends).into();
+    let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
+    Ok(Policy { unlisted_built_ins, lists_actions, digest, text: text.into(), ..policy })
+}
+
+/// Runs first, because the keys of another version would be reported as typos.
+fn check_version(text: &str) -> Result<(), Vec<FileError>> {
+    #[derive(Deserialize)]
+    struct Versioned {
+        version: Spanned<i64>,
+    }
+
+    let mut errors = FileErrors::of(text);
+    if let Ok(Versioned { version }) = document::parse::<Versioned>(text)
+        && *version.get_ref() != VERSION
+    {
+        let message = format!("version must be {VERSION}: this release supports no other");
+        errors.add(&version.span(), message);
+    }
+    errors.finish()
+}
+
+/// See [`Policy::digest`].
+fn digest(text: &str) -> Result<String, Vec<FileError>> {
+    let table: toml::Table = document::read(text)?;
+    let json = serde_json::to_value(table);
+    json.and_then(|json| canonical(&json))
+        .map(sha256_hex)
+        .map_err(|error| vec![FileError { line: 1, message: error.to_string() }])
+}
+
+/// The listed people. Two of them must not share a principal or a name.
+fn listed(entries: Vec<Spanned<Person>>, errors: &mut FileErrors) -> Vec<Person> {
+    let mut owners = BTreeMap::new();
+    for (index, entry) in entries.iter().enumerate() {
+        let person = entry.get_ref();
+        let names = person.aliases.iter().chain([&person.name]);
+        let names = names.map(|name| ("name", fold(name.as_str())));
+        let principals = person.principals.iter().map(|one| ("principal", one.to_string()));
+        for (kind, text) in names.chain(principals) {
+            let (owner, name) = *owners.entry((kind, text)).or_insert((index, &person.name));
+            if owner != index {
+                let message = format!("{name} and {} have the same {kind}", person.name);
+                errors.add(&entry.span(), message);
+            }
+        }
+    }
+    entries.into_iter().map(Spanned::into_inner).collect()
+}
+
+/// The rules of the listed actions, or of the built-in ones if the file lists none. A built-in
+/// action keeps its wording and its quorum if the file omits them.
+fn rules(
+    listed: Option<ActionTables>,
+    built_in: &ActionTables,
+    defaults: &Rule,
+    errors: &mut FileErrors,
+) -> BTreeMap<Spanned<Action>, Rule> {
+    let listed = listed.unwrap_or_else(|| {
+        let names = built_in.keys().map(|name| Spanned::new(WHOLE_FILE, name.get_ref().clone()));
+        names.map(|name| (name, RuleTable::default())).collect()
+    });
+    let rules = listed.into_iter().map(|(name, table)| {
+        let mut base = Rule { title: None, description: String::new(), ..defaults.clone() };
+        if let Some(built_in) = built_in.get(&name) {
+            let own = built_in.rule(&base, errors);
+            base.approvals_required = base.approvals_required.max(own.approvals_required);
+            base.title = own.title;
+            base.description = own.description;
+        }
+        let rule = table.rule(&base, errors);
+        (name, rule)
+    });
+    rules.collect()
+}
+
+impl RuleTable {
+    /// The rule. Unset keys are taken from `base`.
+    fn rule(&self, base: &Rule, errors: &mut FileErrors) -> Rule {
+        let mut count = |key, written: &Option<Spanned<i64>>, base| {
+            let Some(written) = written else { return base };
+            match u32::try_from(*written.get_ref()) {
+                Ok(count @ 1..=10_000) => count,
+                _ => {
+                    errors.add(&written.span(), format!("{key} must be between 1 and 10000"));
+                    base
+                }
+            }
+        };
+        let approvals_required =
+            count("approvals_required", &self.approvals_required, base.approvals_required);
+        let max_pending = count("max_pending", &self.max_pending, base.max_pending);
+        let approvers_from = match &self.approvers_from {
+            Some(groups) => groups.get_ref().clone(),
+            None => base.approvers_from.clone(),
+        };
+        let span = self.approvers_from.as_ref().map(Spanned::span);
+        let span =
+            span.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE_FILE);
+        cases::check_groups(&approvers_from, approvals_required, &span, errors);
+        let severity = self.severity.unwrap_or(base.severity);
+        let strictest = (approvals_required, &*approvers_from, severity);
+        let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
+        let refusals = self.refuse.iter().filter_map(|table| table.compile(&self.fields, errors));
+        let refusals: Vec<_> = refusals.collect();
+        if refusals.iter().any(|refusal| refusal.when.reads_path) {
+            cases::check_none_allows(&self.cases, errors);
+        }
+        let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
+            let Some(written) = written else { return base };
+            let HumanDuration(duration) = *written.get_ref();
+            let min = SignedDuration::from_secs(seconds);
+            if duration < min || duration > MAX_DURATION {
+                let message = format!("{key} must be between {min:#} and a year");
+                errors.add(&written.span(), message);
+            }
+            duration
+        };
+        let pending_ttl = duration("pending_ttl", &self.pending_ttl, 1, base.pending_ttl);
+        let approved_ttl = duration("approved_ttl", &self.approved_ttl, 1, base.approved_ttl);
+        let deny_cooldown = duration("deny_cooldown", &self.deny_cooldown, 0, base.deny_cooldown);
+        let required_context = self.required_context.as_ref().unwrap_or(&base.required_context);
+        let in_series =
+            self.series_key.iter().flatten().filter(|path| !required_context.contains(path));
+        if let Some(title) = &self.title
+            && let Some(field) =
+                title.get_ref().fields().find(|name| !self.fields.contains_key(*name))
+        {
+            let message = format!("the title uses {{{field}}}, which is not in `fields`");
+            errors.add(&title.span(), message);
+        }
+        let title = self.title.as_ref().map(Spanned::get_ref).or(base.title.as_ref());
+        Rule {
+            title: title.cloned(),
+            description: self.description.as_ref().unwrap_or(&base.description).clone(),
+            severity,
+            approvals_required,
+            approvers_from,
+            fields: self.fields.clone(),
+            refusals,
+            cases,
+            pending_ttl,
+            approved_ttl,
+            deny_cooldown,
+            escalate_after: self.steps(errors).unwrap_or_else(|| base.escalate_after.clone()),
+            max_pending,
+            required_context: required_context.iter().chain(in_series).cloned().collect(),
+            series_key: self.series_key.clone(),
+            series: self.series.clone(),
+            require_reason: self.require_reason.unwrap_or(base.require_reason),
+            require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
+            self_approval: self.self_approval.unwrap_or(base.self_approval),
+            confirm: self.confirm.or(base.confirm),
+            diff: self.diff.as_ref().and_then(|paths| presentation::diff(paths, errors)),
+            highlight: match &self.highlight {
+                Some(texts) => presentation::highlight(texts, errors),
+                None => base.highlight.clone(),
+            },
+            money: presentation::money(&self.money, &self.fields, title, errors),
+        }
+    }
+
+    fn steps(&self, errors: &mut FileErrors) -> Option<Vec<SignedDuration>> {
+        let written = self.escalate_after.as_ref()?;
+        let steps: Vec<SignedDuration> =
+            written.get_ref().iter().map(|HumanDuration(step)| *step).collect();
+        let rising = steps.windows(2).all(|pair| pair[0] < pair[1]);
+        if !rising
+            || steps.iter().any(|step| !step.is_positive())
+            || steps.len() > MAX_ESCALATION_STEPS
+        {
+            let message = format!(
+                "escalate_after must be at most {MAX_ESCALATION_STEPS} positive durations in \
+                 increasing order"
+            );
+            errors.add(&written.span(), message);
+        }
+        Some(steps)
+    }
+}
+
+/// A host name without a port.
+fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
+    let is_host = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
+    if host.get_ref().is_empty() || !host.get_ref().chars().all(is_host) {
+        errors.add(&host.span(), "link_hosts must list host names, such as \"git.example.com\"");
+    }
+    host.into_inner()
+}
+
+fn binding(table: Spanned<BindingTable>, errors: &mut FileErrors) -> Binding {
+    let span = table.span();
+    let BindingTable { role, principals, groups, namespaces, workspaces, actions } =
+        table.into_inner();
+    if principals.is_empty() && groups.is_empty() {
+        errors.add(&span, "a binding needs principals or groups");
+    }
+    match (role, &actions) {
+        (Role::Approver, None) => {
+            errors.add(&span, "an approver binding needs actions; use [\"*\"] for all");
+        }
+        (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
+            errors.add(&span, "only an approver binding can have actions");
+        }
+        _ => {}
+    }
+    let default_namespace = || Selector::Some(vec![Namespace::default_namespace()]);
+    Binding {
+        role,
+        principals,
+        groups,
+        namespaces: namespaces.unwrap_or_else(default_namespace),
+        workspaces,
+        actions: actions.unwrap_or(Selector::All),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,324 @@
+//! Reads `[[routes]]`, `[[tools]]` and `[[graphql.rules]]`.
+
+use std::{collections::BTreeMap, ops::Range};
+
+use approval_api::names::{Action, BackendName, Namespace, Text};
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::{
+    Rule, UnlistedActions,
+    condition::FieldType,
+    parse::{document::FileErrors, graphql::OperationType},
+    refusal::check_reason,
+    routes::{
+        GateRule, REQUEST_FIELD, RefuseRule, Route, Routes, Source, Template, Tool, Wait,
+        glob_matches,
+    },
+};
+
+/// The field of a template that names the workspace if the route does not.
+const WORKSPACE_ID: &str = "workspace_id";
+
+/// A table of `[[routes]]`, `[[tools]]` or `[[graphql.rules]]`. They differ in their first key.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct GateTable {
+    /// Parsed later, so that one run reports every malformed template.
+    request: Option<Spanned<String>>,
+    tool: Option<String>,
+    field: Option<String>,
+    action: Option<Action>,
+    #[serde(default)]
+    allow: bool,
+    refuse: Option<Text>,
+    namespace: Option<Namespace>,
+    workspace_id: Option<Source>,
+    #[serde(default)]
+    context: BTreeMap<String, Source>,
+    reason: Option<Source>,
+    #[serde(default)]
+    ignore: Vec<Source>,
+    #[serde(default)]
+    redact: Vec<Source>,
+    wait: Option<Wait>,
+    #[serde(default)]
+    idempotent: bool,
+    #[serde(default)]
+    enforce: bool,
+    #[serde(default)]
+    websocket: bool,
+}
+
+/// The rules of the policy that a route's action needs.
+pub(super) struct ActionRules<'a> {
+    pub(super) listed: BTreeMap<&'a Action, &'a Rule>,
+    pub(super) defaults: &'a Rule,
+    pub(super) unlisted: UnlistedActions,
+}
+
+/// The settings that routes and tools inherit from their backend.
+pub(super) struct GateDefaults<'a> {
+    pub(super) backend: &'a BackendName,
+    pub(super) wait: Wait,
+    pub(super) namespace: &'a Namespace,
+    pub(super) ignore: &'a [Source],
+    pub(super) secret_fields: &'a [String],
+}
+
+pub(super) fn routes(
+    routes: Vec<Spanned<GateTable>>,
+    tools: Vec<Spanned<GateTable>>,
+    defaults: &GateDefaults<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) -> Routes {
+    let mut read = Routes::default();
+    for table in routes {
+        let span = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(defaults.ignore);
+        let (Some(request), None) =
+            (table.request.take(), table.tool.take().or(table.field.take()))
+        else {
+            errors.add(&span, "a route must set request, and not tool or field");
+            continue;
+        };
+        let request = match Template::try_from(request.get_ref().clone()) {
+            Ok(template) => template,
+            Err(why) => {
+                errors.add(&request.span(), format!("request {why}"));
+                continue;
+            }
+        };
+        if read.shadows(&request) {
+            let message = "this route is unreachable: an earlier route matches all its requests, so move \
+                 this one up";
+            errors.add(&span, message);
+        }
+        if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
+            table.workspace_id = Some(Source::field(WORKSPACE_ID));
+        }
+        table.wait.get_or_insert(defaults.wait);
+        let websocket = table.websocket;
+        if websocket && !(table.allow && request.is_for("GET")) {
+            let message = "websocket = true needs a GET route with allow = true, because the gate \
+                 sees no message on a socket";
+            errors.add(&span, message);
+        }
+        let refuse = table.refuse_rule(&span, errors);
+        let gate = table.rule(Some(&request), defaults, actions, &span, errors);
+        read.add_route(Route { request, gate, refuse, websocket });
+    }
+    for table in tools {
+        let span = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(defaults.ignore);
+        let (Some(tool), None, None) = (table.tool.take(), &table.request, &table.field) else {
+            errors.add(&span, "a tool must set tool, and not request or field");
+            continue;
+        };
+        if read.tools.iter().any(|earlier| glob_matches(&earlier.tool, &tool)) {
+            let message = "this tool is unreachable: an earlier entry matches all its calls, so move this \
+                 one up";
+            errors.add(&span, message);
+        }
+        if table.websocket {
+            errors.add(&span, "only a route can set websocket");
+        }
+        if table.wait.is_some() {
+            // The call could run after the client has told its model that it failed.
+            errors.add(
+                &span,
+                "a tool cannot wait, because MCP clients give up without disconnecting",
+            );
+        }
+        let refuse = table.refuse_rule(&span, errors);
+        let gate = table.rule(None, defaults, actions, &span, errors);
+        read.add_tool(Tool { tool, gate, refuse });
+    }
+    read
+}
+
+pub(super) fn graphql_rules(
+    tables: Vec<Spanned<GateTable>>,
+    defaults: &GateDefaults<'_>,
+    actions: &ActionRules<'_>,
+    errors: &mut FileErrors<'_>,
+) -> Vec<Tool> {
+    let mut rules: Vec<Tool> = Vec::new();
+    for table in tables {
+        let span = table.span();
+        let mut table = table.into_inner();
+        table.ignore.extend_from_slice(defaults.ignore);
+        table.wait.get_or_insert(defaults.wait);
+        let (Some(field), None, None, false) =
+            (table.field.take(), &table.request, &table.tool, table.websocket)
+        else {
+            errors.add(&span, "a GraphQL rule must set field, and not request, tool or websocket");
+            continue;
+        };
+        let is_name = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '*';
+        let is_valid = field.split_once(' ').is_some_and(|(kind, name)| {
+            kind.parse::<OperationType>().is_ok() && !name.is_empty() && name.chars().all(is_name)
+        });
+        if !is_valid {
+            let message = "field must be query, mutation or subscription, a space and a name, as \
+                 in \"mutation volume*\"";
+            errors.add(&span, message);
+        }
+        if rules.iter().any(|earlier| glob_matches(&earlier.tool, &field)) {
+            let message = "this rule is unreachable: an earlier one matches all its fields, so \
+                 move this one up";
+            errors.add(&span, message);
+        }
+        let refuse = table.refuse_rule(&span, errors);
+        let gate = table.rule(None, defaults, actions, &span, errors);
+        rules.push(Tool { tool: field, gate, refuse });
+    }
+    rules
+}
+
+impl GateTable {
+    fn refuse_rule(&self, span: &Range<usize>, errors: &mut FileErrors<'_>) -> Option<RefuseRule> {
+        let reason = self.refuse.clone()?;
+        check_reason(&reason, span, errors);
+        if self.action.is_some() || self.allow {
+            errors.add(span, "refuse cannot be combined with an action or allow = true");
+        }
+        Some(RefuseRule { reason, enforce: self.enforce })
+    }
+
+    /// The rule, or `None` if the requests are refused, or pass without an approval.
+    fn rule(
+        self,
+        template: Option<&Template>,
+        defaults: &GateDefaults<'_>,
+        actions: &ActionRules<'_>,
+        span: &Range<usize>,
+        errors: &mut FileErrors<'_>,
+    ) -> Option<GateRule> {
+        let Self {
+            action,
+            allow,
+            refuse,
+            namespace,
+            workspace_id,
+            context,
+            reason,
+            ignore,
+            redact,
+            wait,
+            idempotent,
+            enforce,
+            ..
+        } = self;
+        let action = match (action, allow) {
+            _ if refuse.is_some() => return None,
+            (Some(action), false) => action,
+            (None, true) if enforce => {
+                errors.add(span, "enforce = true needs an action: allow = true gates nothing");
+                return None;
+            }
+            (None, true) => return None,
+            (Some(_), true) | (None, false) => {
+                errors.add(span, "set either an action or allow = true, or refuse with a reason");
+                return None;
+            }
+        };
+        let rule = match (actions.listed.get(&action), actions.unlisted) {
+            (Some(rule), _) => rule,
+            (None, UnlistedActions::Gate) => actions.defaults,
+            (None, UnlistedActions::Allow | UnlistedActions::Refuse) => {
+                errors.add(span, format!("{action} is not in [actions]"));
+                actions.defaults
+            }
+        };
+        for (name, kind) in &rule.fields {
+            let is_text = context.get(name).is_some_and(Source::is_text);
+            if is_text && *kind == FieldType::Boolean {
+                let message = format!(
+                    "{action} requires a boolean in context.{name}, which must come from JSON"
+                );
+                errors.add(span, message);
+            }
+        }
+        for field in rule.required_context.iter().chain(rule.fields.keys()) {
+            // For a path such as `plan.summary`, the route sets the first field.
+            let first = field.split('.').next().unwrap_or_default();
+            if field != REQUEST_FIELD
+                && ![field.as_str(), first].iter().any(|name| context.contains_key(*name))
+            {
+                errors.add(span, format!("{action} requires context.{field}"));
+            }
+        }
+        if rule.cases.iter().any(|case| case.extra_fields.iter().any(|name| name == REQUEST_FIELD))
+        {
+            errors.add(
+                span,
+                format!(
+                    "a case of {action} lists {REQUEST_FIELD} in extra_fields, which would allow any \
+                 value that this route does not map"
+                ),
+            );
+        }
+        if rule.require_reason && reason.is_none() {
+            errors.add(
+                span,
+                format!("{action} requires a reason: set reason to its location in the request"),
+            );
+        }
+        if context.contains_key(REQUEST_FIELD) {
+            errors.add(span, format!("context.{REQUEST_FIELD} is reserved for the request itself"));
+        }
+        let named = context.iter().map(|(name, source)| (format!("context.{name}"), source));
+        let read: Vec<_> = workspace_id
+            .iter()
+            .map(|source| (WORKSPACE_ID.to_owned(), source))
+            .chain(named)
+            .collect();
+        let sources: Vec<&Source> = read.iter().map(|(_, source)| *source).collect();
+        let seen: Vec<&Source> = sources.iter().copied().chain(&reason).collect();
+        for pattern in seen.iter().filter(|source| source.is_pattern()) {
+            errors
+                .add(span, format!("{pattern} is a pattern, which only ignore and redact support"));
+        }
+        let unread = ignore
+            .iter()
+            .map(|source| ("ignore", source, if source.is_pattern() { &seen } else { &sources }));
+        let unread = unread.chain(reason.iter().map(|source| ("reason", source, &sources)));
+        let unread = unread.chain(redact.iter().map(|source| ("redact", source, &seen)));
+        let unread = unread.map(|(key, source, others)| {
+            (key.to_owned(), source.check(template).and(source.check_unread(others)))
+        });
+        let read = read.iter().map(|(key, source)| (key.clone(), source.check(template)));
+        for (key, checked) in read.chain(unread) {
+            if let Err(why) = checked {
+                errors.add(span, format!("{key} {why}"));
+            }
+        }
+        let Some(workspace_id) = workspace_id else {
+            errors.add(span, "set workspace_id, or name a field {workspace_id} in the request");
+            return None;
+        };
+        let numbers = rule.fields.iter().filter(|(_, kind)| **kind == FieldType::Number);
+        Some(GateRule {
+            action,
+            backend: defaults.backend.clone(),
+            namespace: namespace.unwrap_or_else(|| defaults.namespace.clone()),
+            workspace_id,
+            context,
+            numbers: numbers.map(|(name, _)| name.clone()).collect(),
+            series_fields: rule.series_key.clone().unwrap_or_default(),
+            reason,
+            require_reason: rule.require_reason,
+            has_refusals: !rule.refusals.is_empty(),
+            ignore,
+            redact,
+            secret_fields: defaults.secret_fields.to_vec(),
+            wait: wait.unwrap_or_default(),
+            idempotent,
+            enforce,
+        })
+    }
+}

@@ -1,0 +1,456 @@
+//! The policy: which actions are gated, on which terms, and who holds which role. Like the
+//! core, this crate has no async runtime, no I/O and no clock.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`mod@file`] | reads `policy.toml` into a [`Policy`] |
+//! | [`condition`] | the CEL conditions of cases and refusals |
+//! | [`backend`], [`routes`] | turn an HTTP request or a tool call into an operation |
+//! | [`parse`] | decoders for TOML, gRPC and GraphQL |
+//! | [`observe`], [`draft`], [`lint`] | help to write a policy |
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use approval_api::{
+    money::Money,
+    names::{Action, Namespace, Principal, Text, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::{
+    approval::{Operation, Terms, people::People, series::Membership},
+    error::Error,
+};
+use jiff::SignedDuration;
+
+mod approvers;
+pub mod backend;
+mod binding_index;
+mod case;
+pub mod condition;
+pub mod draft;
+pub mod file;
+pub mod frequent;
+pub mod lint;
+mod money;
+pub mod observe;
+pub mod parse;
+pub mod proxy_config;
+mod refusal;
+mod required;
+pub mod routes;
+mod series;
+pub mod severity;
+pub mod shell;
+pub mod title;
+pub mod unshown;
+
+use self::{
+    backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
+    severity::Severity, title::Title,
+};
+pub use self::{
+    case::{Case, CaseBudget, CaseMatch, CaseTerms},
+    refusal::ActionRefusal,
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rule {
+    /// What the action does, in a few words. `None`: derived from the action's name.
+    pub title: Option<Title>,
+    /// The action's effect, for people to read.
+    pub description: String,
+    /// How much harm a wrong approval would do.
+    pub severity: Severity,
+    /// The quorum; at least 1.
+    pub approvals_required: u32,
+    /// Groups that must each provide at least one approval. No more than the quorum.
+    pub approvers_from: Vec<Principal>,
+    /// The context fields that conditions read. Each request must have them.
+    pub fields: FieldTypes,
+    /// Conditions under which the action is refused. They come before the cases.
+    pub refusals: Vec<ActionRefusal>,
+    /// Cases with less strict terms. The first match wins.
+    pub cases: Vec<Case>,
+    /// How long a request may wait for a decision.
+    pub pending_ttl: SignedDuration,
+    /// How long an approval may stay unused.
+    pub approved_ttl: SignedDuration,
+    /// How long the same request is refused after a denial.
+    pub deny_cooldown: SignedDuration,
+    /// When a pending request escalates to the next ancestor, counted from its creation.
+    pub escalate_after: Vec<SignedDuration>,
+    /// Maximum number of pending approvals of the action in a workspace.
+    pub max_pending: u32,
+    /// Fields, or paths such as `plan.summary`, that a request's context must have. Null and blank
+    /// strings count as missing.
+    pub required_context: Vec<String>,
+    /// Operations with the same workspace and the same values here form a series. All these fields
+    /// are in `required_context`, too.
+    pub series_key: Option<Vec<String>>,
+    /// The name under which several actions share their series. `None`: the action's own name.
+    pub series: Option<Action>,
+    /// Whether the requester must give a reason.
+    pub require_reason: bool,
+    /// Whether `on_behalf_of` must mention a person listed in the policy.
+    pub require_known_person: bool,
+    /// Whether the person in `on_behalf_of` may approve.
+    pub self_approval: bool,
+    /// An extra step that approvers take for each decision.
+    pub confirm: Option<Confirmation>,
+    /// The paths of two context fields that approvers see as one diff: the old and the new value.
+    pub diff: Option<[String; 2]>,
+    /// Lines of the context that contain one of these strings are marked, and never folded.
+    pub highlight: Vec<String>,
+    /// The fields that hold amounts of money.
+    pub money: BTreeMap<String, Money>,
+}
+
+/// An extra step that approvers take for each decision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Confirmation {
+    /// A recent login.
+    Login,
+}
+
+impl Default for Rule {
+    fn default() -> Self {
+        let hours = SignedDuration::from_hours;
+        Self {
+            title: None,
+            description: String::new(),
+            severity: Severity::Normal,
+            approvals_required: 1,
+            approvers_from: Vec::new(),
+            fields: FieldTypes::new(),
+            refusals: Vec::new(),
+            cases: Vec::new(),
+            pending_ttl: hours(24),
+            approved_ttl: hours(1),
+            deny_cooldown: SignedDuration::from_mins(15),
+            escalate_after: vec![hours(1), hours(4)],
+            max_pending: 100,
+            required_context: Vec::new(),
+            series_key: None,
+            series: None,
+            require_reason: false,
+            require_known_person: false,
+            self_approval: false,
+            confirm: None,
+            diff: None,
+            highlight: Vec::new(),
+            money: BTreeMap::new(),
+        }
+    }
+}
+
+/// The rule for actions that the policy does not list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UnlistedActions {
+    /// It is not gated. A built-in action is refused instead.
+    Allow,
+    /// It is gated under the defaults.
+    Gate,
+    /// It is refused.
+    Refuse,
+}
+
+impl UnlistedActions {
+    /// The keyword in the policy file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Allow => "allow",
+            Self::Gate => "gate",
+            Self::Refuse => "refuse",
+        }
+    }
+}
+
+/// A role. `auth::permissions` says which calls each role allows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Requests approvals, withdraws requests and reports results.
+    Requester,
+    /// Decides, revokes and reads.
+    Approver,
+    /// Reads.
+    Viewer,
+    /// Changes the workspace tree, and reads.
+    Admin,
+}
+
+impl Role {
+    /// The keyword in the policy file.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Requester => "requester",
+            Self::Approver => "approver",
+            Self::Viewer => "viewer",
+            Self::Admin => "admin",
+        }
+    }
+}
+
+/// Gives a role to principals and groups.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Binding {
+    pub role: Role,
+    pub principals: Vec<Principal>,
+    /// The groups, `<authenticator>:<group>`.
+    pub groups: Vec<Principal>,
+    pub namespaces: Selector<Namespace>,
+    /// The workspaces, including their descendants.
+    pub workspaces: Selector<WorkspaceId>,
+    /// For approvers: the actions.
+    pub actions: Selector<Action>,
+}
+
+impl Binding {
+    /// Whether its holders may read the policy's text. That names every tenant and approver, and
+    /// the conditions under which nobody is asked.
+    pub fn may_read_policy(&self) -> bool {
+        let is_global = self.namespaces == Selector::All && self.workspaces == Selector::All;
+        match self.role {
+            Role::Viewer | Role::Admin => is_global,
+            Role::Requester | Role::Approver => false,
+        }
+    }
+
+    /// Whether it is for this action, or for all unlisted ones.
+    fn decides(&self, action: Option<&Action>) -> bool {
+        match action {
+            Some(action) => self.actions.selects(action),
+            None => self.actions == Selector::All,
+        }
+    }
+}
+
+/// Whether an operation needs an approval.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Requirement {
+    /// Approval is required on these terms, unless one of their budgets has room.
+    Approval(Terms),
+    /// No approval is required, because the action is not gated.
+    Nothing,
+    /// No approval is required, because a case allows the operation.
+    Exempt,
+    /// No approval can allow the operation, for this reason.
+    Refused(String),
+}
+
+/// A validated policy. [`file::parse`] reads one from a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Policy {
+    actions: BTreeMap<Action, Rule>,
+    /// The keys of `actions`.
+    action_names: Arc<[Action]>,
+    defaults: Rule,
+    unlisted_actions: UnlistedActions,
+    unlisted_built_ins: Vec<Action>,
+    bindings: Vec<Binding>,
+    binding_index: BindingIndex,
+    people: Arc<People>,
+    backends: Backends,
+    link_hosts: Vec<String>,
+    /// Whether the file has `[actions]`. Otherwise `actions` are the built-in ones.
+    lists_actions: bool,
+    digest: Arc<str>,
+    text: Arc<str>,
+}
+
+impl Policy {
+    /// Builds a policy from validated parts. [`file::parse`] adds what only the file can tell.
+    fn new(
+        actions: BTreeMap<Action, Rule>,
+        defaults: Rule,
+        unlisted_actions: UnlistedActions,
+        bindings: Vec<Binding>,
+        people: People,
+        backends: Backends,
+        link_hosts: Vec<String>,
+    ) -> Self {
+        Self {
+            action_names: actions.keys().cloned().collect(),
+            actions,
+            defaults,
+            unlisted_actions,
+            unlisted_built_ins: Vec::new(),
+            binding_index: BindingIndex::new(&bindings, &people),
+            bindings,
+            people: Arc::new(people),
+            backends,
+            link_hosts,
+            lists_actions: true,
+            digest: Arc::default(),
+            text: Arc::default(),
+        }
+    }
+
+    /// SHA-256 (hex) of the parsed file as canonical JSON (RFC 8785). Every key and value counts,
+    /// but comments, layout and the order of keys don't. Each descriptor set counts, too.
+    pub fn digest(&self) -> &str {
+        &self.digest
+    }
+
+    /// The file as it was written. See [`Binding::may_read_policy`].
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// The gated actions, by name.
+    pub fn actions(&self) -> &BTreeMap<Action, Rule> {
+        &self.actions
+    }
+
+    /// The values that a rule takes if it does not set its own. Also the rule for unlisted actions
+    /// that are gated.
+    pub fn defaults(&self) -> &Rule {
+        &self.defaults
+    }
+
+    /// The rule of an action, or the defaults if it is not listed.
+    pub fn rule(&self, action: &Action) -> &Rule {
+        self.actions.get(action).unwrap_or(&self.defaults)
+    }
+
+    /// The rule for actions that are not listed.
+    pub fn unlisted_actions(&self) -> UnlistedActions {
+        self.unlisted_actions
+    }
+
+    /// The built-in actions that the file omits. They never run without an approval: they are
+    /// refused, unless unlisted actions are gated.
+    pub fn unlisted_built_ins(&self) -> &[Action] {
+        &self.unlisted_built_ins
+    }
+
+    pub fn bindings(&self) -> &[Binding] {
+        &self.bindings
+    }
+
+    /// Which principals and names belong to one person, and which principals are distrusted.
+    pub fn people(&self) -> &Arc<People> {
+        &self.people
+    }
+
+    /// The systems behind proxies, with their routes and tools.
+    pub fn backends(&self) -> &Backends {
+        &self.backends
+    }
+
+    /// The routes and tools of the backend `api`.
+    #[cfg(test)]
+    fn routes(&self) -> &routes::Routes {
+        &self.backends.get(Some("api")).unwrap().routes
+    }
+
+    /// The hosts whose URLs become links on the inbox page.
+    pub fn link_hosts(&self) -> &[String] {
+        &self.link_hosts
+    }
+
+    /// The extra step that an action requires for each decision.
+    pub fn confirmation(&self, action: &Action) -> Option<Confirmation> {
+        self.rule(action).confirm
+    }
+
+    /// Whether each listed action requires such a step, and under `None` whether all others do.
+    pub fn confirmations(&self) -> BTreeMap<Option<Action>, bool> {
+        let listed = self.actions.iter().map(|(name, rule)| (Some(name.clone()), rule));
+        let all = listed.chain([(None, &self.defaults)]);
+        all.map(|(name, rule)| (name, rule.confirm.is_some())).collect()
+    }
+
+    /// Whether any action requires such a step.
+    pub fn has_confirmations(&self) -> bool {
+        self.actions.values().chain([&self.defaults]).any(|rule| rule.confirm.is_some())
+    }
+
+    /// Whether and how an operation is gated.
+    ///
+    /// `path` is the workspace and its ancestors, if it is in the tree. Only some actions need it:
+    /// see [`Policy::reads_path`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::ActionUnknown`] if the action is not listed and the policy refuses it.
+    /// [`Error::Invalid`] if the request lacks a context field, a reason, or a person in
+    /// `on_behalf_of`, that the rule requires.
+    pub fn gating(
+        &self,
+        operation: &Operation,
+        reason: &Text,
+        path: Option<&[WorkspaceId]>,
+    ) -> Result<Requirement, Error> {
+        let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
+            (Some(rule), _) => rule,
+            (None, UnlistedActions::Gate) => &self.defaults,
+            (None, UnlistedActions::Allow)
+                if self.unlisted_built_ins.contains(&operation.action) =>
+            {
+                return Err(Error::ActionUnknown);
+            }
+            (None, UnlistedActions::Allow) => return Ok(Requirement::Nothing),
+            (None, UnlistedActions::Refuse) => return Err(Error::ActionUnknown),
+        };
+        let missing = self.missing(rule, operation, reason);
+        if !missing.is_empty() {
+            return Err(Error::Invalid(missing));
+        }
+        if let Some(reason) = rule.refusal(operation, path) {
+            return Ok(Requirement::Refused(reason));
+        }
+        let (charges, case) = rule.case(operation, path);
+        let terms = Terms { charges, ..self.terms(rule, operation) };
+        let Some(Case { when, terms: milder, .. }) = case else {
+            return Ok(Requirement::Approval(terms));
+        };
+        Ok(match milder {
+            CaseTerms::Allow => Requirement::Exempt,
+            CaseTerms::Approvals { required, from } => Requirement::Approval(Terms {
+                approvals_required: *required,
+                approvers_from: from.as_slice().into(),
+                condition: Some(when.text().clone()),
+                ..terms
+            }),
+        })
+    }
+
+    /// Whether the terms of an action depend on the workspace's path.
+    pub fn reads_path(&self, action: &Action) -> bool {
+        let rule = self.actions.get(action);
+        rule.is_some_and(|rule| {
+            rule.cases.iter().any(|case| case.when.reads_path)
+                || rule.refusals.iter().any(|refusal| refusal.when.reads_path)
+        })
+    }
+
+    /// The terms of an operation without the cases and refusals of its action.
+    pub fn terms_of(&self, operation: &Operation) -> Terms {
+        self.terms(self.rule(&operation.action), operation)
+    }
+
+    fn terms(&self, rule: &Rule, operation: &Operation) -> Terms {
+        Terms {
+            approvals_required: rule.approvals_required,
+            approvers_from: rule.approvers_from.as_slice().into(),
+            condition: None,
+            pending_ttl: rule.pending_ttl,
+            approved_ttl: rule.approved_ttl,
+            deny_cooldown: rule.deny_cooldown,
+            escalate_after: rule.escalate_after.as_slice().into(),
+            max_pending: rule.max_pending,
+            listed_actions: (!self.actions.contains_key(&operation.action))
+                .then(|| self.action_names.clone()),
+            refusal: None,
+            self_approval: rule.self_approval,
+            charges: Vec::new(),
+            series: rule.series_hash(operation).map(|series| {
+                Arc::new(Membership { series, title: self.message_title(operation) })
+            }),
+            policy_digest: self.digest.clone(),
+        }
+    }
+}

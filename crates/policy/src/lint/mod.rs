@@ -1,0 +1,264 @@
+//! Finds cases that behave differently from what their author probably intended, for
+//! `policy check`.
+//!
+//! It tries operations with values around the constants in the conditions, so each warning comes
+//! with an example. It is not exhaustive, and can miss mistakes.
+
+use std::collections::BTreeSet;
+
+use approval_shell::field::{DIRECTORY_FIELD, TOOL_FIELD};
+
+use self::trial::{Trial, Variable, Variables, near_misses, trials, unlisted, variables};
+use super::{Case, CaseTerms, Rule, condition::FieldType};
+
+mod budgets;
+mod trial;
+
+/// A rule whose cases are tried.
+struct Linter<'a> {
+    rule: &'a Rule,
+    /// The variables that the condition of each case reads.
+    read: Vec<Variables>,
+    /// The operations, with the indices of the cases whose conditions they make true.
+    trials: Vec<(Trial, Vec<usize>)>,
+}
+
+/// Warnings about the cases of a rule: the index of the case, and a message.
+pub fn warnings(rule: &Rule) -> Vec<(usize, String)> {
+    if rule.cases.is_empty() {
+        return Vec::new();
+    }
+    let linter = Linter::new(rule);
+    let cases = rule.cases.iter().enumerate();
+    cases
+        .flat_map(|(index, case)| {
+            linter.warnings(index, case).into_iter().map(move |one| (index, one))
+        })
+        .collect()
+}
+
+impl<'a> Linter<'a> {
+    fn new(rule: &'a Rule) -> Self {
+        let of_case = |case: &Case| {
+            let mut found = Variables::new();
+            variables(case.when.expression(), &mut found);
+            found
+        };
+        let read: Vec<Variables> = rule.cases.iter().map(of_case).collect();
+        let mut all = Variables::new();
+        rule.cases.iter().for_each(|case| variables(case.when.expression(), &mut all));
+        let trials = trials(rule, all).into_iter().map(|trial| {
+            let matching = matching_cases(rule, &trial);
+            (trial, matching)
+        });
+        Self { rule, read, trials: trials.collect() }
+    }
+
+    fn warnings(&self, index: usize, case: &Case) -> Vec<String> {
+        let whole = unread(self.rule, case)
+            .or_else(|| unread_by_hook(self.rule, case))
+            .or_else(|| self.always_true(index));
+        let mut warnings = match whole.or_else(|| self.shadowed(index)) {
+            Some(warning) => vec![warning],
+            None => [
+                self.missing_lower_bounds(index, case),
+                self.loose_string_tests(index, case),
+                self.deleted(index, case).into_iter().collect(),
+            ]
+            .concat(),
+        };
+        warnings.extend(self.bypassed_budget(index));
+        warnings.extend(self.added_budget(index));
+        warnings.extend(unrecorded_in_series(self.rule, case));
+        warnings
+    }
+
+    /// The operations whose terms the case sets.
+    fn taken(&self, index: usize) -> impl Iterator<Item = &Trial> {
+        let taken = self.trials.iter().filter(move |(_, matching)| self.reaches(matching, index));
+        taken.map(|(trial, _)| trial)
+    }
+
+    /// Whether the case sets the terms of an operation.
+    fn takes(&self, index: usize, trial: &Trial) -> bool {
+        self.reaches(&matching_cases(self.rule, trial), index)
+    }
+
+    /// Whether a case is reached among the matching ones. When a budget is exhausted, the next case
+    /// applies.
+    fn reaches(&self, matching: &[usize], index: usize) -> bool {
+        let ends = |one: &&usize| **one == index || self.rule.cases[**one].budget.is_none();
+        matching.iter().find(ends) == Some(&index)
+    }
+
+    fn describe(&self, index: usize, trial: &Trial) -> String {
+        trial.describe(&self.read[index])
+    }
+
+    /// `env != 'a' || env != 'b'`
+    fn always_true(&self, index: usize) -> Option<String> {
+        // A budget can be the only limit.
+        let (trial, _) = self.trials.first().filter(|_| self.rule.cases[index].budget.is_none())?;
+        let is_always = self.trials.iter().all(|(_, matching)| matching.contains(&index));
+        is_always.then(|| {
+            let example = self.describe(index, trial);
+            format!("the condition is always true, for example for {example}")
+        })
+    }
+
+    /// `amount > 0` before `amount > 1000`.
+    fn shadowed(&self, index: usize) -> Option<String> {
+        let mut matching = self.trials.iter().filter(|(_, matching)| matching.contains(&index));
+        let (trial, first) = matching.next().map(|(trial, matching)| (trial, matching[0]))?;
+        // An earlier `allow` case does not match operations with additional fields.
+        let is_for_others = !self.rule.cases[first].when.reads.is_empty()
+            && self.rule.cases[first].terms == CaseTerms::Allow
+            && self
+                .trials
+                .iter()
+                .all(|(_, matching)| matching.contains(&first) == matching.contains(&index));
+        (self.taken(index).next().is_none() && !is_for_others).then(|| {
+            format!(
+                "this case is unreachable: case {} matches first, for example for {}",
+                first + 1,
+                self.describe(index, trial)
+            )
+        })
+    }
+
+    /// `amount <= 50` also matches -5000.
+    fn missing_lower_bounds(&self, index: usize, case: &Case) -> Vec<String> {
+        // A budget does not count negative amounts.
+        let sum = case.budget.as_ref().and_then(|budget| budget.sum.as_ref());
+        let is_number = |name: &&String| self.rule.fields.get(*name) == Some(&FieldType::Number);
+        let open = case
+            .when
+            .reads
+            .iter()
+            .filter(is_number)
+            .filter(|name| sum != Some(name))
+            .filter_map(|name| {
+                let variable = Variable::Field(name.clone());
+                let number = |trial: &Trial| trial.value(&variable).as_f64().unwrap_or_default();
+                let numbers = self.trials.iter().map(|(trial, _)| number(trial));
+                let furthest = numbers.fold(0.0, f64::max);
+                let example =
+                    self.taken(index).filter(|trial| number(trial) > 0.0).find_map(|trial| {
+                        let lowest = trial.with(&variable, -furthest);
+                        let is_limited = !trial.with(&variable, furthest).matches(self.rule, case);
+                        (is_limited && self.takes(index, &lowest)).then_some(lowest)
+                    })?;
+                Some(format!(
+                    "{name} has an upper limit but no lower limit, so the case also matches {}",
+                    self.describe(index, &example)
+                ))
+            });
+        open.collect()
+    }
+
+    /// `startsWith('/tmp/')` allows `/tmp/../etc`, and `!contains('prod')` allows `PROD`.
+    fn loose_string_tests(&self, index: usize, case: &Case) -> Vec<String> {
+        if case.terms != CaseTerms::Allow {
+            return Vec::new();
+        }
+        let open = self.read[index].iter().filter_map(|(variable, constants)| {
+            let near_misses = [near_misses(variable, constants), unlisted(constants)].concat();
+            let tested: BTreeSet<&str> = self
+                .trials
+                .iter()
+                .filter_map(|(trial, _)| trial.value(variable).as_str())
+                .collect();
+            let example = self.taken(index).find_map(|trial| {
+                let is_tested = || {
+                    tested.iter().any(|text| !trial.with(variable, *text).matches(self.rule, case))
+                };
+                let is_new = |text: &&String| !trial.has_elsewhere(variable, text);
+                let mut new = near_misses.iter().filter(is_new);
+                let near_miss = new.find_map(|text| {
+                    let other = trial.with(variable, text.as_str());
+                    self.takes(index, &other).then_some(other)
+                });
+                near_miss.filter(|_| is_tested())
+            })?;
+            Some(format!(
+                "the case also allows {}: compare strings with == or in [...]",
+                self.describe(index, &example)
+            ))
+        });
+        open.collect()
+    }
+
+    /// `!('prod' in path)` is true below `prod` after somebody has deleted `prod`.
+    fn deleted(&self, index: usize, case: &Case) -> Option<String> {
+        let others = self.trials.iter().filter(|(_, matching)| !matching.contains(&index));
+        others.filter(|_| case.when.reads_path).find_map(|(trial, _)| {
+            let above = trial.above();
+            let deleted = above.iter().enumerate().find(|(position, _)| {
+                let mut left = above.clone();
+                left.remove(*position);
+                trial.with(&Variable::Above, left).matches(self.rule, case)
+            });
+            let (_, name) = deleted?;
+            Some(format!(
+                "if the workspace {name} is deleted, the case matches all its former \
+                 descendants: list the workspaces that the case is for, as in 'test' in path"
+            ))
+        })
+    }
+}
+
+/// The indices of the cases that match an operation.
+fn matching_cases(rule: &Rule, trial: &Trial) -> Vec<usize> {
+    let cases = rule.cases.iter().enumerate();
+    let matching =
+        cases.filter(|(_, case)| unread(rule, case).is_none() && trial.matches(rule, case));
+    matching.map(|(index, _)| index).collect()
+}
+
+/// A series only knows about runs that are recorded, and an `allow` case records them only if it
+/// has a budget.
+fn unrecorded_in_series(rule: &Rule, case: &Case) -> Option<String> {
+    let is_unrecorded = case.terms == CaseTerms::Allow && case.budget.is_none();
+    (is_unrecorded && rule.series_key.is_some()).then(|| {
+        "the case allows operations without recording them, so they do not count as runs of the \
+         series and an earlier approval can still undo them: add a budget to the case"
+            .to_owned()
+    })
+}
+
+/// A case on a shell command that forgets the other fields of every call from the hook.
+fn unread_by_hook(rule: &Rule, case: &Case) -> Option<String> {
+    let is_shell = rule.fields.get("command") == Some(&FieldType::Shell);
+    let is_unread = |name: &&str| {
+        !case.when.reads.contains(*name) && !case.extra_fields.iter().any(|extra| extra == name)
+    };
+    let unread: Vec<&str> = [DIRECTORY_FIELD, TOOL_FIELD].into_iter().filter(is_unread).collect();
+    let applies = is_shell && case.terms == CaseTerms::Allow && case.when.reads.contains("command");
+    (applies && !unread.is_empty()).then(|| {
+        format!(
+            "the case allows no command from `approvalctl hook`, which also sends {}. Declare \
+             them in `fields` and compare them, or add: extra_fields = {unread:?}",
+            unread.join(" and ")
+        )
+    })
+}
+
+/// An `allow` case that ignores a field that every request has.
+fn unread(rule: &Rule, case: &Case) -> Option<String> {
+    let reads = &case.when.reads;
+    if case.terms != CaseTerms::Allow || reads.is_empty() {
+        return None;
+    }
+    let required: BTreeSet<&String> = rule.fields.keys().chain(&rule.required_context).collect();
+    let is_unread = |name: &&String| !reads.contains(*name) && !case.extra_fields.contains(name);
+    let unread: Vec<&String> = required.into_iter().filter(is_unread).collect();
+    (!unread.is_empty()).then(|| {
+        format!(
+            "the case allows nothing, because it does not read all the fields that every \
+             request has. If they do not matter, add: extra_fields = {unread:?}"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,426 @@
+//! Advice for a group of refused requests, with TOML to append to the policy where that helps.
+//!
+//! The sender chose these requests. So a suggestion holds every write, says if it is wider than
+//! the template, and is tried on a copy of the routes before it is made.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::{names::Action, selector::Selector};
+use approval_core::traffic::{Group, RefusalRule};
+
+use super::{
+    group::READS,
+    path_template::{ID, check_is_harmless, example_path},
+};
+use crate::{
+    Policy, Role,
+    backend::Backend,
+    routes::{
+        GateRule, HttpRequest, Route, Routes, Settings, Source, Template, Tool,
+        read::{field_names::is_name, path::Path},
+    },
+};
+
+/// Maximum number of suggestions in one response. Each copies its backend's routes.
+const MAX_SUGGESTIONS: usize = 200;
+
+/// Leaves room for a number within the 64 characters of an action.
+const MAX_ACTION_STEM_CHARS: usize = 58;
+
+const ALLOW_INSTEAD: &str =
+    "# allow = true  # instead of action and workspace_id, if it needs no approval\n";
+const NOW_LISTED: &str = "The policy now lists this.";
+const SUGGESTED_ABOVE: &str = "A suggestion above covers this.";
+const TOO_MANY: &str = "Too many suggestions: apply those above, reload, and look again.";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Advice {
+    /// Sentences for the operator.
+    pub text: String,
+    /// Tables to append to the policy file. Empty if none would help.
+    pub toml: String,
+}
+
+impl Advice {
+    pub(super) fn text(text: impl Into<String>) -> Self {
+        Self { text: text.into(), toml: String::new() }
+    }
+}
+
+/// Remembers its suggestions, so that all of them are valid together.
+pub(super) struct Adviser<'a> {
+    policy: &'a Policy,
+    new_actions: BTreeSet<Action>,
+    attempts: usize,
+}
+
+impl<'a> Adviser<'a> {
+    pub(super) fn new(policy: &'a Policy) -> Self {
+        Self { policy, new_actions: BTreeSet::new(), attempts: 0 }
+    }
+
+    /// `routes` are the backend's routes with all earlier suggestions. This one is added too.
+    pub(super) fn advise(
+        &mut self,
+        backend: &Backend,
+        routes: &mut Routes,
+        group: &Group,
+    ) -> Advice {
+        let never = |why| Advice::text(format!("No policy allows this: {why}."));
+        match group.rule {
+            None => Advice::default(),
+            Some(RefusalRule::Policy) => Advice::text("A refuse rule in the policy applies."),
+            Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath) => {
+                self.for_path(backend, routes, group)
+            }
+            Some(RefusalRule::UnlistedTool) => self.for_tool(backend, routes, &group.target),
+            Some(RefusalRule::UnlistedWebsocket)
+                if backend.routes.lists_websocket(&example_path(&group.target)) =>
+            {
+                Advice::text(NOW_LISTED)
+            }
+            // No TOML, because a socket can carry writes that nobody could hold.
+            Some(RefusalRule::UnlistedWebsocket) => Advice::text(
+                "This is a WebSocket. To pass it, set websocket = true on an allow route for its \
+                 path, above any wildcard. Neither the gate nor a stop sees its messages.",
+            ),
+            Some(RefusalRule::AmbiguousPath) if ["GET", "HEAD"].contains(&&*group.method) => {
+                Advice::text(
+                    "Backends disagree about this path. Only \"GET /{rest...}\" can allow it, and \
+                     only if it resembles no gated route.",
+                )
+            }
+            Some(RefusalRule::AmbiguousPath) => {
+                never("backends disagree about the path, for example because of //, .. or ;")
+            }
+            Some(RefusalRule::OverridingHeader) => {
+                never("a header overrides the method, the path or another header on some backends")
+            }
+            Some(RefusalRule::OverridingField) => {
+                never("a field such as _method leads some backends to a gated route")
+            }
+            Some(RefusalRule::AmbiguousBody) => {
+                never("the body is compressed, malformed or ambiguous")
+            }
+            Some(RefusalRule::UnreadableGrpc) => Advice::text(
+                "Only one protobuf message can be held. If this is a client stream, allow its \
+                 method. If the method is new, update the backend's descriptors.",
+            ),
+            Some(RefusalRule::UnlistedGraphqlField) => {
+                let graphql = backend.routes.graphql.as_ref();
+                Advice::text(match graphql.and_then(|graphql| graphql.rule(&group.target)) {
+                    Some(_) => NOW_LISTED,
+                    None => "No GraphQL rule matches this field. Add one to graphql.rules.",
+                })
+            }
+            Some(RefusalRule::AmbiguousGraphql) => never(
+                "it is not one GraphQL operation in JSON at the endpoint's own path, but for \
+                 example a batch, an upload or a WebSocket",
+            ),
+            Some(RefusalRule::LookalikePath) => Advice::text(
+                "A segment that is not stored resembles a gated route. Run `approvalctl policy \
+                 explain` with the real path.",
+            ),
+            Some(RefusalRule::IncompleteBody) => Advice::text(
+                "The authority needs the complete body. It was too long, had no Content-Length, \
+                 or the proxy sent none. A large upload can be allowed, but not held.",
+            ),
+            Some(RefusalRule::InvalidOperation) => Advice::text(
+                "A value that the route or its action needs is missing, invalid or cannot be \
+                 hidden. Run `approvalctl policy explain` with the real request.",
+            ),
+            Some(RefusalRule::UnknownUser) => {
+                Advice::text("The proxy did not identify a valid user. Check proxy.on_behalf_of.")
+            }
+            Some(RefusalRule::RoleMissing) => {
+                Advice::text("The proxy is not a requester in the workspace. Check its binding.")
+            }
+            Some(RefusalRule::Repeated) => Advice::text(
+                "The request repeats an Idempotency-Key or an approval that is closed. If the \
+                 backend recognises the key, set idempotent = true.",
+            ),
+            Some(RefusalRule::TooManyPending) => {
+                Advice::text("The action had too many pending requests. See max_pending.")
+            }
+        }
+    }
+
+    fn for_path(&mut self, backend: &Backend, routes: &mut Routes, group: &Group) -> Advice {
+        let method = if group.method == "HEAD" { "GET" } else { &group.method };
+        let example = example_path(&group.target);
+        if backend.routes.lists(method, &example) {
+            return Advice::text(NOW_LISTED);
+        } else if routes.lists(method, &example) {
+            return Advice::text(SUGGESTED_ABOVE);
+        } else if !self.may_attempt() {
+            return Advice::text(TOO_MANY);
+        }
+        let path = Path::read(&example);
+        let gated = backend.routes.routes.iter().filter(|route| route.is_guarded());
+        let gated = gated.filter(|route| !route.is_fallback());
+        let warning =
+            gated.map(|route| &route.request).find(|gate| gate.is_in(&path)).map(|gate| {
+                format!(" Careful: some backends treat this path as the gated route {gate}.")
+            });
+        let warning = warning.unwrap_or_default();
+
+        if let Some((shorter, longer)) = longer_route(&backend.routes, method, &path)
+            && add_if_it_helps(routes, &longer, method, &example)
+        {
+            let keys = longer.gate.as_ref().map(|gate| gate_keys(backend, gate));
+            let keys = keys.unwrap_or_else(|| "allow = true\n".to_owned());
+            return Advice {
+                text: format!(
+                    "The last field of {shorter} seems to contain slashes. This route also matches \
+                     all longer paths, and the path without that field.{warning}"
+                ),
+                toml: route_table(backend, &longer.request) + &keys,
+            };
+        }
+        let Some(request) = literal_template(method, &group.target) else {
+            return Advice::text("No policy allows this: a route cannot name this request.");
+        };
+        if let Some(enforced) = continued_leaf(backend, &request) {
+            return Advice::text(format!(
+                "A route for this path would let longer paths of the enforced route {enforced} \
+                 pass. Add it by hand, and enforce a copy of that route that ends with {{name...}}."
+            ));
+        }
+        let is_encoded = group.target.contains('%');
+        // `allow` could open a gated read under another spelling, and `{+name}` can hold any path.
+        let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
+            route.is_guarded() && request.is_for(method) && (is_encoded || request.is_in(&path))
+        });
+        let is_read = READS.contains(&method);
+        let gate = match is_read && !may_be_gated {
+            true => None,
+            false => {
+                let word = request.last_literal().unwrap_or("root");
+                let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
+                    return Advice::text("No route lists this.");
+                };
+                // Otherwise its requests would begin to pass while the backend is observed.
+                Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
+            }
+        };
+        let route = Route { request, gate, refuse: None, websocket: false };
+        if !add_if_it_helps(routes, &route, method, &example) {
+            return Advice::text(match is_encoded {
+                true => {
+                    "A route matches, but its field does not accept %2F, %25 or %23. Write that \
+                     field as {+name}."
+                        .to_owned()
+                }
+                false => format!("No route at the end of the policy can allow this.{warning}"),
+            });
+        }
+        let table = route_table(backend, &route.request);
+        let mut advice = match &route.gate {
+            Some(gate) if is_read => {
+                let text = "No route lists this read, and it could reach a gated one.";
+                self.hold(backend, text, &table, gate)
+            }
+            Some(gate) => self.hold(backend, "No route lists this write.", &table, gate),
+            None => Advice {
+                text: "No route lists this read.".to_owned(),
+                toml: table + "allow = true\n",
+            },
+        };
+        // The template of a refusal may have a field in place of the operation's name.
+        if route.gate.is_some()
+            && warning.is_empty()
+            && !group.target.contains(ID)
+            && check_is_harmless(method, &group.target).is_ok()
+        {
+            advice.toml += ALLOW_INSTEAD;
+        }
+        Advice { text: advice.text + &warning, ..advice }
+    }
+
+    fn for_tool(&mut self, backend: &Backend, routes: &mut Routes, name: &str) -> Advice {
+        if backend.routes.find_tool(name).is_some() {
+            return Advice::text(NOW_LISTED);
+        } else if routes.find_tool(name).is_some() {
+            return Advice::text(SUGGESTED_ABOVE);
+        } else if !self.may_attempt() {
+            return Advice::text(TOO_MANY);
+        }
+        let Some(gate) = self.new_gate(backend, name).filter(|_| is_name(name)) else {
+            return Advice::text("The policy does not list the tool. Its name is not stored.");
+        };
+        let enforce = backend.enforced.as_ref().is_some_and(|only| only.may_be_gated_tool(name));
+        let gate = GateRule { enforce, ..gate };
+        routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()), refuse: None });
+        let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
+        let advice = self.hold(backend, "The policy does not list this tool.", &table, &gate);
+        Advice { toml: advice.toml + ALLOW_INSTEAD, ..advice }
+    }
+
+    fn may_attempt(&mut self) -> bool {
+        self.attempts += 1;
+        self.attempts <= MAX_SUGGESTIONS
+    }
+
+    /// A rule with its own new action.
+    fn new_gate(&self, backend: &Backend, name: &str) -> Option<GateRule> {
+        let stem = format!("{}_{name}", backend.name.as_str()).to_ascii_lowercase();
+        let stem = stem.trim_start_matches('_').chars().take(MAX_ACTION_STEM_CHARS);
+        let stem: String = stem.map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+        let names = [stem.clone()].into_iter().chain((2..10_000).map(|n| format!("{stem}_{n}")));
+        let action = names.filter_map(|name| Action::parse(name).ok()).find(|action| {
+            !self.policy.actions().contains_key(action) && !self.new_actions.contains(action)
+        })?;
+        let workspace =
+            backend.only_workspace().map_or_else(|| backend.name.to_string(), String::from);
+        Some(GateRule {
+            action,
+            backend: backend.name.clone(),
+            namespace: backend.namespace.clone(),
+            workspace_id: Source::try_from(workspace).ok()?,
+            context: BTreeMap::new(),
+            numbers: BTreeSet::new(),
+            series_fields: Vec::new(),
+            reason: None,
+            require_reason: false,
+            has_refusals: false,
+            ignore: Vec::new(),
+            redact: Vec::new(),
+            secret_fields: Vec::new(),
+            wait: backend.wait,
+            idempotent: false,
+            enforce: false,
+        })
+    }
+
+    /// The advice to hold a request with a [new rule](Self::new_gate). `table`: the first lines of
+    /// its route or tool.
+    fn hold(&mut self, backend: &Backend, text: &str, table: &str, gate: &GateRule) -> Advice {
+        let policy = self.policy;
+        let mut toml = String::new();
+        if !policy.lists_actions && self.new_actions.is_empty() {
+            toml +=
+                "# The first [actions] table replaces the built-in actions, so these keep them.\n";
+            toml.extend(policy.actions().keys().map(|action| format!("[actions.{action}]\n")));
+        }
+        self.new_actions.insert(gate.action.clone());
+        toml += &format!("[actions.{}]\n", gate.action);
+        // The route cannot know where a request carries these values.
+        if policy.defaults().require_reason {
+            toml += "require_reason = false\n";
+        }
+        if !policy.defaults().required_context.is_empty() {
+            toml += "required_context = []\n";
+        }
+        toml += &format!("{table}{}", gate_keys(backend, gate));
+        let mut approvers = policy.bindings().iter().filter(|one| one.role == Role::Approver);
+        let binding = match approvers.any(|binding| binding.actions == Selector::All) {
+            true => "",
+            false => " Add the new action to the binding of an approver.",
+        };
+        Advice { text: format!("{text}{binding}"), toml }
+    }
+}
+
+/// The route whose last field may hold the rest of the path, and its copy with `{name...}`.
+fn longer_route<'r>(
+    routes: &'r Routes,
+    method: &str,
+    path: &Path<'_>,
+) -> Option<(&'r Template, Route)> {
+    let candidates = routes.candidates([path].into_iter(), [].into_iter());
+    let is_candidate = |route: &&Route| route.request.is_for(method) && route.refuse.is_none();
+    candidates.into_iter().filter(is_candidate).find_map(|route| {
+        let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
+        // `{name...}` also matches the path without the field.
+        let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
+        // A copy of an `allow` route must allow neither more writes nor every path.
+        let is_safe =
+            route.gate.is_some() || READS.contains(&method) && !request.matches(&Path::read("/"));
+        let longer = Route { request, gate: route.gate.clone(), refuse: None, websocket: false };
+        (has_field && is_safe && routes.is_leaf(&route.request)).then_some((&route.request, longer))
+    })
+}
+
+/// The enforced route whose last field would stop holding slashes once `request` is added.
+fn continued_leaf<'b>(backend: &'b Backend, request: &Template) -> Option<&'b Template> {
+    let enforced = backend.enforced.as_ref()?;
+    let gated = enforced.routes.iter().filter(|route| route.is_guarded());
+    gated.map(|route| &route.request).find(|gate| {
+        gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
+    })
+}
+
+/// Whether an observed backend may take a request for one of its enforced routes.
+fn may_reach_enforced(backend: &Backend, method: &str, target: &str) -> bool {
+    let request = HttpRequest { method, target, ..HttpRequest::default() };
+    let settings = Settings::default();
+    backend.enforced.as_ref().is_some_and(|only| only.parse(&request, &settings).may_reach_gate())
+}
+
+/// The template with a field for each `{id}`.
+pub(super) fn literal_template(method: &str, target: &str) -> Option<Template> {
+    let mut fields = 0;
+    let segments = target.split('/').map(|segment| {
+        let Some((_, suffix)) = segment.rsplit_once(ID) else {
+            return segment.to_owned();
+        };
+        fields += 1;
+        let plus = if segment.contains('%') { "+" } else { "" };
+        format!("{{{plus}id{fields}}}{suffix}")
+    });
+    let text = format!("{method} {}", segments.collect::<Vec<_>>().join("/"));
+    let is_plain = text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic());
+    Template::try_from(text).ok().filter(|_| is_plain)
+}
+
+/// Appends a route if the policy would accept it there, and the example then has a route.
+fn add_if_it_helps(routes: &mut Routes, route: &Route, method: &str, example: &str) -> bool {
+    if routes.shadows(&route.request) {
+        return false;
+    }
+    let mut extended = routes.clone();
+    extended.add_route(route.clone());
+    let helps = extended.lists(method, example);
+    if helps {
+        *routes = extended;
+    }
+    helps
+}
+
+fn header(backend: &Backend, list: &str) -> String {
+    format!("[[backends.{}.{list}]]\n", backend.name)
+}
+
+pub(super) fn route_table(backend: &Backend, request: &Template) -> String {
+    format!("{}request = {}\n", header(backend, "routes"), string(request))
+}
+
+/// The keys of a gated route or tool, one on each line.
+fn gate_keys(backend: &Backend, gate: &GateRule) -> String {
+    let list = |sources: &[Source]| {
+        let items: Vec<String> = sources.iter().map(string).collect();
+        (!items.is_empty()).then(|| format!("[{}]", items.join(", ")))
+    };
+    let context =
+        gate.context.iter().map(|(name, from)| format!("{} = {}", string(name), string(from)));
+    let context = context.collect::<Vec<_>>().join(", ");
+    let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+    let keys = [
+        ("action", Some(string(&gate.action))),
+        ("workspace_id", Some(string(&gate.workspace_id))),
+        ("namespace", (gate.namespace != backend.namespace).then(|| string(&gate.namespace))),
+        ("context", (!context.is_empty()).then(|| format!("{{ {context} }}"))),
+        ("reason", gate.reason.as_ref().map(string)),
+        ("ignore", list(&gate.ignore)),
+        ("redact", list(&gate.redact)),
+        ("wait", (gate.wait != backend.wait).then(|| string(&gate.wait))),
+        ("idempotent", flag(gate.idempotent)),
+        ("enforce", flag(gate.enforce)),
+    ];
+    keys.into_iter().filter_map(|(key, value)| Some(format!("{key} = {}\n", value?))).collect()
+}
+
+/// A TOML string.
+fn string(text: &impl ToString) -> String {
+    toml::Value::String(text.to_string()).to_string()
+}

@@ -1,0 +1,142 @@
+//! Advice for a group of held requests: the `allow` route that would let them pass.
+//!
+//! The sender chose these requests, and an allowed write is never seen again. So the route is only
+//! a comment, and there is none if it may cover more than a harmless operation.
+
+use approval_core::{
+    approval::Operation,
+    traffic::{Count, Group, Outcome},
+};
+
+use super::{
+    Advice,
+    advice::{literal_template, route_table},
+    graphql::GRAPHQL,
+    group::TOOL_CALL,
+    path_template::{FIELD_WARNING, ID, check_is_harmless, example_path},
+};
+use crate::{
+    backend::Backend,
+    draft::words,
+    routes::{HttpRequest, Route, Routes, Settings, Template, read::path::Path},
+    title::RequestLine,
+};
+
+/// Query fields that choose the operation, as in AWS and MediaWiki.
+const DISPATCHER_FIELDS: &str = "action op cmd command";
+
+/// Each offer copies its backend's routes.
+const MAX_ATTEMPTS: usize = 200;
+
+/// Remembers its offers, so that all of them are valid together.
+pub(super) struct Offers<'a> {
+    backend: &'a Backend,
+    /// The backend's routes with all suggestions so far.
+    routes: Routes,
+    /// The methods and paths of denied requests.
+    denied: Vec<(String, String)>,
+    /// Those of held requests that may not be harmless.
+    dangerous: Vec<(String, String)>,
+    attempts: usize,
+}
+
+impl<'a> Offers<'a> {
+    pub(super) fn new(
+        backend: &'a Backend,
+        routes: Routes,
+        held: &[(Group, Count)],
+        counts: &[(Group, Count)],
+        denied: &[Operation],
+    ) -> Self {
+        let counted = counts.iter().filter(|(group, _)| group.outcome == Outcome::Denied);
+        let counted = counted.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
+        // A denial is counted only if the client tries again.
+        let stored = denied.iter().filter_map(RequestLine::of);
+        let stored = stored.filter(|line| line.backend == backend.name.as_str());
+        let denied = counted.chain(stored.map(|line| (line.method, line.path))).collect();
+        let is_dangerous = |(group, count): &&(Group, Count)| {
+            // An offered field accepts no escapes.
+            !group.target.contains('%') && check_group_is_harmless(group, count).is_err()
+        };
+        let dangerous = held.iter().filter(is_dangerous);
+        let dangerous =
+            dangerous.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
+        Self { backend, routes, denied, dangerous: dangerous.collect(), attempts: 0 }
+    }
+
+    pub(super) fn advise(&mut self, group: &Group, count: &Count) -> Advice {
+        match self.offer(group, count) {
+            Ok(request) => {
+                let table = route_table(self.backend, &request) + "allow = true\n";
+                let toml = table.lines().map(|line| format!("# {line}\n")).collect();
+                let text = if group.target.contains(ID) { FIELD_WARNING } else { "" };
+                Advice { text: text.to_owned(), toml }
+            }
+            Err(why) => Advice::text(why),
+        }
+    }
+
+    fn offer(&mut self, group: &Group, count: &Count) -> Result<Template, &'static str> {
+        const NAMED: &str = "The policy names it.";
+        if [TOOL_CALL, GRAPHQL].contains(&&*group.method) || group.target.is_empty() {
+            return Err("");
+        }
+        let method = if group.method == "HEAD" { "GET" } else { &group.method };
+        let example = example_path(&group.target);
+        if self.backend.routes.allows(method, &example) {
+            return Err("The policy now allows this.");
+        } else if self.routes.allows(method, &example) {
+            return Err("A route above covers this.");
+        }
+        check_group_is_harmless(group, count)?;
+        let request = literal_template(method, &group.target).ok_or("No route can name it.")?;
+        let is_covered = |(method, path): &(String, String)| {
+            request.is_for(method) && request.matches(&Path::read(path))
+        };
+        if self.denied.iter().any(is_covered) {
+            return Err("Such a request was denied.");
+        } else if self.dangerous.iter().any(is_covered) {
+            return Err("Its route would also allow another held request that may be dangerous.");
+        }
+        let path = Path::read(&example);
+        let names_it = |route: &Route| {
+            route.is_guarded() && !route.is_fallback() && route.request.is_in(&path)
+        };
+        if self.routes.routes.iter().any(names_it) || self.routes.shadows(&request) {
+            return Err(NAMED);
+        }
+        self.attempts += 1;
+        if self.attempts > MAX_ATTEMPTS {
+            return Err("Too many suggestions: apply those above, reload, and look again.");
+        }
+        let mut extended = self.routes.clone();
+        extended.add_route(Route {
+            request: request.clone(),
+            gate: None,
+            refuse: None,
+            websocket: false,
+        });
+        if !extended.allows(method, &example) {
+            return Err(NAMED);
+        }
+        self.routes = extended;
+        Ok(request)
+    }
+}
+
+fn check_group_is_harmless(group: &Group, count: &Count) -> Result<(), &'static str> {
+    check_is_harmless(&group.method, &group.target)?;
+    let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
+    match count.names.query.iter().any(is_selector) {
+        true => Err("Its query seems to choose the operation."),
+        false => Ok(()),
+    }
+}
+
+impl Routes {
+    fn allows(&self, method: &str, target: &str) -> bool {
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        let settings = Settings::default();
+        self.parse(&request, &settings).route().is_ok_and(|route| !route.is_guarded())
+    }
+}

@@ -1,0 +1,142 @@
+//! What an operator needs to know before enforcing a backend.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, HashSet},
+};
+
+use approval_core::{
+    approval::Operation,
+    traffic::{Count, Group, Outcome},
+};
+
+use super::{
+    advice::{Advice, Adviser},
+    group::{READS, TOOL_CALL},
+    held::Offers,
+};
+use crate::{Policy, backend::Backend};
+
+/// The counts of a backend, sorted for reading. Each list of groups is ordered by frequency,
+/// highest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// All counted requests.
+    pub requests: u64,
+    /// Those in overflow groups.
+    pub ungrouped_requests: u64,
+    /// Writes come before reads. Their TOML must be pasted in this order.
+    pub refusals: Vec<(Group, Count, Advice)>,
+    /// Requests that were held, or would have been. Their TOML is commented out.
+    pub held: Vec<(Group, Count, Advice)>,
+    /// The actions that need approval most often come first.
+    pub actions: Vec<(String, ActionCount)>,
+    /// Writes and tool calls that only a wildcard allowed.
+    pub wildcard_writes: Vec<(Group, Count)>,
+    /// The gated routes and tools that no request matched, in the order of the policy.
+    pub unmatched: Vec<String>,
+    /// All other groups.
+    pub other_groups: Vec<(Group, Count)>,
+}
+
+/// The requests for an action.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ActionCount {
+    /// Held, or would have been. Each repetition of a request counts.
+    pub held: u64,
+    /// Would have been held only beyond a budget.
+    pub on_budget: u64,
+    /// Allowed by a case or a budget.
+    pub exempt: u64,
+    pub approved: u64,
+    pub denied: u64,
+}
+
+/// One report for each backend. The TOML of all of them can be appended to the policy together.
+/// No `allow` route is offered that would cover one of the `denied` operations.
+pub fn reports(
+    policy: &Policy,
+    backends: Vec<(&Backend, Vec<(Group, Count)>)>,
+    denied: &[Operation],
+) -> Vec<Report> {
+    let mut adviser = Adviser::new(policy);
+    backends
+        .into_iter()
+        .map(|(backend, counts)| report(&mut adviser, backend, counts, denied))
+        .collect()
+}
+
+fn report(
+    adviser: &mut Adviser<'_>,
+    backend: &Backend,
+    mut counts: Vec<(Group, Count)>,
+    denied: &[Operation],
+) -> Report {
+    counts.sort_by_cached_key(|(group, count)| (Reverse(count.requests), group.clone()));
+    let mut report = Report { unmatched: unmatched(backend, &counts), ..Report::default() };
+    let mut refusals = Vec::new();
+    let mut actions = BTreeMap::<String, ActionCount>::new();
+    let mut held = Vec::new();
+    for (group, count) in counts {
+        report.requests = report.requests.saturating_add(count.requests);
+        if group.is_overflow() {
+            report.ungrouped_requests = report.ungrouped_requests.saturating_add(count.requests);
+        } else if group.rule.is_some() {
+            refusals.push((group, count));
+        } else if group.outcome == Outcome::Allowed && !group.target.is_empty() {
+            report.wildcard_writes.push((group, count));
+        } else {
+            if !group.action.is_empty() {
+                actions.entry(group.action.clone()).or_default().add(group.outcome, count.requests);
+            }
+            let is_held = matches!(group.outcome, Outcome::Held | Outcome::WouldHold);
+            let groups = if is_held { &mut held } else { &mut report.other_groups };
+            groups.push((group, count));
+        }
+    }
+    report.actions = actions.into_iter().collect();
+    report.actions.sort_by_key(|(_, count)| Reverse(count.held));
+    // A new gated route can close the path of a read, so the reads are tried after it.
+    refusals.sort_by_key(|(group, _)| READS.contains(&&*group.method));
+    let mut routes = backend.routes.clone();
+    let advised = refusals.into_iter().map(|(group, count)| {
+        let advice = adviser.advise(backend, &mut routes, &group);
+        (group, count, advice)
+    });
+    report.refusals = advised.collect();
+    let mut offers = Offers::new(backend, routes, &held, &report.other_groups, denied);
+    let held = held.into_iter().map(|(group, count)| {
+        let advice = offers.advise(&group, &count);
+        (group, count, advice)
+    });
+    Report { held: held.collect(), ..report }
+}
+
+impl ActionCount {
+    fn add(&mut self, outcome: Outcome, requests: u64) {
+        let sum = match outcome {
+            Outcome::Held | Outcome::HeadersDiffer | Outcome::WouldHold => &mut self.held,
+            Outcome::WouldUseBudget => &mut self.on_budget,
+            Outcome::Allowed | Outcome::Exempt => &mut self.exempt,
+            Outcome::Approved => &mut self.approved,
+            Outcome::Denied => &mut self.denied,
+            Outcome::Refused | Outcome::WouldRefuse | Outcome::Stopped | Outcome::Failed => return,
+        };
+        *sum = sum.saturating_add(requests);
+    }
+}
+
+fn unmatched(backend: &Backend, counts: &[(Group, Count)]) -> Vec<String> {
+    let reached: HashSet<(bool, &str)> =
+        counts.iter().map(|(group, _)| (group.method == TOOL_CALL, &*group.route)).collect();
+    let routes = backend.routes.routes.iter().filter(|route| route.gate.is_some());
+    let routes = routes.map(|route| route.request.to_string());
+    let tools = backend.routes.tools.iter().filter(|tool| tool.gate.is_some());
+    let tools = tools.filter(|tool| !reached.contains(&(true, tool.tool.as_str())));
+    let fields = backend.routes.graphql_rules().filter(|rule| rule.gate.is_some());
+    routes
+        .chain(fields.map(|rule| rule.tool.clone()))
+        .filter(|route| !reached.contains(&(false, route.as_str())))
+        .chain(tools.map(|tool| format!("tool {}", tool.tool)))
+        .collect()
+}

@@ -1,0 +1,492 @@
+use approval_core::traffic::{Count, FieldNames, MAX_GROUPS, RefusalRule, Tally};
+use jiff::Timestamp;
+
+use super::*;
+use crate::{Policy, file, routes::field_names};
+
+mod held;
+mod websockets;
+
+const POLICY: &str = r#"
+[actions.delete_repo]
+[actions.write]
+
+[backends.git]
+mode = "observe"
+
+[[backends.git.routes]]
+request = "DELETE /api/repos/{owner}/{repo}"
+action = "delete_repo"
+workspace_id = "git"
+#delete
+
+[[backends.git.routes]]
+request = "PATCH /api/repos/{owner}/{repo}"
+action = "write"
+workspace_id = "git"
+
+[[backends.git.routes]]
+request = "POST /api/repos/{owner}/{repo}/contents/{file}"
+action = "write"
+workspace_id = "git"
+context = { "the file" = "{file}" }
+redact = ["query:Secret"]
+
+[[backends.git.routes]]
+request = "DELETE /api/repos/{owner}/{repo}/branches/{branch}"
+action = "write"
+workspace_id = "git"
+#branch
+
+[[backends.git.routes]]
+request = "GET /api/repos/{owner}/{repo}/branches/{branch}"
+allow = true
+
+[[backends.git.routes]]
+request = "PUT /Uploads2/{rest...}"
+allow = true
+
+[backends.git.mcp]
+path = "/mcp"
+
+[[backends.git.tools]]
+tool = "drop_table"
+action = "write"
+workspace_id = "git"
+#tool
+
+[[backends.git.tools]]
+tool = "edit"
+action = "write"
+workspace_id = "git"
+"#;
+
+fn policy(text: &str) -> Policy {
+    file::parse(text).unwrap_or_else(|errors| panic!("{errors:?}\n{text}"))
+}
+
+/// The policy with `enforce = true` at a marker.
+fn enforcing(marker: &str) -> Policy {
+    policy(&POLICY.replace(marker, "enforce = true"))
+}
+
+fn backend(policy: &Policy) -> &Backend {
+    policy.backends().iter().next().expect("a backend")
+}
+
+fn decide_with(policy: &Policy, line: &str, headers: &[(&str, &str)], body: &str) -> Decision {
+    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let length = body.len().to_string();
+    let headers = [headers, &[("content-length", length.as_str())]].concat();
+    let request = match method {
+        "STDIO" => HttpRequest::stdio(body.as_bytes()),
+        _ => HttpRequest {
+            method,
+            target,
+            headers: &headers,
+            body: body.as_bytes(),
+            ..Default::default()
+        },
+    };
+    backend(policy).decide(&request, &Settings { max_body_bytes: 1_000, ..Settings::default() })
+}
+
+/// A request line, or `tool NAME` for a call over stdio.
+fn decide(policy: &Policy, line: &str) -> Decision {
+    match line.strip_prefix("tool ") {
+        Some(name) => decide_with(policy, "STDIO -", &[], &call(name)),
+        None => decide_with(policy, line, &[], ""),
+    }
+}
+
+fn call(name: &str) -> String {
+    let params = serde_json::json!({ "name": name });
+    format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#)
+}
+
+fn report(policy: &Policy, decided_by: &Policy, lines: &[&str]) -> Report {
+    let mut tally = Tally::default();
+    for line in lines {
+        tally.add(decide(decided_by, line).group, once());
+    }
+    reports(policy, vec![(backend(policy), tally.into_counts())], &[]).remove(0)
+}
+
+fn once() -> Count {
+    Count::once(Timestamp::UNIX_EPOCH, FieldNames::default())
+}
+
+fn toml(report: &Report) -> String {
+    report.refusals.iter().map(|(.., advice)| advice.toml.as_str()).collect()
+}
+
+#[test]
+fn observed_backend_takes_the_same_decision_and_waives_it() {
+    let observed = policy(POLICY);
+    let enforced = policy(&POLICY.replace("observe", "enforce"));
+    assert_ne!(observed.digest(), enforced.digest());
+    assert_ne!(observed.digest(), enforcing("#delete").digest());
+    for (line, outcome) in [
+        ("DELETE /api/repos/a/b", Outcome::WouldHold),
+        ("DELETE //api/repos/a/b", Outcome::WouldRefuse),
+        ("POST /other", Outcome::WouldRefuse),
+        ("tool edit", Outcome::WouldHold),
+        ("tool other", Outcome::WouldRefuse),
+    ] {
+        let waived = decide(&observed, line);
+        let real = decide(&enforced, line);
+        assert_eq!(waived.treatment, real.treatment, "{line}");
+        assert_eq!((waived.is_waived, real.is_waived), (true, false), "{line}");
+        assert_eq!(waived.group.outcome, outcome, "{line}");
+    }
+}
+
+#[test]
+fn only_readings_of_an_enforced_route_are_not_waived() {
+    let policy = enforcing("#delete");
+    for (line, is_waived) in [
+        ("DELETE /api/repos/a/b", false),
+        ("DELETE //api/repos/a/b", false),
+        ("DELETE /api/x/../repos/a/b", false),
+        ("DELETE /en/api/repos/a/b", false),
+        ("DELETE /api/repos/a%2Fb", false),
+        ("DELETE /api/repos/a/b%23/branches/c", false),
+        ("POST /api/repos/a/b", false),
+        ("GET /api/repos/a/b?_method=DELETE", false),
+        ("PATCH /api/repos/a/b?_method=DELETE", false),
+        ("DELETE /index.php?s=/api/repos/a/b", false),
+        ("PATCH /api/repos/a/b", true),
+        ("GET /api/repos/a/b", true),
+        ("DELETE /api/repos/a/b/branches/c", true),
+        ("DELETE /api/repos/a/b/labels/1", true),
+        ("POST //other?_method=DELETE", false),
+        ("POST //other", true),
+        ("POST /other?_method=DELETE", true),
+        ("tool other", true),
+    ] {
+        assert_eq!(decide(&policy, line).is_waived, is_waived, "{line}");
+    }
+    let form = ("content-type", "application/x-www-form-urlencoded");
+    for (line, header, body, is_waived) in [
+        ("GET /api/repos/a/b", ("x-http-method-override", "DELETE"), "", false),
+        ("GET /other", ("x-http-method-override", "DELETE"), "", true),
+        ("DELETE /other", ("x-original-url", "/api/repos/a/b"), "", false),
+        ("MOVE /other", ("destination", "/api/repos/a/b"), "", false),
+        ("PATCH /api/repos/a/b", form, "_method=DELETE", false),
+        ("POST /mcp", ("content-type", "application/json"), "{", true),
+    ] {
+        let decision = decide_with(&policy, line, &[header], body);
+        assert_eq!(decision.is_waived, is_waived, "{line} {header:?}");
+    }
+}
+
+#[test]
+fn slashes_in_the_last_field_do_not_escape_an_enforced_route() {
+    let lines =
+        ["feature/x", "feature%2Fx"].map(|name| format!("DELETE /api/repos/a/b/branches/{name}"));
+    let observed = policy(POLICY);
+    let pasted = toml(&report(&observed, &observed, &[&lines[0]]));
+    for more in ["", &pasted] {
+        let policy = policy(&(POLICY.replace("#branch", "enforce = true") + more));
+        assert!(lines.iter().all(|line| !decide(&policy, line).is_waived), "{more}");
+        assert!(decide(&policy, "GET /api/repos/a/b/branches/feature/x").is_waived);
+    }
+}
+
+#[test]
+fn only_readings_of_an_enforced_tool_are_not_waived() {
+    let policy = enforcing("#tool");
+    for (name, is_waived) in [
+        ("drop_table", false),
+        ("DROP_TABLE", false),
+        ("drop-table ", false),
+        ("db.drop_table", false),
+        ("edit", true),
+        ("other", true),
+    ] {
+        assert_eq!(decide(&policy, &format!("tool {name}")).is_waived, is_waived, "{name}");
+        for line in ["POST /mcp", "POST /other"] {
+            let json = [("content-type", "application/json")];
+            let decision = decide_with(&policy, line, &json, &call(name));
+            assert_eq!(decision.is_waived, is_waived, "{line} {name}");
+        }
+    }
+    let batch = format!("[{}]", call("drop_table"));
+    for line in ["STDIO -", "POST /mcp", "POST //mcp", "PUT /other"] {
+        assert!(!decide_with(&policy, line, &[], &batch).is_waived, "{line}");
+    }
+}
+
+#[test]
+fn enforce_needs_an_action_and_only_an_observed_backend_may_be_empty() {
+    let errors = file::parse(&POLICY.replace("allow = true", "allow = true\nenforce = true"));
+    assert!(errors.expect_err("invalid")[0].message.contains("needs an action"));
+    assert!(file::parse("[backends.git]\nmode = \"observe\"\n").is_ok());
+    assert!(file::parse("[backends.git]\nmode = \"enforce\"\n").is_err());
+    assert!(file::parse(&POLICY.replace("observe", "audit")).is_err());
+}
+
+#[test]
+fn group_keeps_words_and_names_but_no_values() {
+    let policy = policy(POLICY);
+    for (line, rule, target) in [
+        ("POST /sam/r1.git/git-upload-pack", "unlisted_route", "/sam/{id}/git-upload-pack"),
+        ("POST /v2/hooks/T0123/abcdefghijklmnopq", "unlisted_route", "/v2/hooks/{id}/{id}"),
+        ("POST /uploads2/Sam/%22%0A", "ambiguous_path", "/uploads2/{id}/{id}"),
+        ("POST //a/../b;key=1", "ambiguous_path", "//a/../{id}"),
+        (
+            "GET /api/repos/a/B/branches/c%2Fd",
+            "encoded_path",
+            "/api/repos/a/{id}/branches/{id}%2F{id}",
+        ),
+        ("PUT /uploads2/api/repos.x/a/b", "lookalike_path", "/uploads2/api/{id}/a/b"),
+        ("PATCH /api/repos/a/b?_method=DELETE", "overriding_field", ""),
+        ("tool Search", "unlisted_tool", "Search"),
+        ("tool a\"\n[b]", "unlisted_tool", "(other)"),
+    ] {
+        let group = decide(&policy, line).group;
+        assert_eq!((group.rule.map(RefusalRule::as_str), &*group.target), (Some(rule), target));
+    }
+    assert_eq!(decide(&policy, "G3T /").group.method, "(other)");
+    assert!(decide(&policy, &format!("GET {}", "/word".repeat(60))).group.target.len() < 100);
+
+    let headers = [("authorization", "secret"), (":path", "/secret"), ("x-4f9a77c1", "")];
+    let target = "/?token=secret&page=1&page=2&averylongbaresecret&uploads";
+    let names = field_names(&HttpRequest { target, headers: &headers, ..Default::default() });
+    assert_eq!(names.headers, ["authorization"]);
+    assert_eq!(names.query, ["page", "token", "uploads"]);
+}
+
+#[test]
+fn invented_paths_leave_room_for_gated_routes_and_lose_no_request() {
+    let policy = policy(POLICY);
+    let mut tally = Tally::default();
+    let junk = decide(&policy, "POST /junk").group;
+    for number in 0..3_000 {
+        tally.add(Group { target: format!("/{number}"), ..junk.clone() }, once());
+    }
+    let gated = decide(&policy, "DELETE /api/repos/a/b").group;
+    tally.add(gated.clone(), once());
+    for number in 0..3_000 {
+        tally.add(Group { route: format!("/{number}"), ..gated.clone() }, once());
+    }
+    let counts = tally.into_counts();
+    assert!(counts.len() <= MAX_GROUPS && counts.iter().any(|(group, _)| *group == gated));
+    assert_eq!(counts.iter().map(|(_, count)| count.requests).sum::<u64>(), 6_001);
+}
+
+#[test]
+fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
+    let lines = [
+        "GET /sam/r1.git/info/refs?service=git-upload-pack",
+        "HEAD /sam/r1.git/info/refs",
+        "POST /sam/r1.git/git-upload-pack",
+        "POST /kim/r1.git/git-upload-pack",
+        "POST /api/repos/a/b/contents/docs/a.md",
+        "POST /api/repos/a/b/contents/src/deep/b.rs",
+        "GET /api/repos/a/b/branches/feature%2Fx",
+        "DELETE /api/repos/a/b/branches/feature%2Fx",
+        "DELETE /api/repos/a/b/labels/1",
+        "PUT /files/50%25%20off/a%2Fb",
+        "POST /api/repos/a/b",
+        "POST /",
+        "tool search",
+        "tool Search",
+    ];
+    let empty = "[defaults]\nrequire_reason = true\n[backends.git]\nmode = \"observe\"\n";
+    let top_level =
+        "[[backends.api.routes]]\nrequest = \"PUT /{workspace_id}\"\naction = \"secret_write\"\n";
+    // Only a backend with `mcp.path` can have both routes and tools.
+    let (requests, tools) = lines.split_at(lines.len() - 2);
+    let cases = [(POLICY, &lines[..]), (empty, requests), (empty, tools), (top_level, requests)];
+    for (text, lines) in cases {
+        let before = policy(text);
+        let pasted = policy(&format!("{text}{}", toml(&report(&before, &before, lines))));
+        assert!(
+            before.actions().iter().all(|(name, rule)| pasted.actions().get(name) == Some(rule))
+        );
+        for line in lines {
+            let treatment = decide(&pasted, line).treatment;
+            let is_read = line.starts_with("GET") || line.starts_with("HEAD");
+            match treatment {
+                Treatment::Ungated => assert!(is_read, "{line}"),
+                Treatment::Gated(_) => assert!(!is_read, "{line}"),
+                Treatment::Refused(why) => panic!("{line}: {why:?}\n{text}"),
+            }
+        }
+        assert_eq!(toml(&report(&pasted, &before, lines)), "", "nothing is suggested twice");
+    }
+}
+
+#[test]
+fn suggestion_for_a_longer_path_keeps_the_keys_of_its_route() {
+    let policy = enforcing("#branch");
+    let lines = ["POST /api/repos/a/b/contents/docs/a.md", "DELETE /api/repos/a/b/branches/c/d"];
+    let suggested = toml(&report(&policy, &policy, &lines));
+    for expected in [
+        "request = \"POST /api/repos/{owner}/{repo}/contents/{file...}\"\naction = \"write\"\n",
+        "context = { \"the file\" = \"{file}\" }\nredact = [\"query:Secret\"]\n",
+        "{branch...}\"\naction = \"write\"\nworkspace_id = \"git\"\nenforce = true\n",
+    ] {
+        assert!(suggested.contains(expected), "{suggested}");
+    }
+}
+
+#[test]
+fn report_sorts_requests_into_its_sections() {
+    let policy = policy(POLICY);
+    let lines = [
+        "DELETE //api/repos/a/b",
+        "POST /api/repos/a/b",
+        "DELETE /api/repos/a/b",
+        "PATCH /api/repos/a/b",
+        "PATCH /api/repos/a/c",
+        "tool edit",
+        "PUT /uploads2/photos/1.png",
+        "GET /api/repos/a/b/branches/main",
+    ];
+    let report = report(&policy, &policy, &lines);
+    let advice: Vec<&Advice> = report.refusals.iter().map(|(.., advice)| advice).collect();
+    let [unlisted, ambiguous] = advice[..] else { panic!("{advice:?}") };
+    assert!(unlisted.text.contains("Careful") && !unlisted.toml.contains("allow = true"));
+    assert!(ambiguous.text.starts_with("No policy allows this") && ambiguous.toml.is_empty());
+    let held: Vec<_> = report.actions.iter().map(|(name, count)| (&**name, count.held)).collect();
+    assert_eq!(held, [("write", 3), ("delete_repo", 1)]);
+    let writes: Vec<_> = report.wildcard_writes.iter().map(|(group, _)| &group.target).collect();
+    assert_eq!(writes, ["/uploads2/photos/{id}"]);
+    let unmatched = [
+        "POST /api/repos/{owner}/{repo}/contents/{file}",
+        "DELETE /api/repos/{owner}/{repo}/branches/{branch}",
+        "tool drop_table",
+    ];
+    assert_eq!((report.requests, report.unmatched), (8, unmatched.map(String::from).to_vec()));
+}
+
+/// An observed route or tool, to append to the policy.
+fn observed_table(list: &str, key: &str, value: &str) -> String {
+    let gate = "action = \"write\"\nworkspace_id = \"git\"";
+    format!("[[backends.git.{list}]]\n{key} = \"{value}\"\n{gate}\n")
+}
+
+#[test]
+fn overridden_method_on_a_longer_path_is_not_waived() {
+    let policy = enforcing("#branch");
+    let path = "/api/repos/a/b/branches/feature/x";
+    assert!(decide(&policy, &format!("POST {path}")).is_waived);
+    assert!(!decide(&policy, &format!("POST {path}?_method=DELETE")).is_waived);
+    assert!(!decide(&policy, &format!("DELETE /index.php?s={path}")).is_waived);
+    let header = [("x-http-method-override", "DELETE")];
+    assert!(!decide_with(&policy, &format!("POST {path}"), &header, "").is_waived);
+}
+
+#[test]
+fn observed_wildcard_or_encoded_slash_hides_no_enforced_route() {
+    for (request, hidden) in [
+        ("DELETE /api/{rest...}", "DELETE /api/repos/a/b/branches/feature/x"),
+        ("DELETE /api/{+name}", "DELETE /api/repos%2Fa%2Fb%2Fbranches%2Fc"),
+    ] {
+        let more = observed_table("routes", "request", request);
+        let policy = policy(&(POLICY.replace("#branch", "enforce = true") + &more));
+        assert!(!decide(&policy, hidden).is_waived, "{request}");
+        assert!(decide(&policy, "DELETE /api/a%2Fb").is_waived, "{request}");
+    }
+}
+
+#[test]
+fn tool_patterns_hide_no_enforced_tool() {
+    for enforced in ["drop_table", "drop_*"] {
+        let text = POLICY.replace("#tool", "enforce = true").replace("drop_table", enforced);
+        let policy = policy(&(text + &observed_table("tools", "tool", "*")));
+        for (name, is_waived) in [("db.drop_table", false), ("drop-table", false), ("list", true)] {
+            let decision = decide(&policy, &format!("tool {name}"));
+            assert_eq!(decision.is_waived, is_waived, "{enforced} {name}");
+        }
+    }
+}
+
+/// The policy with its suggestions for one request.
+fn with_suggestions(text: &str, line: &str) -> Policy {
+    let before = policy(text);
+    policy(&format!("{text}{}", toml(&report(&before, &before, &[line]))))
+}
+
+#[test]
+fn pasted_suggestions_open_no_way_to_what_is_enforced() {
+    let longer = "DELETE /api/repos/a/b/branches/feature/x";
+    for (marker, seen, later) in [
+        ("#delete", "DELETE /en/api/repos/A/B", "DELETE /en/api/repos/a/b"),
+        ("#delete", "POST /api/repos/A/B", "POST /api/repos/a/b"),
+        ("#branch", "OPTIONS /api/repos/A/B/branches/C/status", longer),
+        ("#tool", "tool db.drop_table", "tool db.drop_table"),
+    ] {
+        let pasted = with_suggestions(&POLICY.replace(marker, "enforce = true"), seen);
+        let decision = decide(&pasted, later);
+        assert!(!decision.is_waived && decision.treatment != Treatment::Ungated, "{seen}");
+    }
+}
+
+#[test]
+fn suggestions_allow_no_write_no_gated_read_and_not_every_path() {
+    let allowed =
+        |request: &str| format!("[[backends.git.routes]]\nrequest = \"{request}\"\nallow = true\n");
+    let export = observed_table("routes", "request", "GET /admin/export/all");
+    for (more, seen, later) in [
+        (allowed("POST /render/{kind}"), "POST /render/a/b", "POST /render/a/b"),
+        (allowed("GET /{user}"), "GET /sam/profile", "GET /admin/keys"),
+        (export.clone(), "GET /en/admin/export/all", "GET /en/admin/export/all"),
+        (export, "GET /admin/A%2FB", "GET /admin/export%2Fall"),
+    ] {
+        let pasted = with_suggestions(&format!("{POLICY}{more}"), seen);
+        assert_ne!(decide(&pasted, later).treatment, Treatment::Ungated, "{seen}");
+    }
+}
+
+#[test]
+fn parts_of_query_values_are_not_kept_as_names() {
+    let target = "/?password=first;second&bGonZyBiYXJlIHNlYw==";
+    let names = field_names(&HttpRequest { target, ..Default::default() });
+    assert_eq!(names.query, ["password"]);
+}
+
+#[test]
+fn workspace_in_the_path_is_also_read_without_a_format_and_in_lower_case() {
+    let from_path = policy(&POLICY.replace("\"git\"\n#delete", "\"{owner}/{repo}\""));
+    for (policy, path, expected) in [
+        (&from_path, "a/w1", ""),
+        (&from_path, "a.b/w1.json", "a.b/w1"),
+        (&from_path, "a/w1.x.json", "a/w1 a/w1.x"),
+        (&from_path, "A/W1%20", "A/W1 a/w1 a/w1 "),
+        (&policy(POLICY), "a/w1.json", ""),
+    ] {
+        let treatment = decide(policy, &format!("DELETE /api/repos/{path}")).treatment;
+        let Treatment::Gated(gated) = treatment else { panic!("{path} is not gated") };
+        let others: Vec<&str> = gated.other_workspaces.iter().map(|one| one.as_str()).collect();
+        assert_eq!(others.join(" "), expected, "{path}");
+    }
+}
+
+#[test]
+fn observed_route_below_a_prefix_hides_no_enforced_route() {
+    for (request, line, is_waived) in [
+        ("DELETE /en/api/repos/{a}/{b}", "DELETE /en/api/repos/a/b", false),
+        ("DELETE /{locale}/api/repos/{a}/{b}", "DELETE /en/api/repos/a/b", false),
+        ("GET /en/api/repos/{a}/{b}", "GET /en/api/repos/a/b", true),
+        ("GET /api/repos/{a}/{b}", "GET /api/repos/a/b", true),
+        ("DELETE /api/teams/{id}/repos/{a}/{b}", "DELETE /api/teams/1/repos/a/b", true),
+    ] {
+        let more = observed_table("routes", "request", request);
+        let policy = policy(&(POLICY.replace("#delete", "enforce = true") + &more));
+        assert_eq!(decide(&policy, line).is_waived, is_waived, "{request}");
+    }
+}
+
+#[test]
+fn suggestion_for_a_longer_path_keeps_the_wait_of_its_route() {
+    let line = "DELETE /api/repos/a/b/branches/c/d";
+    let text = POLICY.replace("[backends.git]", "[backends.git]\nwait = \"45s\"");
+    for (key, millis) in [("", 45_000), ("wait = \"0s\"", 0), ("wait = \"1500ms\"", 1_500)] {
+        let pasted = with_suggestions(&text.replace("#branch", key), line);
+        let Treatment::Gated(gated) = decide(&pasted, line).treatment else { panic!("{key}") };
+        assert_eq!(gated.wait.within(None).as_millis(), millis, "{key}");
+    }
+}

@@ -1,0 +1,137 @@
+//! Parses hand-written TOML files. Parsing stops at the first typo, but semantic errors are
+//! collected and reported together.
+//!
+//! Messages never include a value, because it could be a misplaced secret.
+
+use std::{fmt, ops::Range};
+
+use approval_api::escape::Sentence;
+use serde::de::DeserializeOwned;
+
+/// Why a table does not have the expected shape. The message names the key, but not its value.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidTable(String);
+
+/// An error in a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FileError {
+    /// Counted from 1.
+    pub line: usize,
+    /// The error, without values from the file.
+    pub message: String,
+}
+
+impl fmt::Display for FileError {
+    /// Always a single line, whatever characters an unknown key contains.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "line {}: {}", self.line, Sentence(&self.message))
+    }
+}
+
+/// Parses a file into a type that denies unknown fields. A file that may be truncated is rejected.
+///
+/// # Errors
+///
+/// As for [`parse`], and if the last line has no newline.
+pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
+    if text.ends_with('\n') {
+        return parse(text).map_err(|error| vec![error]);
+    }
+    let message = "the last line does not end with a newline: the file may be truncated".to_owned();
+    Err(vec![FileError { line: line_at(text, text.len()), message }])
+}
+
+/// # Errors
+///
+/// The first syntax error, unknown key or invalid value.
+pub fn parse<T: DeserializeOwned>(text: &str) -> Result<T, FileError> {
+    toml::from_str(text).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        let message = without_value(error.message());
+        // Errors omit the value, so they must name the key. A secret in the key's position would
+        // contain other characters.
+        let before = text.get(..offset).and_then(|before| before.rsplit('\n').next());
+        let key = before.and_then(|before| Some(before.split_once('=')?.0.trim()));
+        let is_key = |key: &&str| {
+            let has_only_letters = key.chars().all(|c| c.is_ascii_lowercase() || c == '_');
+            has_only_letters && !message.contains(*key)
+        };
+        let message = match key.filter(is_key) {
+            Some(key) => format!("{key}: {message}"),
+            None => message,
+        };
+        FileError { line: line_at(text, offset), message }
+    })
+}
+
+/// Deserialises a table.
+///
+/// # Errors
+///
+/// If a key is unknown or missing, or has an invalid value.
+pub fn convert<T: DeserializeOwned>(table: toml::Table) -> Result<T, InvalidTable> {
+    table
+        .try_into()
+        .map_err(|error: toml::de::Error| {
+            let message = without_value(error.message());
+            // The key appears only in the formatted error, on its last line.
+            match error.to_string().trim_end().rsplit_once("\nin `") {
+                Some((_, key)) => format!("{}: {message}", key.trim_end_matches('`')),
+                None => message,
+            }
+        })
+        .map_err(InvalidTable)
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    text.bytes().take(offset).filter(|byte| *byte == b'\n').count() + 1
+}
+
+/// Removes the value that serde quotes before its expectation.
+fn without_value(message: &str) -> String {
+    let quotes = ["invalid type", "invalid value", "unknown variant"];
+    let expected = match message.rsplit_once(", expected ") {
+        Some((before, expected)) if quotes.iter().any(|kind| before.starts_with(kind)) => expected,
+        _ => return message.to_owned(),
+    };
+    let expected = match expected {
+        "i64" | "usize" => "a count",
+        "a map" => "a table",
+        "a sequence" => "a list",
+        kind if kind.starts_with("struct ") => "a table",
+        other => other,
+    };
+    format!("expected {expected}")
+}
+
+/// Collects the errors in a file.
+#[derive(Debug)]
+pub struct FileErrors<'t> {
+    text: &'t str,
+    errors: Vec<FileError>,
+}
+
+impl<'t> FileErrors<'t> {
+    pub fn of(text: &'t str) -> Self {
+        Self { text, errors: Vec::new() }
+    }
+
+    /// Adds an error at a byte range of the file.
+    pub fn add(&mut self, span: &Range<usize>, message: impl Into<String>) {
+        self.errors
+            .push(FileError { line: line_at(self.text, span.start), message: message.into() });
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.errors.is_empty()
+    }
+
+    /// # Errors
+    ///
+    /// Fails with all errors, sorted by line, if there are any.
+    pub fn finish(mut self) -> Result<(), Vec<FileError>> {
+        self.errors.sort_by_key(|error| error.line);
+        if self.errors.is_empty() { Ok(()) } else { Err(self.errors) }
+    }
+}

@@ -1,0 +1,105 @@
+//! The parameters of a request, from a JSON body or a query string.
+
+use std::collections::BTreeMap;
+
+use approval_api::{digest::sha256_hex, json};
+use serde::Deserialize;
+use serde_json::{Value, value::RawValue};
+
+/// A document with its inputs. It is deliberately not printable, because it can hold secrets.
+pub struct Request {
+    pub(super) document: String,
+    pub(super) operation_name: Option<String>,
+    /// Each value in compact JSON, with its numbers as they were written.
+    pub(super) variables: BTreeMap<String, String>,
+    /// The name and version that Apollo Client sends with every request.
+    pub(super) client_library: Option<String>,
+}
+
+/// The only extensions whose meaning is known.
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Extensions {
+    persisted_query: Option<PersistedQuery>,
+    client_library: Option<ClientLibrary>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct PersistedQuery {
+    version: u8,
+    sha256_hash: String,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ClientLibrary {
+    name: String,
+    version: String,
+}
+
+impl Request {
+    /// Reads the body of a `POST`, as [`json::written`] returns it.
+    pub(crate) fn from_json(body: &RawValue) -> Result<Self, String> {
+        let why = "the body must be one JSON object: send each operation of a batch by itself";
+        let mut fields = json::members(body).ok_or(why)?;
+        let mut take = |name: &str| fields.remove(name).filter(|value| value.get() != "null");
+        let [document, name, variables, extensions] =
+            ["query", "operationName", "variables", "extensions"].map(&mut take);
+        if !fields.is_empty() {
+            return Err("the request has an unknown parameter: send only query, variables and \
+                        operationName"
+                .to_owned());
+        }
+        let why = "query is missing: send the document as a string, also with a persisted query";
+        let document = document.and_then(json::text).ok_or(why)?;
+        let name = name.map(|name| json::text(name).ok_or("operationName must be a string"));
+        let variables =
+            variables.map(|all| json::members(all).ok_or("variables must be an object"));
+        let variables = variables.transpose()?.unwrap_or_default().into_iter();
+        let why = "the request has unknown extensions: send none, or only a persisted query's hash";
+        let extensions = extensions.map(|all| serde_json::from_str::<Extensions>(all.get()));
+        let extensions = extensions.transpose().map_err(|_| why)?.unwrap_or_default();
+        // A server may look up the hash, and ignore the text.
+        if let Some(PersistedQuery { version, sha256_hash }) = extensions.persisted_query
+            && (version != 1 || sha256_hash != sha256_hex(&document))
+        {
+            return Err("the persisted query does not match: send version 1 and the SHA-256 hash \
+                        of query, or no hash"
+                .to_owned());
+        }
+        Ok(Self {
+            document,
+            operation_name: name.transpose()?.filter(|name| !name.is_empty()),
+            variables: variables.map(|(name, value)| (name, json::compact(value))).collect(),
+            client_library: extensions
+                .client_library
+                .map(|ClientLibrary { name, version }| format!("{name} {version}")),
+        })
+    }
+
+    /// Reads the query string of a `GET`, without its `?`.
+    pub(crate) fn from_query(query: &str) -> Result<Self, String> {
+        if query.contains([';', '#']) {
+            return Err("servers disagree about ; and # in a URL: send %3B and %23".to_owned());
+        }
+        let mut fields = Vec::new();
+        for (name, value) in form_urlencoded::parse(query.as_bytes()) {
+            let value = match &*name {
+                _ if value.contains(char::REPLACEMENT_CHARACTER) => {
+                    return Err("the query string must be UTF-8".to_owned());
+                }
+                "variables" | "extensions" if value.is_empty() => "null".to_owned(),
+                "variables" | "extensions" => match json::written(value.as_bytes()) {
+                    Ok(written) => written.get().to_owned(),
+                    Err(_) => return Err(format!("{name} must be JSON without duplicate fields")),
+                },
+                _ => Value::from(&*value).to_string(),
+            };
+            fields.push((name.into_owned(), value));
+        }
+        let object = json::object(fields.into_iter());
+        let why = "the query string repeats a parameter, or is nested too deeply: send each once";
+        Self::from_json(json::written(object.as_bytes()).map_err(|_| why)?)
+    }
+}

@@ -1,0 +1,97 @@
+//! The checks that precede parsing: limits, and text that servers split into different tokens.
+
+use apollo_parser::{Lexer, TokenKind};
+
+const MAX_DOCUMENT_BYTES: usize = 256 << 10;
+
+/// Not counting white space, commas and comments.
+const MAX_TOKENS: usize = 20_000;
+
+/// Maximum nesting of brackets, and of fragments.
+pub(super) const MAX_DEPTH: usize = 64;
+
+/// Errors quote names.
+const MAX_NAME_BYTES: usize = 256;
+
+/// Some parsers end a comment at these, and so would run what follows them.
+const UNICODE_LINE_BREAKS: [char; 3] = ['\u{85}', '\u{2028}', '\u{2029}'];
+
+/// Returns the document with a space for each comma between tokens. Such commas mean nothing, but
+/// `apollo-parser` 0.8 rejects one after `...` or an alias. Takes linear time.
+pub(super) fn checked(document: &str) -> Result<String, String> {
+    let too_large = |limit: String| Err(format!("the document has more than {limit}: split it"));
+    if document.len() > MAX_DOCUMENT_BYTES {
+        return too_large(format!("{MAX_DOCUMENT_BYTES} bytes"));
+    }
+    let is_unusual = |(at, c): &(usize, char)| {
+        c.is_ascii_control() && !['\t', '\n'].contains(c) && !document[*at..].starts_with("\r\n")
+    };
+    if let Some((at, _)) = document.char_indices().find(is_unusual) {
+        let place = place(document, at);
+        return Err(format!(
+            "the document has a control character at {place}: escape or remove it"
+        ));
+    }
+    let mut tokens = 0_usize;
+    let mut depth = 0_usize;
+    let mut spaced = String::with_capacity(document.len());
+    for token in Lexer::new(document) {
+        let token = token.map_err(|error| syntax_error(document, error.index()))?;
+        let text = token.data();
+        let start = token.index();
+        spaced += if token.kind() == TokenKind::Comma { " " } else { text };
+        let unclear = |what: &str, remedy: &str| {
+            Err(format!(
+                "servers disagree about the {what} at {}: {remedy}",
+                place(document, start)
+            ))
+        };
+        match token.kind() {
+            TokenKind::Comment if text.contains(UNICODE_LINE_BREAKS) => {
+                return unclear("comment", "remove it");
+            }
+            TokenKind::Whitespace | TokenKind::Comma | TokenKind::Comment | TokenKind::Eof => {
+                continue;
+            }
+            TokenKind::StringValue if !has_clear_end(text, document.get(start + text.len()..)) => {
+                return unclear("string", "send it in a variable");
+            }
+            TokenKind::Name if text.len() > MAX_NAME_BYTES => {
+                return Err(format!("a name has more than {MAX_NAME_BYTES} bytes: shorten it"));
+            }
+            TokenKind::LCurly | TokenKind::LBracket | TokenKind::LParen => depth += 1,
+            TokenKind::RCurly | TokenKind::RBracket | TokenKind::RParen => {
+                depth = depth.saturating_sub(1);
+            }
+            _ => {}
+        }
+        tokens += 1;
+        if tokens > MAX_TOKENS {
+            return too_large(format!("{MAX_TOKENS} tokens"));
+        } else if depth > MAX_DEPTH {
+            return too_large(format!("{MAX_DEPTH} levels"));
+        }
+    }
+    Ok(spaced)
+}
+
+/// Whether a string ends at the same place for a parser that lacks block strings' one escape, or
+/// that takes as many quotes as it can.
+fn has_clear_end(string: &str, rest: Option<&str>) -> bool {
+    let is_unusual = match string.starts_with("\"\"\"") {
+        true => string.contains("\\\""),
+        false => string.contains('\n'),
+    };
+    !is_unusual && rest.is_some_and(|rest| !rest.starts_with('"'))
+}
+
+/// The parser's own messages can quote a value.
+pub(super) fn syntax_error(document: &str, at: usize) -> String {
+    format!("the document has a syntax error at {}", place(document, at))
+}
+
+fn place(document: &str, at: usize) -> String {
+    let before = &document[..document.floor_char_boundary(at)];
+    let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
+    format!("line {}, column {column}", before.matches('\n').count() + 1)
+}

@@ -1,0 +1,222 @@
+//! Conditions under which an action is refused without asking anybody: `[[actions.NAME.refuse]]`.
+
+use std::ops::Range;
+
+use approval_api::names::{Text, WorkspaceId};
+use approval_core::approval::Operation;
+use serde::Deserialize;
+use toml::Spanned;
+
+use super::{
+    Policy, Rule,
+    case::context_fields,
+    condition::{Condition, ConditionInputs, FieldTypes},
+    routes::{HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment},
+};
+use crate::parse::document::FileErrors;
+
+/// A condition under which no case, budget or approval allows an action.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ActionRefusal {
+    pub when: Condition,
+    /// For the requester to read. Never blank.
+    pub reason: Text,
+}
+
+/// A refusal as the policy file writes it.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RefusalTable {
+    when: Spanned<String>,
+    reason: Text,
+}
+
+impl RefusalTable {
+    pub(super) fn compile(
+        &self,
+        fields: &FieldTypes,
+        errors: &mut FileErrors<'_>,
+    ) -> Option<ActionRefusal> {
+        let span = self.when.span();
+        check_reason(&self.reason, &span, errors);
+        let when = Condition::parse_refusal(self.when.get_ref(), fields);
+        let when = when.map_err(|why| errors.add(&span, format!("the condition {why}"))).ok()?;
+        Some(ActionRefusal { when, reason: self.reason.clone() })
+    }
+}
+
+pub(super) fn check_reason(reason: &Text, span: &Range<usize>, errors: &mut FileErrors<'_>) {
+    if reason.is_blank() {
+        errors.add(span, "a refusal needs a reason, which the requester reads");
+    }
+}
+
+impl Rule {
+    /// The reason of the first refusal whose condition is true, or cannot be evaluated.
+    ///
+    /// Like a stop, a refusal applies to each of [`Operation::workspaces`]. The context of an
+    /// [ambiguous](Operation::is_ambiguous) request may not be what the backend reads, so no
+    /// condition on it can be evaluated.
+    pub(super) fn refusal(
+        &self,
+        operation: &Operation,
+        path: Option<&[WorkspaceId]>,
+    ) -> Option<String> {
+        if self.refusals.is_empty() {
+            return None;
+        }
+        let context = context_fields(operation);
+        self.refusals.iter().find_map(|ActionRefusal { when, reason }| {
+            let mut results = operation.workspaces().map(|workspace| {
+                when.holds(&ConditionInputs { workspace, path, context: &context }, &self.fields)
+            });
+            let is_unreliable = operation.is_ambiguous && !when.reads.is_empty();
+            match results.find(|result| *result != Some(false)) {
+                Some(Some(_)) => Some(reason.to_string()),
+                None if !is_unreliable => None,
+                Some(None) | None => {
+                    Some(format!("{reason} (the condition cannot be evaluated for this request)"))
+                }
+            }
+        })
+    }
+}
+
+impl Policy {
+    /// The reason of the route, tool or GraphQL rule that would refuse a recorded operation, if it
+    /// came through a proxy. Only its method, path, tool and top-level field are matched.
+    pub fn route_refusal(&self, operation: &Operation) -> Option<String> {
+        let context = context_fields(operation);
+        let text = |name: &str| context.get(REQUEST_FIELD)?.get(name)?.as_str();
+        let routes = &self.backends().get(text("backend")).ok()?.routes;
+        if let Some(tool) = text("tool") {
+            return routes.tool_refusal(tool).map(|refuse| refuse.reason.to_string());
+        }
+        let rule = text("field").and_then(|field| routes.graphql.as_ref()?.rule(field));
+        if let Some(refuse) = rule.and_then(|rule| rule.refuse.as_ref()) {
+            return Some(refuse.reason.to_string());
+        }
+        let method = text("method")?;
+        let target = text("path")?;
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        match routes.gating(&request, &Settings::default()).0 {
+            Treatment::Refused(Refusal::ByPolicy(reason)) => Some(reason),
+            Treatment::Refused(_) | Treatment::Gated(_) | Treatment::Ungated => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::{
+        digest::Context,
+        names::{Action, Principal},
+    };
+
+    use super::*;
+    use crate::{Requirement, file};
+
+    const POLICY: &str = r#"
+[actions.refund]
+fields = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount < 20"
+allow = true
+[[actions.refund.refuse]]
+when = "context.amount < 0"
+reason = "negative"
+[[actions.refund.refuse]]
+when = "workspace == 'prod'"
+reason = "not in prod"
+
+[[actions.drop.refuse]]
+when = "'prod' in path"
+reason = "below prod"
+"#;
+
+    fn id(name: &str) -> WorkspaceId {
+        WorkspaceId::parse(name).unwrap()
+    }
+
+    fn operation(workspace: &str, action: &str, amount: i32) -> Operation {
+        let context = Context::from_canonical(&format!(r#"{{"amount":{amount}}}"#));
+        let requester = Principal::parse("tokens:agent").unwrap();
+        Operation::new(id(workspace), Action::parse(action).unwrap(), context, requester, None)
+    }
+
+    fn outcome(operation: &Operation, path: Option<&[WorkspaceId]>) -> String {
+        match file::parse(POLICY).unwrap().gating(operation, &Text::empty(), path).unwrap() {
+            Requirement::Refused(reason) => reason,
+            Requirement::Approval(_) => "held".to_owned(),
+            Requirement::Nothing | Requirement::Exempt => "allowed".to_owned(),
+        }
+    }
+
+    #[test]
+    fn first_matching_refusal_comes_before_every_case() {
+        for (workspace, amount, expected) in [
+            ("w1", 5, "allowed"),
+            ("w1", 50, "held"),
+            ("w1", -5, "negative"),
+            ("prod", 5, "not in prod"),
+            ("prod", -5, "negative"),
+        ] {
+            assert_eq!(outcome(&operation(workspace, "refund", amount), None), expected);
+        }
+    }
+
+    #[test]
+    fn condition_that_cannot_be_evaluated_refuses() {
+        let drop = operation("w1", "drop", 0);
+        assert!(file::parse(POLICY).unwrap().reads_path(&drop.action));
+        assert_eq!(outcome(&drop, Some(&[id("w1"), id("test")])), "held");
+        assert_eq!(outcome(&drop, Some(&[id("w1"), id("prod")])), "below prod");
+        assert!(outcome(&drop, None).starts_with("below prod (the condition cannot be evaluated"));
+    }
+
+    #[test]
+    fn another_spelling_does_not_evade_a_refusal() {
+        let spelled = operation("PROD", "refund", 5);
+        let spelled = Operation { other_workspaces: vec![id("prod")], ..spelled };
+        assert_eq!(outcome(&spelled, None), "not in prod");
+        let ambiguous = Operation { is_ambiguous: true, ..operation("w1", "refund", 5) };
+        assert!(outcome(&ambiguous, None).starts_with("negative (the condition cannot"));
+    }
+
+    #[test]
+    fn recorded_request_is_matched_against_refused_routes_tools_and_fields() {
+        let text = r#"
+routes = [{ request = "DELETE /orders", refuse = "no route" }]
+backends.db.tools = [{ tool = "drop", refuse = "no tool" }]
+backends.api.graphql.path = "/graphql"
+backends.api.graphql.rules = [{ field = "mutation drop*", refuse = "no field" }]
+"#;
+        let policy = file::parse(text).unwrap();
+        for (request, expected) in [
+            (r#"{"method":"DELETE","path":"/orders"}"#, Some("no route")),
+            (r#"{"method":"DELETE","path":"/users"}"#, None),
+            (r#"{"backend":"db","tool":"drop"}"#, Some("no tool")),
+            (r#"{"tool":"drop"}"#, None),
+            (r#"{"backend":"api","field":"mutation dropAll"}"#, Some("no field")),
+            (r#"{"backend":"api","field":"query dropAll"}"#, None),
+        ] {
+            let context = Context::from_canonical(&format!(r#"{{"request":{request}}}"#));
+            let recorded = Operation { context, ..operation("w1", "drop", 0) };
+            assert_eq!(policy.route_refusal(&recorded).as_deref(), expected, "{request}");
+        }
+    }
+
+    #[test]
+    fn invalid_refusals_are_rejected() {
+        let allow = "[[actions.drop.cases]]\nwhen = \"true\"\nallow = true\n";
+        for (text, why) in [
+            (POLICY.replace("negative", " "), "needs a reason"),
+            (POLICY.replace("amount < 0", "sum < 0"), "declare it"),
+            (POLICY.replace("actions.drop.refuse", "defaults.refuse"), "not to [defaults]"),
+            (format!("{POLICY}{allow}"), "an admin can move a workspace"),
+        ] {
+            let errors = file::parse(&text).expect_err(why);
+            assert!(errors[0].message.contains(why), "{errors:?}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! What the rule of an action requires of a request.
+
+use approval_api::{digest::Context, escape::is_blank, json, names::Text};
+use approval_core::{approval::Operation, error::Violation};
+use serde_json::Value;
+
+use super::{Policy, Rule, context_fields};
+
+impl Policy {
+    /// The context fields, the reason and the person that the rule requires and the request
+    /// lacks.
+    pub(super) fn missing(
+        &self,
+        rule: &Rule,
+        operation: &Operation,
+        reason: &Text,
+    ) -> Vec<Violation> {
+        let action = &operation.action;
+        let fields = rule.required_context.iter().filter(|path| !has(&operation.context, path));
+        let mut missing: Vec<Violation> = fields
+            .map(|field| Violation {
+                field: format!("context.{field}"),
+                description: format!("is required for {action}"),
+            })
+            .collect();
+        if !rule.fields.is_empty() {
+            let context = context_fields(operation);
+            let wrong = rule.fields.iter().filter(|(name, kind)| !kind.matches(context.get(*name)));
+            missing.extend(wrong.map(|(name, kind)| Violation {
+                field: format!("context.{name}"),
+                description: format!("must be a {} for {action}", kind.as_str()),
+            }));
+        }
+        if rule.require_reason && reason.is_blank() {
+            missing.push(Violation {
+                field: "reason".to_owned(),
+                description: format!("is required for {action}"),
+            });
+        }
+        let person = operation.on_behalf_of.as_ref();
+        if rule.require_known_person
+            && !person.is_some_and(|name| self.people.mentions_listed(name))
+        {
+            missing.push(Violation {
+                field: "on_behalf_of".to_owned(),
+                description: format!("must name a person listed in the policy for {action}"),
+            });
+        }
+        missing
+    }
+}
+
+/// Whether a context has a value at a path. A field's own name can contain dots too.
+fn has(context: &Context, path: &str) -> bool {
+    let at_path = || {
+        let mut value = json::written(context.as_str().as_bytes()).ok()?;
+        for step in path.split('.') {
+            value = json::members(value)?.remove(step)?;
+        }
+        Some(match serde_json::from_str(value.get()).ok()? {
+            Value::Null => false,
+            Value::String(text) => !is_blank(&text),
+            Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => true,
+        })
+    };
+    context.has(path) || path.contains('.') && at_path() == Some(true)
+}

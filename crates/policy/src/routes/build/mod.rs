@@ -1,0 +1,12 @@
+//! Stage 3: builds the operation that approvers see, and that their approval covers.
+
+pub(crate) mod covered;
+pub(crate) mod credentials;
+pub(crate) mod gated;
+pub(crate) mod operation;
+pub(crate) mod secrets;
+pub(crate) mod source;
+pub(crate) mod spellings;
+pub(crate) mod tool_meta;
+pub(crate) mod unnamed;
+pub(crate) mod volatile;

@@ -1,0 +1,50 @@
+//! What a gated request means to backends that ignore case, or that drop white space or a format
+//! such as `.json`. An approver would notice such a spelling, but a case or a budget does not.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::WorkspaceId;
+
+use crate::routes::{GateRule, read::form_fields::Field};
+
+/// The workspace and the path's fields, as such a backend reads them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Spelling {
+    pub(crate) workspace: String,
+    pub(crate) path: Vec<Field>,
+}
+
+impl GateRule {
+    /// The spellings that differ from the request's own, at most 12. Only the path's last field
+    /// can have a format.
+    pub(crate) fn other_spellings(&self, workspace: &str, path: &[Field]) -> BTreeSet<Spelling> {
+        let mut paths = vec![path.to_vec()];
+        if let Some(((name, value), earlier)) = path.split_last() {
+            let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
+            let with = |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
+            paths.extend(stems.map(|(stem, _)| with(stem)));
+        }
+        let trim = |(name, value): &Field| (name.clone(), value.trim().to_owned());
+        let trimmed: Vec<Vec<Field>> =
+            paths.iter().map(|path| path.iter().map(trim).collect()).collect();
+        let mut spellings = BTreeSet::new();
+        for path in paths.into_iter().chain(trimmed) {
+            let text = self.workspace_id.text(&path).unwrap_or_else(|| workspace.trim().to_owned());
+            if self.workspace_id.constant().is_none() {
+                spellings.insert(Spelling { workspace: text.to_lowercase(), path: path.clone() });
+            }
+            spellings.insert(Spelling { workspace: text, path });
+        }
+        spellings.retain(|other| other.workspace != workspace || other.path != path);
+        spellings
+    }
+}
+
+/// The valid workspaces of some spellings, except for the one that was sent.
+pub(crate) fn other_workspaces(sent: &str, spellings: &BTreeSet<Spelling>) -> Vec<WorkspaceId> {
+    let others = spellings.iter().filter(|other| other.workspace != sent);
+    let mut others: Vec<WorkspaceId> =
+        others.filter_map(|other| WorkspaceId::parse(&other.workspace).ok()).collect();
+    others.dedup();
+    others
+}

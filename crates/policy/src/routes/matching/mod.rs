@@ -1,0 +1,110 @@
+//! Stage 2: finds the route or the tool that a request matches.
+
+use self::closed::closing_gate;
+use super::{ParsedRequest, Refusal, Route, Tool, read::path::Path};
+
+pub(crate) mod closed;
+pub(crate) mod index;
+pub(crate) mod longer_paths;
+pub(crate) mod template;
+
+impl ParsedRequest<'_> {
+    /// The first tool that matches a name, unless it is refused.
+    pub(crate) fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
+        if let Some(refuse) = self.policy.tool_refusal(name) {
+            return Err(refuse.refusal());
+        }
+        let tool = self.policy.find_tool(name);
+        tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
+    }
+
+    /// The route of the request. Every interpretation of the path must be allowed, or have the same
+    /// gated route and workspace.
+    pub(crate) fn route(&self) -> Result<&Route, Refusal> {
+        let operation = |route: &Route, path: &Path<'_>| {
+            let workspace = route.gate.as_ref()?.workspace_id.text(&route.request.fields(path));
+            Some((route.request.clone(), workspace))
+        };
+        let route = self.route_of(&self.path)?;
+        let agrees = |other: &Path<'_>| {
+            let found = self.route_of(other);
+            found.is_ok_and(|found| operation(found, other) == operation(route, &self.path))
+        };
+        let why = "the path has a different route or workspace on backends that decode it twice or \
+             truncate it at #";
+        let all_agree = self.path.other_readings.iter().all(agrees);
+        all_agree.then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+    }
+
+    /// The route for one interpretation of the path, whether or not the backend decodes encoded
+    /// slashes.
+    pub(crate) fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
+        let route = self.find(path)?;
+        let Route { request: template, gate, .. } = route;
+        let agrees = |plain: Path<'_>| {
+            self.find(&plain).is_ok_and(|found| {
+                (found == route || found.extends(route))
+                    && (gate.is_none() || found.request.fields(&plain) == template.fields(path))
+            })
+        };
+        let plain = path.with_plain_slashes(|at| template.has_slashes(at));
+        let why =
+            "backends disagree about the encoded slash: use {+name} in the route to accept it";
+        plain.is_none_or(agrees).then_some(route).ok_or_else(|| Refusal::Invalid(why.to_owned()))
+    }
+
+    /// The first route that matches a path. It allows no gated path without naming its fixed
+    /// segments.
+    fn find(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
+        let method = self.request.method;
+        let mut too_narrow = None;
+        let mut closed_by = None;
+        let mut refused = None;
+        let routes = self.routes.iter().copied().filter(|route| route.request.is_for(method));
+        for route in routes.filter(|route| route.request.matches(path)) {
+            if let Some(refuse) = &route.refuse {
+                return Err(refuse.refusal());
+            }
+            if let Some(closed) = self.closing_refusal(route, path) {
+                // A later route may open the path, but must not allow what this one gates.
+                refused = Some(closed);
+                match route.gate {
+                    Some(_) => break,
+                    None => continue,
+                }
+            }
+            match (route.request.takes_escapes_of(path), &route.gate) {
+                (true, Some(_)) => {
+                    return self.check_evades_no_refusal(route, path).map(|()| route);
+                }
+                (true, None) => match closing_gate(&self.gates, &route.request, path) {
+                    None => return Ok(route),
+                    gate => closed_by = gate,
+                },
+                (false, None) => too_narrow = Some(&route.request),
+                // A later route must not allow what this one gates.
+                (false, Some(_)) => {
+                    too_narrow = Some(&route.request);
+                    break;
+                }
+            }
+        }
+        if let Some(refusal) = refused.or_else(|| self.lookalike_refusal(path)) {
+            return Err(refusal);
+        }
+        let why = match (too_narrow, closed_by) {
+            (Some(route), _) => {
+                format!(": to accept %25 or %23, write the field of {route} as {{+name}}")
+            }
+            (None, Some(gate)) => match self.policy.opener(&self.gates, method, path) {
+                Some(opener) => format!(
+                    ": some backends treat it as {gate}. Only a route with the same literal \
+                     segments can allow it, such as \"{opener}\""
+                ),
+                None => format!(": some backends treat it as {gate}"),
+            },
+            (None, None) => String::new(),
+        };
+        Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))
+    }
+}

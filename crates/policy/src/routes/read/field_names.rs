@@ -1,0 +1,48 @@
+//! The names in a request that are safe to store and show.
+
+use approval_core::traffic::FieldNames;
+
+use super::request::{HttpRequest, Transport};
+
+const MAX_NAME_BYTES: usize = 64;
+
+/// A name with more digits than this may be a token.
+const MAX_NAME_DIGITS: usize = 3;
+
+/// Maximum number of header names, and of query field names, that a group keeps.
+const MAX_NAMES: usize = 24;
+
+/// The names of some headers, without those that may be secrets.
+pub fn header_names(headers: &[String]) -> FieldNames {
+    FieldNames { headers: names(headers.iter().map(String::as_str)), query: Vec::new() }
+}
+
+/// The names of a request's headers and query fields, without those that may be secrets.
+pub fn field_names(request: &HttpRequest<'_>) -> FieldNames {
+    if request.transport == Transport::McpStdio {
+        return FieldNames::default();
+    }
+    // Not split at `;`, which can be part of a value.
+    let query = form_urlencoded::parse(request.query().unwrap_or_default().as_bytes());
+    let query: Vec<(String, String)> = query.into_owned().collect();
+    // In `?SECRET`, the name is the value, and Base64 can end with `==`.
+    let query =
+        query.iter().filter(|(name, value)| value.contains(|c: char| c != '=') || name.len() <= 12);
+    FieldNames {
+        headers: names(request.headers.iter().map(|(name, _)| *name)),
+        query: names(query.map(|(name, _)| name.as_str())),
+    }
+}
+
+fn names<'a>(all: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mut names: Vec<&str> = all.filter(|name| is_name(name)).collect();
+    names.sort_unstable();
+    names.dedup();
+    names.into_iter().take(MAX_NAMES).map(str::to_owned).collect()
+}
+
+pub(crate) fn is_name(text: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte))
+        && text.bytes().filter(u8::is_ascii_digit).count() <= MAX_NAME_DIGITS
+}

@@ -1,0 +1,175 @@
+//! The fields of a query, a form or an object, as backends may parse them.
+
+use std::collections::BTreeMap;
+
+use approval_api::json;
+use approval_core::approval::case_fold::fold;
+use serde_json::value::RawValue;
+
+/// A field's name, and its value as a string.
+pub(crate) type Field = (String, String);
+
+/// The fields of a query or a form. Some backends also separate them with `;`.
+pub(crate) fn pairs(text: &str) -> Vec<Field> {
+    text.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()).into_owned()).collect()
+}
+
+/// Whether a backend may treat two names as equal: some read `workspace-id[]` or
+/// `model.WorkspaceId` as `workspace_id`.
+pub(crate) fn is_field(one: &str, other: &str) -> bool {
+    let last = |name: &str| name.rsplit('.').next().map(plain);
+    let one_plain = plain(one);
+    let other_plain = plain(other);
+    one_plain == other_plain || last(one) == Some(other_plain) || last(other) == Some(one_plain)
+}
+
+/// Whether a name equals a pattern, in which a final `*` matches any suffix.
+pub(crate) fn matches_pattern(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(name == pattern, |prefix| name.starts_with(prefix))
+}
+
+/// The letters and digits of a name, up to the first `[` that is closed. Some backends truncate a
+/// name at U+0000, and read `[a]` as `a`.
+pub(crate) fn plain(name: &str) -> String {
+    let name = name.trim_start_matches('[').split('\0').next().unwrap_or_default();
+    let closed = name.split_once('[').filter(|(_, rest)| rest.contains(']'));
+    let name = closed.map_or(name, |(before, _)| before);
+    fold(name).chars().filter(|c| c.is_alphanumeric()).collect()
+}
+
+/// Looks up a field of an object. Fails if another field has nearly the same name, because backends
+/// disagree about which one counts.
+pub(crate) fn member<'a>(
+    members: &BTreeMap<String, &'a RawValue>,
+    name: &str,
+) -> Result<Option<&'a RawValue>, String> {
+    match members.keys().find(|other| *other != name && is_field(other, name)) {
+        Some(other) => Err(format!("has {other:?}, which some backends treat as {name:?}")),
+        None => Ok(members.get(name).copied()),
+    }
+}
+
+/// The value at a JSON pointer, such as `/user/name`.
+pub(crate) fn at<'a>(
+    mut value: &'a RawValue,
+    pointer: &str,
+) -> Result<Option<&'a RawValue>, String> {
+    for name in names(pointer) {
+        let found = match json::items(value) {
+            Some(items) => name.parse().ok().and_then(|index: usize| items.get(index).copied()),
+            None => member(&json::members(value).unwrap_or_default(), &name)?,
+        };
+        let Some(found) = found else { return Ok(None) };
+        value = found;
+    }
+    Ok(Some(value))
+}
+
+/// The names in a JSON pointer (RFC 6901).
+pub(crate) fn names(pointer: &str) -> impl Iterator<Item = String> {
+    pointer.split('/').skip(1).map(|name| name.replace("~1", "/").replace("~0", "~"))
+}
+
+/// The JSON pointers to the parts of a value that none of `pointers` leads to.
+pub(crate) fn uncovered(value: &RawValue, pointers: &[Vec<String>]) -> Vec<String> {
+    if pointers.iter().any(Vec::is_empty) {
+        return Vec::new();
+    }
+    let Some(members) = json::members(value) else { return vec![String::new()] };
+    let of_member = |(name, value): (String, &RawValue)| {
+        let through = pointers.iter().filter(|pointer| pointer[0] == name);
+        let below: Vec<_> = through.map(|pointer| pointer[1..].to_vec()).collect();
+        // An empty object can be meaningful, so a pointer must lead to it or into it.
+        let rests = if below.is_empty() { vec![String::new()] } else { uncovered(value, &below) };
+        let name = name.replace('~', "~0").replace('/', "~1");
+        rests.into_iter().map(move |rest| format!("/{name}{rest}"))
+    };
+    members.into_iter().flat_map(of_member).collect()
+}
+
+/// How many times a field occurs in a value, at any depth. Backends disagree about which one
+/// counts.
+pub(crate) fn count(value: &RawValue, name: &str) -> usize {
+    let items = json::items(value).unwrap_or_default();
+    let members = json::members(value).unwrap_or_default();
+    let below = items.into_iter().chain(members.values().copied());
+    members.keys().filter(|own| is_field(own, name)).count()
+        + below.map(|value| count(value, name)).sum::<usize>()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn written(text: &str) -> &RawValue {
+        json::written(text.as_bytes()).expect(text)
+    }
+
+    #[test]
+    fn a_query_is_read_as_any_backend_may_read_it() {
+        let expected = [("a", "1"), ("B", "x y+"), ("a", ""), ("c", "2"), ("d", "")];
+        let expected = expected.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        assert_eq!(pairs("a=1&B=x+y%2B&a;c=2&%64="), expected);
+    }
+
+    #[test]
+    fn a_field_is_found_however_a_backend_spells_it() {
+        for field in [
+            "a_b",
+            "A.b",
+            " a b",
+            "a-b",
+            "aB",
+            "a_b[]",
+            "a.b[c][d]",
+            "a_b\0c",
+            "[a_b]",
+            "a_b]",
+            "a[b",
+            "x.a_b",
+        ] {
+            assert!(is_field(field, "a_b"), "{field}");
+        }
+        assert!(!is_field("a_c", "a_b") && !is_field("x_a_b", "a_b") && !is_field("b[a_b]", "a_b"));
+    }
+
+    #[test]
+    fn a_pointer_leads_to_one_value_or_none() {
+        let body = written(r#"{"user":{"name":"sam","a/b":[1,2]},"id":1,"ID":2,"dryRun":true}"#);
+        let find = |pointer| at(body, pointer).map(|value| value.map(RawValue::get));
+        assert_eq!(find("/user/name"), Ok(Some(r#""sam""#)));
+        assert_eq!(find("/user/a~1b/1"), Ok(Some("2")));
+        assert_eq!((find("/user/x"), find("/user/name/x")), (Ok(None), Ok(None)));
+        assert!(find("/id").is_err() && find("/dry_run").is_err() && find("/user/Name").is_err());
+    }
+
+    #[test]
+    fn nested_duplicate_field_is_counted() {
+        for (text, expected) in [
+            (r#"{"amount":30,"refund":{"amount":5000}}"#, true),
+            (r#"{"amount":30,"refunds":[{"Amount":5000}]}"#, true),
+            (r#"{"amount":30,"refund":{"currency":"EUR"}}"#, false),
+        ] {
+            assert_eq!(count(written(text), "amount") > 1, expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn values_that_no_pointer_leads_to_are_listed() {
+        for (text, expected) in [
+            ("{}", &[][..]),
+            (r#"{"a":1}"#, &[]),
+            (r#"{"a":{"x":[1]},"b":{"c":1}}"#, &[]),
+            (r#"{"b":{"c":1,"d":2},"x/y":1}"#, &["/b/d", "/x~1y"]),
+            (r#"{"b":2}"#, &["/b"]),
+            (r#"{"d":{}}"#, &["/d"]),
+            (r#"{"A":1}"#, &["/A"]),
+            (r#"[{"a":1}]"#, &[""]),
+            ("1", &[""]),
+        ] {
+            let pointers: Vec<Vec<String>> =
+                ["/a", "/b/c"].iter().map(|pointer| names(pointer).collect()).collect();
+            assert_eq!(uncovered(written(text), &pointers), expected, "{text}");
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! Stage 1: reads a request in every way that a backend might.
+
+pub(crate) mod body;
+pub(crate) mod call;
+pub(crate) mod field_names;
+pub(crate) mod form_fields;
+pub(crate) mod overrides;
+pub(crate) mod path;
+pub(crate) mod request;
+pub(crate) mod stdio;
+pub(crate) mod tool_call;
+pub(crate) mod websocket;

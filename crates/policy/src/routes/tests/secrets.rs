@@ -1,0 +1,180 @@
+//! Secrets that are hidden by the names of their fields, and bodies without a type.
+
+use super::*;
+use crate::routes::without_hidden_values;
+
+const POLICY: &str = r#"
+[actions.write]
+
+[backends.vault]
+secret_fields = ["secret_id"]
+
+[[backends.vault.routes]]
+request = "PUT /read"
+action = "write"
+workspace_id = "vault"
+context = { hint = "body:/hint/password" }
+
+[[backends.vault.routes]]
+request = "PUT /data"
+action = "write"
+workspace_id = "vault"
+
+[[backends.vault.routes]]
+request = "POST /data"
+action = "write"
+workspace_id = "vault"
+
+[[backends.vault.tools]]
+tool = "connect"
+action = "write"
+workspace_id = "vault"
+
+[backends.vault.mcp]
+path = "/mcp"
+"#;
+
+const MULTIPART: (&str, &str) = ("content-type", "multipart/form-data; boundary=XYZ");
+
+/// The `request` field of the context, or why the request is refused.
+fn request_under(policy_text: &str, (line, headers, body): Sent<'_>) -> Result<Value, Refusal> {
+    let policy = policy(policy_text);
+    let (method, target) = line.split_once(' ').expect("a method and a target");
+    let length = body.len().to_string();
+    let headers = [headers, &[("content-length", length.as_str())]].concat();
+    let body = body.as_bytes();
+    let request = HttpRequest { method, target, headers: &headers, body, ..HttpRequest::default() };
+    let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, b"key"));
+    let settings = Settings { redaction_key, ..Settings::default() };
+    let backend = policy.backends().get(Some("vault")).expect("a backend");
+    match backend.routes.gating(&request, &settings).0 {
+        Treatment::Gated(gated) => {
+            let context: Value = serde_json::from_str(gated.context.as_str()).expect("JSON");
+            Ok(context["request"].clone())
+        }
+        Treatment::Refused(refusal) => Err(refusal),
+        Treatment::Ungated => panic!("{line} is allowed"),
+    }
+}
+
+/// A field as approvers see it, with a space in place of each hidden value.
+fn shown(field: &str, sent: Sent<'_>) -> String {
+    let request = request_under(POLICY, sent).expect("a gated request");
+    without_hidden_values(request[field].as_str().expect(field))
+}
+
+#[test]
+fn secret_strings_in_json_are_hidden_at_any_depth() {
+    for (body, expected) in [
+        (r#"{"private_key":"s","name":"a"}"#, r#"{"name":"a","private_key":" "}"#),
+        (r#"{"a":[{"DB-Password":"s","b":"c"}]}"#, r#"{"a":[{"DB-Password":" ","b":"c"}]}"#),
+        (r#"{"clientSecret":["s",1,["t"]]}"#, r#"{"clientSecret":[" ",1,[" "]]}"#),
+        (r#"{"secretId":"s","the_secret_id":"a"}"#, r#"{"secretId":" ","the_secret_id":"a"}"#),
+        (r#"{"pass\u0077ord":"s"}"#, r#"{"password":" "}"#),
+    ] {
+        assert_eq!(shown("body", ("PUT /data", &[JSON], body)), expected);
+    }
+}
+
+#[test]
+fn nothing_but_secret_strings_is_hidden() {
+    for body in [
+        r#"{"api_key":7,"password":false,"private_key":{"rotate":"now"}}"#,
+        r#"{"authorized_keys":["k"],"password_policy":"none","token":"t"}"#,
+        r#"{"password":"","require_password":"false"}"#,
+        r#"{"password":[{"force":"yes"}]}"#,
+    ] {
+        assert_eq!(shown("body", ("PUT /data", &[JSON], body)), body);
+    }
+}
+
+#[test]
+fn value_that_the_route_reads_stays_visible() {
+    let body = r#"{"hint":{"password":"a"},"user":{"password":"s"}}"#;
+    let expected = r#"{"hint":{"password":"a"},"user":{"password":" "}}"#;
+    assert_eq!(shown("body", ("PUT /read", &[JSON], body)), expected);
+}
+
+#[test]
+fn hidden_secret_is_covered_and_cannot_be_imitated() {
+    let body = |body: &str| request_under(POLICY, ("PUT /data", &[JSON], body)).expect("gated");
+    let first = body(r#"{"password":"one"}"#);
+    assert_eq!(first, body(r#"{ "password": "one" }"#));
+    assert_ne!(first, body(r#"{"password":"two"}"#));
+    assert_ne!(first, body(first["body"].as_str().expect("a body")));
+}
+
+#[test]
+fn secrets_in_forms_and_queries_are_hidden() {
+    let form = "user%5Bpassword%5D=s&api_key[0]=t&reset_password=true&password[hint]=a";
+    let expected = "user%5Bpassword%5D= &api_key[0]= &reset_password=true&password[hint]=a";
+    assert_eq!(shown("body", ("POST /data", &[FORM], form)), expected);
+    let line = "PUT /data?new_password=s&secret_id=t&force=1";
+    assert_eq!(shown("query", (line, &[], "")), "new_password= &secret_id= &force=1");
+}
+
+#[test]
+fn field_after_a_semicolon_is_never_hidden_with_a_secret() {
+    for form in ["password=s;force=1", "force=1;password=s"] {
+        let refused = request_under(POLICY, ("POST /data", &[FORM], form));
+        assert!(matches!(refused, Err(Refusal::Invalid(why)) if why.contains("semicolon")));
+    }
+}
+
+#[test]
+fn text_that_is_only_labelled_as_a_form_is_never_hidden() {
+    for sql in ["SELECT 1 WHERE password='a' OR 1", "SELECT 1 /*&password=*/+1"] {
+        let refused = request_under(POLICY, ("POST /data", &[FORM], sql));
+        assert!(matches!(refused, Err(Refusal::Invalid(why)) if why.contains("may not be a form")));
+    }
+    for text in ["SELECT(1)WHERE(password='a')OR(1)", "SELECT 1 WHERE id=1"] {
+        assert_eq!(shown("body", ("POST /data", &[FORM], text)), text);
+    }
+    assert_eq!(shown("body", ("POST /data", &[FORM], "f:password=s\n")), "f:password= ");
+}
+
+#[test]
+fn name_that_a_backend_may_truncate_hides_nothing() {
+    assert!(shown("body", ("POST /data", &[FORM], "role%00password=admin")).contains("admin"));
+    let json = r#"{"role\u0000password":"admin"}"#;
+    assert!(shown("body", ("PUT /data", &[JSON], json)).contains("admin"));
+}
+
+#[test]
+fn secret_part_of_a_multipart_form_is_hidden_if_its_name_is_unambiguous() {
+    let form = |parameters: &str| {
+        let body = format!(
+            "--XYZ\r\nContent-Disposition: form-data; {parameters}\r\n\r\nhunter2\r\n--XYZ--\r\n"
+        );
+        shown("body", ("PUT /data", &[MULTIPART], &body))
+    };
+    assert!(!form(r#"name="password""#).contains("hunter2"));
+    assert!(!form(r#"name="private_key"; filename="id.pem""#).contains("hunter2"));
+    assert!(form(r#"name="comment"; filename="password""#).contains("hunter2"));
+    assert!(form(r#"name="comment"; note="password""#).contains("hunter2"));
+}
+
+#[test]
+fn secret_tool_argument_is_hidden() {
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+        "params":{"name":"connect","arguments":{"host":"db","password":"s"}}}"#;
+    assert_eq!(shown("arguments", ("POST /mcp", &[JSON], call)), r#"{"host":"db","password":" "}"#);
+}
+
+#[test]
+fn json_without_a_type_keeps_its_spelling_but_not_its_secrets() {
+    let body = r#"{ "z": 1, "password": "s" }"#;
+    assert_eq!(shown("body", ("PUT /data", &[], body)), r#"{ "z": 1, "password": " " }"#);
+}
+
+#[test]
+fn backend_can_declare_that_bodies_without_a_type_are_json() {
+    let declared = POLICY.replace("secret_fields", "assume_json = true\nsecret_fields");
+    let body = r#"{ "hint": { "password": "a" } }"#;
+    for line in ["PUT /read", "POST /data"] {
+        assert!(request_under(POLICY, (line, &[], body)).is_err(), "{line}");
+        let typed = request_under(&declared, (line, &[JSON], body)).expect("gated");
+        assert_eq!(request_under(&declared, (line, &[], body)), Ok(typed));
+    }
+    assert!(request_under(&declared, ("POST /data", &[], "a=1")).is_err());
+}

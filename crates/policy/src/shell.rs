@@ -1,0 +1,148 @@
+//! The warnings about a field of the type `"shell"`.
+
+use approval_api::escape::quoted;
+use approval_core::approval::Operation;
+use approval_shell::field::ShellLine;
+
+use super::{Rule, condition::shell_fields, context_fields, title::command};
+
+/// A built-in rule that matches a command of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShellWarning {
+    pub rule: &'static str,
+    /// The effect of the matching commands, without a final period: `Destroys infrastructure`.
+    pub sentence: &'static str,
+    /// The first command that matches, escaped and shortened.
+    pub command: String,
+    /// How many commands match.
+    pub count: usize,
+}
+
+impl Rule {
+    /// The rules that match the operation's shell fields, each once for a field.
+    pub fn shell_warnings(&self, operation: &Operation) -> Vec<ShellWarning> {
+        if shell_fields(&self.fields).next().is_none() {
+            return Vec::new();
+        }
+        let context = context_fields(operation);
+        let lines =
+            shell_fields(&self.fields).filter_map(|field| ShellLine::parse(&context, field));
+        let warnings = lines.flat_map(|line| line.rules()).map(|found| ShellWarning {
+            rule: found.rule.id,
+            sentence: found.rule.sentence,
+            command: command(found.first, quoted),
+            count: found.count,
+        });
+        warnings.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::{
+        digest::Context,
+        names::{Action, WorkspaceId},
+    };
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::{Policy, file, lint};
+
+    const POLICY: &str = r#"
+[actions.run]
+title = "{command}, for {workspace}"
+fields = { command = "shell" }
+"#;
+
+    fn policy(more: &str) -> Policy {
+        file::parse(&format!("{POLICY}{more}\n")).unwrap_or_else(|errors| panic!("{errors:?}"))
+    }
+
+    fn operation(context: &Value) -> Operation {
+        Operation {
+            workspace_id: WorkspaceId::parse("bob").expect("a workspace"),
+            action: Action::parse("run").expect("an action"),
+            context: Context::from_canonical(&context.to_string()),
+            ..Operation::example()
+        }
+    }
+
+    #[test]
+    fn title_names_the_matched_command_and_counts_the_others() {
+        for (command, expected) in [
+            (
+                "cd envs/staging && ls && cd ../prod && terraform destroy -auto-approve; echo done",
+                "terraform destroy -auto-approve, and 4 more commands",
+            ),
+            ("sudo dropdb shop", "sudo dropdb shop, in /srv"),
+            ("rm -r a; ls; dropdb b", "rm -r a, in /srv, and 2 more commands (1 dangerous)"),
+            ("rm -r 'a, for alice'", "\"rm -r 'a, for alice'\", in /srv"),
+            ("ls -l", "\"ls -l\""),
+            ("dropdb 'a", "\"dropdb 'a\""),
+        ] {
+            let operation = operation(&json!({ "command": command, "cwd": "/srv" }));
+            assert_eq!(policy("").title(&operation), format!("{expected}, for bob"));
+        }
+    }
+
+    #[test]
+    fn title_omits_a_directory_that_another_argument_may_replace() {
+        let context = json!({ "command": "dropdb a", "cwd": "/srv", "input": { "workdir": "/" } });
+        assert_eq!(policy("").title(&operation(&context)), "dropdb a, for bob");
+    }
+
+    #[test]
+    fn powershell_is_not_read_as_bash() {
+        let policy = policy("");
+        let context = json!({ "command": "rm -r a", "tool": "PowerShell" });
+        let operation = operation(&context);
+        assert_eq!(policy.title(&operation), "\"rm -r a\", for bob");
+        assert_eq!(policy.rule(&operation.action).shell_warnings(&operation), []);
+    }
+
+    #[test]
+    fn refusal_reads_the_rules_and_refuses_what_cannot_be_parsed() {
+        let policy = policy("refuse = [{ when = \"'infra-destroy' in rules\", reason = 'no' }]");
+        for (context, is_refused) in [
+            (json!({ "command": "ls && sudo terraform destroy" }), true),
+            (json!({ "command": "git commit -m 'terraform destroy'" }), false),
+            (json!({ "command": "dropdb a" }), false),
+            (json!({ "command": "echo 'a" }), true),
+            (json!({ "command": "ls", "tool": "PowerShell" }), true),
+        ] {
+            let operation = operation(&context);
+            let refusal = policy.rule(&operation.action).refusal(&operation, None);
+            assert_eq!(refusal.is_some(), is_refused, "{context}");
+        }
+    }
+
+    #[test]
+    fn rules_are_only_for_refusals_of_shell_fields() {
+        let refuse =
+            |id: &str| format!("refuse = [{{ when = \"'{id}' in rules\", reason = 'no' }}]");
+        for (text, problem) in [
+            (
+                POLICY.to_owned()
+                    + "cases = [{ when = \"!('infra-apply' in rules)\", allow = true }]",
+                "only a",
+            ),
+            (POLICY.to_owned() + &refuse("infra-destory"), "no shell rule"),
+            (POLICY.replace("shell", "string") + &refuse("infra-destroy"), "of the type"),
+        ] {
+            let errors = format!("{:?}", file::parse(&(text + "\n")).expect_err(problem));
+            assert!(errors.contains(problem), "{errors}");
+        }
+    }
+
+    #[test]
+    fn case_that_no_call_of_the_hook_can_match_is_reported() {
+        let warnings = |extra_fields: &str| {
+            let policy = policy(&format!(
+                "cases = [{{ when = \"context.command == 'make'\", allow = true{extra_fields} }}]"
+            ));
+            lint::warnings(policy.rule(&operation(&json!({})).action))
+        };
+        assert!(warnings("")[0].1.contains("cwd and tool"));
+        assert_eq!(warnings(", extra_fields = ['cwd', 'tool']"), []);
+    }
+}

@@ -1,0 +1,399 @@
+//! Titles of operations: the words that approvers read first.
+
+use approval_api::{
+    escape::{exact_line, is_invisible, quoted},
+    json,
+    names::Action,
+};
+use approval_core::approval::Operation;
+use approval_shell::field::ShellLine;
+use serde::Deserialize;
+use serde_json::{Value, value::RawValue};
+
+use super::{
+    Policy, Rule,
+    condition::FieldType,
+    context_fields,
+    routes::{HttpRequest, REQUEST_FIELD, without_hidden_values},
+};
+use crate::routes::field_names;
+
+/// The placeholder for the workspace in a title.
+const WORKSPACE_PLACEHOLDER: &str = "workspace";
+
+/// Longest title in a policy.
+pub(super) const MAX_TITLE_CHARS: usize = 100;
+
+/// Maximum length of a value in a title. The page shows the complete value.
+const MAX_VALUE_CHARS: usize = 60;
+
+/// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
+const MAX_PATH_CHARS: usize = 180;
+
+/// Maximum length of a matched command in a title or a warning. The page shows all of it.
+const MAX_COMMAND_CHARS: usize = 120;
+
+/// How many values of a GraphQL field's arguments `{request}` shows.
+const MAX_ARGUMENTS: usize = 3;
+
+/// How much of an operation a title shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Detail {
+    All,
+    /// Like `All`, but only the field names of a query.
+    QueryNames,
+    /// Each context field is replaced with `…`.
+    Workspace,
+}
+
+/// The HTTP request of an operation that a route has made.
+#[derive(Deserialize)]
+pub(super) struct RequestLine {
+    pub(super) method: String,
+    pub(super) path: String,
+    #[serde(default)]
+    query: String,
+    /// The type and the top-level field of a GraphQL operation, or else empty.
+    #[serde(default)]
+    field: String,
+    /// In JSON.
+    #[serde(default)]
+    arguments: String,
+    #[serde(default)]
+    pub(super) backend: String,
+}
+
+impl RequestLine {
+    pub(super) fn of(operation: &Operation) -> Option<Self> {
+        Self::deserialize(context_fields(operation).get(REQUEST_FIELD)?).ok()
+    }
+
+    /// The path and the query are shortened separately, so that padding hides nothing of the path.
+    fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
+        let Self { method, path, query, field, arguments, .. } = self;
+        if let Some((kind, field)) = field.split_once(' ') {
+            let [kind, field] = [kind, field].map(|part| abbreviate(part, MAX_VALUE_CHARS, name));
+            let mut shown = Vec::new();
+            if let (Detail::All, Ok(arguments)) = (detail, json::written(arguments.as_bytes())) {
+                add_arguments("", arguments, name, &mut shown);
+            }
+            return match shown.is_empty() {
+                true => format!("{kind} {field}"),
+                false => format!("{kind} {field}({})", shown.join(", ")),
+            };
+        }
+        let method = abbreviate(method, MAX_VALUE_CHARS, name);
+        let line = format!("{method} {}", abbreviate(path, MAX_PATH_CHARS, name));
+        if query.is_empty() {
+            return line;
+        }
+        // A query has no spaces, except where a hidden value was removed.
+        let query = without_hidden_values(query).replace(' ', "…");
+        let query = match detail {
+            Detail::All => query,
+            Detail::QueryNames | Detail::Workspace => {
+                let target = format!("?{query}");
+                let request = HttpRequest { target: &target, ..HttpRequest::default() };
+                field_names(&request).query.join("&")
+            }
+        };
+        let query = if query.is_empty() { "…" } else { &query };
+        format!("{line}?{}", abbreviate(query, MAX_VALUE_CHARS, name))
+    }
+}
+
+/// Adds the first scalars in GraphQL arguments as `field: value`, and `…` if there are more.
+fn add_arguments(field: &str, value: &RawValue, name: fn(&str) -> String, shown: &mut Vec<String>) {
+    if shown.len() > MAX_ARGUMENTS {
+        return;
+    }
+    if let Some(fields) = json::members(value) {
+        fields.iter().for_each(|(field, value)| add_arguments(field, value, name, shown));
+    } else if let Some(items) = json::items(value) {
+        items.iter().for_each(|item| add_arguments(field, item, name, shown));
+    } else if shown.len() == MAX_ARGUMENTS {
+        shown.push("…".to_owned());
+    } else {
+        let text = json::text(value).unwrap_or_else(|| value.get().to_owned());
+        let text = match without_hidden_values(&text) == text {
+            true => abbreviate(&text, MAX_VALUE_CHARS, name),
+            false => "…".to_owned(),
+        };
+        shown.push(format!("{}: {text}", abbreviate(field, MAX_VALUE_CHARS, name)));
+    }
+}
+
+/// What an action does, such as `Delete workspace {workspace}`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Title(String);
+
+impl Title {
+    /// The default title of an action: `rotate_keys` becomes "Rotate keys in {workspace}".
+    pub fn of(action: &Action) -> Self {
+        Self(format!("{} in {{{WORKSPACE_PLACEHOLDER}}}", words(action)))
+    }
+
+    /// The title with its placeholders, as in the policy.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The context fields that it names. `{request}` does not count, because it shows only a part.
+    pub fn fields(&self) -> impl Iterator<Item = &str> {
+        self.placeholders().filter(|name| *name != REQUEST_FIELD)
+    }
+
+    /// Its placeholders, except `{workspace}`.
+    fn placeholders(&self) -> impl Iterator<Item = &str> {
+        let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
+        names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
+    }
+
+    /// Renders the title of one operation, formatting values with `name`.
+    fn render(
+        &self,
+        operation: &Operation,
+        rule: Option<&Rule>,
+        name: fn(&str) -> String,
+        detail: Detail,
+    ) -> String {
+        // Most titles need no context, which can be large.
+        let context = match detail != Detail::Workspace && self.placeholders().next().is_some() {
+            true => context_fields(operation),
+            false => serde_json::Map::new(),
+        };
+        let mut parts = self.0.split('{');
+        let mut title = parts.next().unwrap_or_default().to_owned();
+        for (field, words) in parts.filter_map(|part| part.split_once('}')) {
+            let amount = rule.and_then(|rule| rule.money.get(field)?.format(field, &context));
+            let is_shell =
+                rule.is_some_and(|rule| rule.fields.get(field) == Some(&FieldType::Shell));
+            let line = is_shell.then(|| ShellLine::parse(&context, field)).flatten();
+            let dangerous = line.and_then(|line| shell_part(&line, name));
+            let request = context.get(field).filter(|_| field == REQUEST_FIELD);
+            let request = request.and_then(|request| RequestLine::deserialize(request).ok());
+            let formatted =
+                request.map(|request| request.render(name, detail)).or(amount).or(dangerous);
+            title += &match (field, formatted, context.get(field)) {
+                (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
+                (_, Some(formatted), _) => formatted,
+                (.., None) | (REQUEST_FIELD, _, Some(Value::Object(_))) => "…".to_owned(),
+                (.., Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
+                (.., Some(Value::String(text))) => abbreviate(text, MAX_VALUE_CHARS, name),
+                (.., Some(value)) => abbreviate(&value.to_string(), MAX_VALUE_CHARS, name),
+            };
+            title += words;
+        }
+        title
+    }
+}
+
+/// A line in a title: `terraform destroy, in /srv/infra, and 6 more commands`. `None` if no rule
+/// matches. `name` formats a value.
+fn shell_part(line: &ShellLine<'_>, name: fn(&str) -> String) -> Option<String> {
+    let mut part = command(line.rules().first()?.first, name);
+    if let Some(directory) = line.directory {
+        part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, name));
+    }
+    let plural = |count| if count == 1 { "" } else { "s" };
+    Some(match line.others() {
+        (0, 0) => part,
+        (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
+        (0, matches) => format!("{part}, with {matches} more dangerous part{}", plural(matches)),
+        (commands, matches) => {
+            format!("{part}, and {commands} more command{} ({matches} dangerous)", plural(commands))
+        }
+    })
+}
+
+/// A command needs no quotes if it has nothing that separates the parts of a title.
+pub(super) fn command(source: &str, name: fn(&str) -> String) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c);
+    let format = if source.chars().all(is_plain) { exact_line } else { name };
+    abbreviate(source, MAX_COMMAND_CHARS, format)
+}
+
+/// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
+/// start alike.
+fn abbreviate(text: &str, max_chars: usize, name: fn(&str) -> String) -> String {
+    let length = text.chars().count();
+    if length <= max_chars {
+        return name(text);
+    }
+    let start = text.chars().take(max_chars / 3);
+    let end = text.chars().skip(length - (max_chars - max_chars / 3 - 1));
+    name(&start.chain(['…']).chain(end).collect::<String>())
+}
+
+/// An action's name as words: `rotate_keys` is "Rotate keys".
+pub fn words(action: &Action) -> String {
+    // Only one character is replaced, so that no two actions have the same words.
+    let words = action.as_str().replace('_', " ");
+    let (first, rest) = words.split_at(1);
+    first.to_uppercase() + rest
+}
+
+impl Policy {
+    /// What an operation does, for approvers: "Delete workspace w1". Values are quoted if they
+    /// could look like a part of the sentence.
+    pub fn title(&self, operation: &Operation) -> String {
+        self.title_with(operation, quoted)
+    }
+
+    /// Like `title`, but formats values with `name`.
+    pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
+        let rule = Some(self.rule(&operation.action));
+        self.title_of(&operation.action).render(operation, rule, name, Detail::All)
+    }
+
+    /// Like `title`, but without the values in the query of `{request}`. A message leaves the
+    /// service, and a query can hold a secret under any name.
+    pub fn message_title(&self, operation: &Operation) -> String {
+        let rule = Some(self.rule(&operation.action));
+        self.title_of(&operation.action).render(operation, rule, quoted, Detail::QueryNames)
+    }
+
+    /// The title without context values, for readers who may not see the operation's parameters.
+    pub fn title_alone(&self, operation: &Operation) -> String {
+        self.title_of(&operation.action).render(operation, None, quoted, Detail::Workspace)
+    }
+
+    fn title_of(&self, action: &Action) -> Title {
+        let title = self.actions.get(action).and_then(|rule| rule.title.clone());
+        title.unwrap_or_else(|| Title::of(action))
+    }
+}
+
+impl TryFrom<String> for Title {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
+            return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters"));
+        }
+        if text.chars().any(|c| c.is_control() || is_invisible(c)) {
+            return Err(
+                "a title must not contain control characters or invisible characters".to_owned()
+            );
+        }
+        if !text.contains("{workspace}") {
+            return Err(
+                "a title must contain {workspace}, so that lists show where the operation runs"
+                    .to_owned(),
+            );
+        }
+        let is_name = |name: &str| {
+            !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
+        };
+        let mut parts = text.split('{');
+        let is_well_formed = |part: &str| {
+            part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
+        };
+        if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
+            return Err("a title's placeholders must be workspace, request or a field in `fields`"
+                .to_owned());
+        }
+        Ok(Self(text))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_api::{digest::Context, names::WorkspaceId};
+    use serde_json::json;
+
+    use super::*;
+
+    /// The title of an operation in `w1`, with and without its context fields.
+    fn titles(title: &str, workspace: &str, context: &Value) -> [String; 2] {
+        let title = Title::try_from(title.to_owned()).expect("a title");
+        let operation = Operation {
+            workspace_id: WorkspaceId::parse(workspace).expect("short"),
+            context: Context::from_canonical(&context.to_string()),
+            ..Operation::example()
+        };
+        [Detail::All, Detail::Workspace]
+            .map(|detail| title.render(&operation, None, quoted, detail))
+    }
+
+    #[test]
+    fn a_title_names_the_workspace_and_fields() {
+        let delete = |workspace| titles("Delete workspace {workspace}", workspace, &json!({}));
+        assert_eq!(delete("w1"), ["Delete workspace w1"; 2]);
+        assert_eq!(delete("w1? It is empty")[0], "Delete workspace \"w1? It is empty\"");
+        let refund = |context| titles("Refund {amount} for {why} in {workspace}", "w1", &context);
+        assert_eq!(
+            refund(json!({"amount": 20.5, "why": "a, b"})),
+            ["Refund 20.5 for \"a, b\" in w1", "Refund … for … in w1"]
+        );
+        assert_eq!(refund(json!({"amount": "", "why": "x"}))[0], "Refund \"\" for x in w1");
+        for refused in [
+            "",
+            " ",
+            "Delete",
+            "a\n{workspace}",
+            "{workspace}{context.name}",
+            "{workspace} {}",
+            "{workspace} {a",
+            "a} {workspace}",
+            "{workspace} {{a}}",
+            &"{workspace}".repeat(10),
+        ] {
+            assert!(Title::try_from(refused.to_owned()).is_err(), "{refused:?}");
+        }
+    }
+
+    #[test]
+    fn long_value_is_shortened_in_the_middle() {
+        let run = |command: &str| {
+            let [title, _] =
+                titles("Run {command} on {workspace}", "w1", &json!({"command": command}));
+            title
+        };
+        assert_eq!(
+            run("cd /home/sam/projects/shop/infrastructure/production && terraform destroy"),
+            "Run \"cd /home/sam/project…ructure/production && terraform destroy\" on w1"
+        );
+        let longest = "é".repeat(MAX_VALUE_CHARS);
+        assert_eq!(run(&longest), format!("Run {longest} on w1"));
+    }
+
+    #[test]
+    fn request_shows_its_path_whatever_the_query() {
+        let title = Title::try_from("{request} on {workspace}".to_owned()).expect("a title");
+        let render = |path: &str, query: &str| {
+            let request = json!({"method": "DELETE", "path": path, "query": query, "body": "x"});
+            let context = Context::from_canonical(&json!({"request": request}).to_string());
+            let workspace_id = WorkspaceId::parse("w1").expect("short");
+            let operation = Operation { workspace_id, context, ..Operation::example() };
+            [Detail::All, Detail::QueryNames, Detail::Workspace]
+                .map(|detail| title.render(&operation, None, quoted, detail))
+        };
+        assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
+        assert_eq!(
+            render("/a", &format!("token=hidden {}&force=yes&abareandlongsecret", "0f".repeat(16))),
+            [
+                "DELETE /a?token=…&force=yes&abareandlongsecret on w1",
+                "DELETE /a?force&token on w1",
+                "… on w1"
+            ]
+        );
+        let path = "/deep".repeat(30);
+        let [padded, ..] = render(&path, &"x=1&".repeat(500));
+        assert!(
+            padded.starts_with(&format!("DELETE {path}?x=1")) && padded.len() < 240,
+            "{padded}"
+        );
+        assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.\\u{a}\" on w1");
+        assert_eq!(title.fields().count(), 0, "a list must still show the body");
+    }
+
+    #[test]
+    fn an_action_without_a_title_has_one_made_of_its_name() {
+        let of = |name| Title::of(&Action::parse(name).expect("a name")).0;
+        assert_eq!(of("rotate_keys"), "Rotate keys in {workspace}");
+        assert_eq!(of("db.drop-table"), "Db.drop-table in {workspace}");
+        assert_eq!(of("_"), "  in {workspace}");
+    }
+}

@@ -1,0 +1,179 @@
+//! A context field of the type `"shell"`. Whoever shows it parses it, so that no summary comes from
+//! the requester. This is only a view: the request hash covers the source text.
+
+use std::{collections::BTreeSet, ops::Range};
+
+use serde_json::{Map, Value};
+
+use crate::{Analysis, Rule};
+
+/// The field's type in a policy.
+pub const FIELD_TYPE: &str = "shell";
+
+/// The fields in which a coding agent's hook sends the directory, the tool's name and the tool's
+/// other arguments.
+pub const DIRECTORY_FIELD: &str = "cwd";
+pub const TOOL_FIELD: &str = "tool";
+const INPUT_FIELD: &str = "input";
+
+/// The arguments in which agents let the model choose the directory of a shell command.
+pub const DIRECTORY_ARGUMENTS: [&str; 4] = ["cwd", "dir_path", "directory", "workdir"];
+
+/// The tool whose commands are not bash.
+pub const POWERSHELL_TOOL: &str = "PowerShell";
+
+/// A parsed command line.
+pub struct ShellLine<'a> {
+    pub source: &'a str,
+    pub analysis: Analysis,
+    /// The directory in which all its commands run, if that is known.
+    pub directory: Option<&'a str>,
+}
+
+/// The matches of one rule.
+pub struct RuleMatches<'a> {
+    pub rule: &'static Rule,
+    /// The first command that it matches, with its wrappers.
+    pub first: &'a str,
+    pub count: usize,
+}
+
+impl<'a> ShellLine<'a> {
+    /// `None` if the field is no string, is PowerShell, or cannot be parsed.
+    pub fn parse(context: &'a Map<String, Value>, field: &str) -> Option<Self> {
+        let text = |name: &str| context.get(name).and_then(Value::as_str);
+        let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
+        let chosen = DIRECTORY_ARGUMENTS
+            .into_iter()
+            .filter_map(|name| context.get(INPUT_FIELD)?.get(name)?.as_str())
+            .filter(|path| !path.is_empty() && Some(*path) != text(DIRECTORY_FIELD));
+        let analysis = analyze_in(chosen, source)?;
+        // Another argument of the tool, such as `workdir`, can replace the directory.
+        let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
+        Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
+    }
+
+    /// The rules that match, in the order of their first matches.
+    pub fn rules(&self) -> Vec<RuleMatches<'a>> {
+        let mut rules: Vec<RuleMatches<'a>> = Vec::new();
+        for found in &self.analysis.matches {
+            match rules.iter_mut().find(|known| known.rule.id == found.rule.id) {
+                Some(known) => known.count += 1,
+                None => rules.push(RuleMatches {
+                    rule: found.rule,
+                    first: self.source.get(found.span.clone()).unwrap_or(self.source),
+                    count: 1,
+                }),
+            }
+        }
+        rules
+    }
+
+    /// The number of commands outside the first match, and the number of matches other than it.
+    pub fn others(&self) -> (usize, usize) {
+        let Analysis { commands, matches, .. } = &self.analysis;
+        let Some(first) = matches.first() else { return (commands.len(), 0) };
+        let spans: BTreeSet<_> = matches.iter().map(|one| (one.span.start, one.span.end)).collect();
+        (commands.iter().filter(|one| !overlap(one, &first.span)).count(), spans.len() - 1)
+    }
+
+    /// The source, cut at each line break and between the commands on one line. Each piece has its
+    /// line number and says whether it is part of a match. Only line breaks and the spaces before
+    /// a cut are left out.
+    pub fn pieces(&self) -> Vec<(usize, &'a str, bool)> {
+        let Analysis { commands, matches, .. } = &self.analysis;
+        let mut pieces = Vec::new();
+        let mut line_start = 0;
+        // One pass, because a line can have thousands of both pieces and matches.
+        let mut matches = matches.iter().peekable();
+        let mut matched_until = 0_usize;
+        for (line, number) in self.source.split('\n').zip(1..) {
+            let line = line_start..line_start + line.len();
+            line_start = line.end + 1;
+            let later = &commands[commands.partition_point(|one| one.end <= line.start)..];
+            let on_line = later.iter().take_while(|one| one.start < line.end);
+            let mut start = line.start;
+            for end in on_line.skip(1).map(|one| one.start).chain([line.end]) {
+                let text = self.source.get(start..end).unwrap_or_default();
+                let text = if end == line.end { text } else { text.trim_end_matches(' ') };
+                while let Some(one) = matches.next_if(|one| one.span.start < end) {
+                    matched_until = matched_until.max(one.span.end);
+                }
+                pieces.push((number, text, start < matched_until));
+                start = end;
+            }
+        }
+        pieces
+    }
+}
+
+/// Analyzes `source` as if a `cd` to each directory came first. The spans are those of `source`.
+fn analyze_in<'a>(directories: impl Iterator<Item = &'a str>, source: &str) -> Option<Analysis> {
+    let moves: Vec<String> =
+        directories.map(|path| format!("cd '{}'\n", path.replace('\'', r"'\''"))).collect();
+    let moves = moves.concat();
+    let mut analysis = crate::analyze(&format!("{moves}{source}"), None).ok()?;
+    analysis.commands.retain(|span| span.start >= moves.len());
+    let matches = analysis.matches.iter_mut().map(|found| &mut found.span);
+    for span in analysis.commands.iter_mut().chain(matches) {
+        *span = span.start.saturating_sub(moves.len())..span.end.saturating_sub(moves.len());
+    }
+    Some(analysis)
+}
+
+fn overlap(one: &Range<usize>, other: &Range<usize>) -> bool {
+    one.start < other.end && other.start < one.end
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn context(command: &str) -> Map<String, Value> {
+        Map::from_iter([("command".to_owned(), json!(command))])
+    }
+
+    #[test]
+    fn each_command_gets_a_line_and_matches_are_marked() {
+        let context = context("cd a && git reset --hard; ls\nif true; then dropdb x; fi");
+        let expected = [
+            (1, "cd a &&", false),
+            (1, "git reset --hard;", true),
+            (1, "ls", false),
+            (2, "if true; then", false),
+            (2, "dropdb x; fi", true),
+        ];
+        assert_eq!(ShellLine::parse(&context, "command").expect("bash").pieces(), expected);
+    }
+
+    #[test]
+    fn directory_in_the_input_counts_as_cd() {
+        for name in DIRECTORY_ARGUMENTS {
+            for (path, is_match) in
+                [("web", false), ("/srv", false), ("/var/www", true), ("/var/it's", true)]
+            {
+                let mut context = context("ls; rm -rf dist");
+                context.insert("cwd".to_owned(), json!("/srv"));
+                context.insert("input".to_owned(), json!({ name: path }));
+                let pieces = ShellLine::parse(&context, "command").expect("bash").pieces();
+                assert_eq!(pieces, [(1, "ls;", false), (1, "rm -rf dist", is_match)], "{path}");
+            }
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn pieces_leave_out_only_white_space(
+            source in "(ls|é|rm -r x|;|&&|\\||\n| |'|#|\\(|\\)|\\$\\(|<<E|E|\\\\){0,16}",
+        ) {
+            let context = context(&source);
+            if let Some(line) = ShellLine::parse(&context, "command") {
+                let shown: String = line.pieces().into_iter().map(|(_, text, _)| text).collect();
+                prop_assert_eq!(shown.replace(' ', ""), source.replace([' ', '\n'], ""));
+            }
+        }
+    }
+}
