@@ -298,7 +298,7 @@ def check(receipt, keys, passkeys):
         print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {event.get('actor', actor)!a}")
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
         if event["type"] == "CANCELLED":
-            details["cause"] = f"the stop {event['stop_id']}" if "stop_id" in event else "a restore"
+            details["cause"] = " ".join(event["cancellation"].values())
         if event["type"] == "BUDGET_USED":
             details = {name: {**event, **private}.get(name) for name in USE_FIELDS}
         verdicts = [f"{v['approver']}: {v['decision']} {v['reason']}" for v in private.get("verdicts", [])]

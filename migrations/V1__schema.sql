@@ -115,7 +115,7 @@ CREATE TABLE approval_authority.approvals (
     close_time         timestamptz,
     closed_by          text,
     close_reason       text,
-    close_stop_id      uuid,
+    cancellation       jsonb,
     stale_time         timestamptz,
     erase_time         timestamptz,
     CONSTRAINT approvals_pkey PRIMARY KEY (namespace, id),
@@ -145,7 +145,7 @@ CREATE TABLE approval_authority.approvals (
     CONSTRAINT approvals_result_state_check CHECK (state = 'CONSUMED' OR result IS NULL),
     CONSTRAINT approvals_close_state_check CHECK (
         state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
-    CONSTRAINT approvals_close_stop_id_check CHECK (state = 'CANCELLED' OR close_stop_id IS NULL),
+    CONSTRAINT approvals_cancellation_check CHECK ((state = 'CANCELLED') = (cancellation IS NOT NULL)),
     CONSTRAINT approvals_close_time_check CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
 COMMENT ON TABLE approval_authority.approvals IS 'Each request for a human approval, in its current state';
@@ -208,7 +208,7 @@ COMMENT ON COLUMN approval_authority.approvals.close_time IS 'When it expired, o
 COMMENT ON COLUMN approval_authority.approvals.closed_by IS
     'The principal that withdrew, revoked or stopped it; null: the service itself';
 COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''s reason';
-COMMENT ON COLUMN approval_authority.approvals.close_stop_id IS 'Once CANCELLED: the stop that cancelled it; null: a restore did';
+COMMENT ON COLUMN approval_authority.approvals.cancellation IS 'Once CANCELLED: the cause, with the id of its stop or denial';
 COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
@@ -337,6 +337,7 @@ CREATE TABLE approval_authority.events (
     workspace_id text        NOT NULL,
     parent_id    text,
     moved_from   text,
+    move_paths   jsonb,
     stop_id      uuid,
     stop_aliases jsonb,
     requester    text,
@@ -352,6 +353,7 @@ CREATE TABLE approval_authority.events (
     cooldown_end timestamptz,
     result       text,
     stale_time   timestamptz,
+    cancellation jsonb,
     actor        text,
     note         text,
     passkeys     jsonb,
@@ -379,7 +381,9 @@ COMMENT ON COLUMN approval_authority.events.workspace_id IS
     'The approval''s workspace, or the ancestor to which it was escalated; or the workspace that was moved or deleted';
 COMMENT ON COLUMN approval_authority.events.parent_id IS 'The new parent of a workspace that was moved; null: it is a root';
 COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
-COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins, ends or cancels the approval; null in a CANCELLED event: a restore';
+COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends';
+COMMENT ON COLUMN approval_authority.events.cancellation IS 'For CANCELLED: as in approvals';
+COMMENT ON COLUMN approval_authority.events.move_paths IS 'For WORKSPACE_MOVED: its paths before and after, which decide who gets the event. No proof covers them';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
@@ -459,6 +463,9 @@ CREATE TABLE approval_authority.workspaces (
     id           text COLLATE "C" NOT NULL,
     parent_id    text COLLATE "C",
     display_name text NOT NULL,
+    is_deleted   boolean NOT NULL DEFAULT false,
+    revive_time  timestamptz,
+    revision     bigint NOT NULL DEFAULT 0,
     CONSTRAINT workspaces_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT workspaces_parent_fkey FOREIGN KEY (namespace, parent_id)
         REFERENCES approval_authority.workspaces (namespace, id),
@@ -472,9 +479,14 @@ COMMENT ON COLUMN approval_authority.workspaces.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
 COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
+COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps its place for roles and events, but takes no requests or children';
+COMMENT ON COLUMN approval_authority.workspaces.revive_time IS 'When it was last created again after a deletion; earlier attempts cannot be replayed';
+COMMENT ON COLUMN approval_authority.workspaces.revision IS 'The event that last moved or deleted it; 0: none';
 
 CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id);
 COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace';
+CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespace, revision) WHERE is_deleted;
+COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS 'Finds the tombstones that retention may remove';
 
 CREATE TABLE approval_authority.passkeys (
     id              uuid        NOT NULL,
@@ -837,6 +849,38 @@ $$;
 COMMENT ON FUNCTION approval_authority.prune_log(text, bigint, integer) IS
     'Deletes at most a chunk of the events older than an age from the start of a log, each approval with its last event; returns how many events';
 
+-- After a deletion, only events about its approvals and stops can still name a workspace.
+CREATE FUNCTION approval_authority.prune_workspaces(chunk integer) RETURNS bigint
+    LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    unused record;
+    removed bigint := 0;
+BEGIN
+    FOR unused IN
+        SELECT w.namespace, w.id FROM approval_authority.logs AS l
+        CROSS JOIN LATERAL (
+            SELECT w.namespace, w.id FROM approval_authority.workspaces AS w
+            WHERE w.namespace = l.namespace AND w.is_deleted AND w.revision <= l.floor_revision
+                AND NOT EXISTS (SELECT c.id FROM approval_authority.workspaces AS c
+                    WHERE c.namespace = w.namespace AND c.parent_id = w.id OFFSET 0)
+                AND NOT EXISTS (SELECT a.id FROM approval_authority.approvals AS a
+                    WHERE a.namespace = w.namespace AND a.workspace_id = w.id OFFSET 0)
+                AND NOT EXISTS (SELECT s.id FROM approval_authority.stops AS s
+                    WHERE s.namespace = w.namespace AND s.workspace_id = w.id AND (s.resume_time <= l.floor_time) IS NOT TRUE OFFSET 0)
+            FOR UPDATE SKIP LOCKED
+        ) AS w
+        LIMIT chunk
+    LOOP
+        DELETE FROM approval_authority.workspaces AS w WHERE w.namespace = unused.namespace AND w.id = unused.id;
+        removed := removed + 1;
+    END LOOP;
+    RETURN removed;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.prune_workspaces(integer) IS
+    'Deletes at most a chunk of the tombstones that no event, child or stop refers to; returns how many';
+
 -- The triggers that maintain budget_uses and open_approvals.
 
 CREATE FUNCTION approval_authority.record_budget_use() RETURNS trigger
@@ -1031,7 +1075,7 @@ DECLARE
 BEGIN
     SELECT n.id INTO id_ FROM new_approvals AS n WHERE (
         SELECT e.verdicts = n.verdicts AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
-            AND e.stale_time IS NOT DISTINCT FROM n.stale_time AND e.stop_id IS NOT DISTINCT FROM n.close_stop_id
+            AND e.stale_time IS NOT DISTINCT FROM n.stale_time AND e.cancellation IS NOT DISTINCT FROM n.cancellation
             AND (n.state <> 'APPROVED' OR e.type = 'APPROVED' AND n.approvals_required <=
                 jsonb_array_length(jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")')))
         FROM approval_authority.events AS e
@@ -1194,33 +1238,33 @@ DELETE FROM approval_authority.logs;
 -- The last guard against an attacker who has the service's password. It comes after the sample
 -- rows, which have no events.
 --
--- The tree determines who may decide, so each move must be recorded as the last event of the log.
+-- The tree determines who may decide, so each move, deletion and revival must have an event of its own.
 CREATE FUNCTION approval_authority.check_move() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     event record;
 BEGIN
-    IF TG_OP = 'INSERT' AND NEW.parent_id IS NULL OR TG_OP = 'UPDATE' AND NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id
+    IF (NEW.parent_id, NEW.is_deleted, NEW.revive_time, NEW.revision)
+            IS NOT DISTINCT FROM (OLD.parent_id, coalesce(OLD.is_deleted, false), OLD.revive_time, coalesce(OLD.revision, 0))
         -- The owner is exempt, because it could drop this trigger anyway.
         OR pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RETURN NULL;
     END IF;
     SELECT e.type, e.workspace_id, e.parent_id INTO event FROM approval_authority.events AS e
-    WHERE e.namespace = coalesce(NEW.namespace, OLD.namespace) ORDER BY e.namespace DESC, e.revision DESC LIMIT 1;
-    IF (CASE
-        WHEN TG_OP = 'DELETE' THEN event.type = 'WORKSPACE_DELETED' AND event.workspace_id = OLD.id
-        WHEN event.type = 'WORKSPACE_MOVED' THEN event.workspace_id = NEW.id AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
-        WHEN event.type = 'WORKSPACE_DELETED' THEN event.workspace_id = OLD.parent_id AND NEW.parent_id IS NULL
+    WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision AND e.revision > coalesce(OLD.revision, 0);
+    IF (event.workspace_id = NEW.id AND CASE
+        WHEN NEW.is_deleted THEN event.type = 'WORKSPACE_DELETED' AND NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id
+        ELSE event.type = 'WORKSPACE_MOVED' AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
     END) IS NOT TRUE THEN
-        RAISE EXCEPTION 'workspace % lacks an event of its move', coalesce(NEW.id, OLD.id)
+        RAISE EXCEPTION 'workspace % lacks an event of its move', NEW.id
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that the last event of the log records a moved or deleted workspace';
-CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE OR DELETE ON approval_authority.workspaces
+COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that a new event records a moved or deleted workspace';
+CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_move();
 

@@ -26,7 +26,7 @@ GRANT SELECT,
         policy_digest, recent_denials, create_time, approvers_from, condition, state, version, expire_time, escalated_to, escalate_time, denial_hash,
         series_hash, first_request_time, budget_excess, stale_time),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
-        cooldown_end, result, close_time, closed_by, close_reason, close_stop_id, escalated_to, escalate_time, stale_time)
+        cooldown_end, result, close_time, closed_by, close_reason, cancellation, escalated_to, escalate_time, stale_time)
     ON approval_authority.approvals TO approval_authority_service;
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;
@@ -35,7 +35,7 @@ GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_
     TO approval_authority_service;
 -- The deadlines job reschedules its next check of an approval.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;
-GRANT SELECT, INSERT, UPDATE (parent_id, display_name), DELETE ON approval_authority.workspaces
+GRANT SELECT, INSERT, UPDATE (parent_id, display_name, is_deleted, revive_time, revision) ON approval_authority.workspaces
     TO approval_authority_service;
 
 -- Stops are never deleted. The service can resume one, together with an event.
@@ -66,3 +66,4 @@ GRANT SELECT, INSERT, UPDATE (hashes) ON approval_authority.tree_tiles TO approv
 -- The clock, and retention, which deletes only old events and closed approvals.
 GRANT EXECUTE ON FUNCTION approval_authority.clock() TO approval_authority_service;
 GRANT EXECUTE ON FUNCTION approval_authority.prune_log(text, bigint, integer) TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.prune_workspaces(integer) TO approval_authority_service;

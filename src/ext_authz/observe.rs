@@ -18,7 +18,7 @@ use approval_engine::{
     auth::Caller,
     background::traffic::{CheckedRequest, Traffic},
 };
-use approval_policy::{Requirement, backend::Backend, routes::Treatment};
+use approval_policy::{backend::Backend, routes::Treatment};
 
 use super::{
     AuthorizationService,
@@ -26,7 +26,7 @@ use super::{
         Pass, Rejection, {self},
     },
 };
-use crate::rpc::require::{ParsedRequire, requirement};
+use crate::rpc::require::{Gating, ParsedRequire, gating};
 
 /// How long an observed request waits for the tree of workspaces, which only refines its count.
 const TREE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -121,15 +121,15 @@ impl AuthorizationService {
 
     /// What the policy would require of the call.
     async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
-        let required = requirement(caller, &self.approvals.store, call);
+        let required = gating(caller, &self.approvals.store, call);
         let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
         match required.unwrap_or(Err(Error::StoreUnavailable)) {
-            Ok(Requirement::Nothing | Requirement::Exempt) => (Outcome::Exempt, None),
-            Ok(Requirement::Approval(terms)) if terms.charges.is_empty() => {
-                (Outcome::WouldHold, None)
+            Ok(Gating::Unlisted | Gating::Exempt) => (Outcome::Exempt, None),
+            Ok(Gating::Gated(terms)) if terms.refusal.is_some() => {
+                (Outcome::WouldRefuse, Some(RefusalRule::Policy))
             }
-            Ok(Requirement::Refused(_)) => (Outcome::WouldRefuse, Some(RefusalRule::Policy)),
-            Ok(Requirement::Approval(_)) => (Outcome::WouldUseBudget, None),
+            Ok(Gating::Gated(terms)) if terms.charges.is_empty() => (Outcome::WouldHold, None),
+            Ok(Gating::Gated(_)) => (Outcome::WouldUseBudget, None),
             Err(error) => match refusing_rule(&error) {
                 Some(rule) => (Outcome::WouldRefuse, Some(rule)),
                 None => (Outcome::WouldHold, None),
@@ -166,6 +166,7 @@ pub(super) fn gate_outcome(
             return Some((Outcome::Stopped, None));
         }
         // The request waited, and its approval expired or was cancelled. Nothing was repeated.
+        Err(Error::Cancelled(_)) => return Some((Outcome::Held, None)),
         Err(Error::NotApproved(state))
             if consumes.named().is_none() && *state != State::Consumed =>
         {
@@ -194,7 +195,9 @@ pub(super) fn gate_outcome(
 /// `None`: the error is not about the request.
 fn refusing_rule(error: &Error) -> Option<RefusalRule> {
     match error {
-        Error::Invalid(_) | Error::ActionUnknown => Some(RefusalRule::InvalidOperation),
+        Error::Invalid(_) | Error::ActionUnknown | Error::WorkspaceDeleted => {
+            Some(RefusalRule::InvalidOperation)
+        }
         Error::Refused { .. } | Error::RefusedAfterUse { .. } => Some(RefusalRule::Policy),
         Error::RoleMissing => Some(RefusalRule::RoleMissing),
         Error::TooManyPending { .. } => Some(RefusalRule::TooManyPending),

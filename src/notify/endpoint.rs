@@ -107,16 +107,16 @@ impl Endpoint {
         let is_addressed = match &logged.entry {
             Entry::Approval(event) => return self.subscribes_to(event, logged),
             Entry::Stop(_) => self.subscribes_to_stop(logged),
-            // As in `WatchApprovals`, a move is visible only if its new parent is.
-            Entry::Workspace(event) if event.parent_id.is_some() => {
-                logged.origin.iter().any(|workspace| self.workspaces.selects(workspace))
-            }
             Entry::BudgetUsed(_) | Entry::Workspace(_) => {
-                let mut above = logged.path.iter().chain(logged.origin.iter());
-                above.any(|workspace| self.workspaces.selects(workspace))
+                logged.paths().any(|path| self.covers(path))
             }
         };
         is_addressed && self.events.selects(&logged.entry.kind())
+    }
+
+    /// Whether a workspace, given with its ancestors, is among the endpoint's.
+    pub(super) fn covers(&self, path: &[WorkspaceId]) -> bool {
+        path.iter().any(|workspace| self.workspaces.selects(workspace))
     }
 
     /// A stop event as the endpoint may see it.
@@ -201,45 +201,4 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
 
 pub(super) fn read(file: &Path, key: &str) -> Result<String> {
     std::fs::read_to_string(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use approval_api::names::Principal;
-    use approval_core::approval::workspace::WorkspaceEvent;
-    use jiff::Timestamp;
-
-    use super::*;
-
-    #[test]
-    fn webhook_gets_a_move_only_if_it_covers_the_new_parent() {
-        let id = |name: &str| WorkspaceId::parse(name).expect("a workspace");
-        let address = ReceiverUrl::parse("http://127.0.0.1/").expect("a URL");
-        let key = format!("whsec_{}", "A".repeat(32));
-        let webhook = Webhook::new(address, &key, HeaderMap::new()).expect("a key");
-        let endpoint = Endpoint {
-            name: "team".to_owned(),
-            namespaces: Selector::All,
-            events: Selector::All,
-            workspaces: Selector::Some(vec![id("team")]),
-            receiver: Receiver::Webhook(webhook),
-            recipient: None,
-        };
-        for (from, to, is_sent) in
-            [("other", Some("team"), true), ("team", Some("other"), false), ("team", None, true)]
-        {
-            let entry = Entry::Workspace(WorkspaceEvent {
-                workspace_id: id("w1"),
-                parent_id: to.map(id),
-                moved_from: Some(id(from)),
-                is_deleted: false,
-                actor: Principal::parse("tokens:admin").expect("a principal"),
-                time: Timestamp::UNIX_EPOCH,
-            });
-            let path = [Some("w1"), to, Some(from)].into_iter().flatten().map(id).collect();
-            let origin = vec![id(to.unwrap_or("w1"))].into();
-            let logged = LoggedEvent { revision: 1, tag: 0, follows: 0, entry, path, origin };
-            assert_eq!(endpoint.subscribes_to_entry(&logged), is_sent, "{from} {to:?}");
-        }
-    }
 }

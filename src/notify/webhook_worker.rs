@@ -108,7 +108,10 @@ fn body(
     let convert = |entry: &Entry| convert::event(namespace, logged.revision, entry, policy);
     let event = match &logged.entry {
         Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
-        Entry::Approval(_) | Entry::BudgetUsed(_) | Entry::Workspace(_) => convert(&logged.entry),
+        Entry::Workspace(event) => {
+            convert(&Entry::Workspace(event.redacted(|path| endpoint.covers(path))))
+        }
+        Entry::Approval(_) | Entry::BudgetUsed(_) => convert(&logged.entry),
     };
     proto::line(&event?).map_err(Error::internal)
 }

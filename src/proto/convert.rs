@@ -10,8 +10,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, Decision, Entry, EntryKind, EventKind, Operation, OperationResult, State,
-        Verdict,
+        Approval, CancelCause, Decision, Entry, EntryKind, EventKind, Operation, OperationResult,
+        State, Verdict,
         budget::{BudgetUseEvent, Excess, ExcessCause},
         gate::{Allowance, Permission},
         series::Run,
@@ -400,12 +400,18 @@ fn state(state: State) -> proto::ApprovalState {
 }
 
 fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
-    (approval.state() == State::Cancelled).then(|| {
-        let (cause, stop_id) = match approval.stop_id() {
-            Some(id) => (proto::CancellationCause::Stop, id.to_string()),
-            None => (proto::CancellationCause::Restore, String::new()),
-        };
-        proto::Cancellation { cause: cause.into(), stop_id }
+    let cause = approval.cancellation()?;
+    let kind = match cause {
+        CancelCause::Stop(_) => proto::CancellationCause::Stop,
+        CancelCause::Restore => proto::CancellationCause::Restore,
+        CancelCause::Denial(_) => proto::CancellationCause::Denial,
+        CancelCause::WorkspaceMoved => proto::CancellationCause::WorkspaceMoved,
+        CancelCause::WorkspaceDeleted => proto::CancellationCause::WorkspaceDeleted,
+    };
+    Some(proto::Cancellation {
+        cause: kind.into(),
+        stop_id: name(cause.stop_id().as_ref()),
+        denial_id: name(cause.denial_id().as_ref()),
     })
 }
 

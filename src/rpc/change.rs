@@ -9,7 +9,7 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{Approval, transition::Command},
+    approval::{Approval, Decision, State, transition::Command},
     error::Error,
 };
 use approval_engine::auth::{
@@ -114,12 +114,41 @@ impl ApprovalService {
                     // logs.
                     self.visible(&caller, namespace, id).await?;
                 }
+                if let Command::Decide { decision: Decision::Approve, .. } = command {
+                    self.check_not_refused(&caller, namespace, id).await?;
+                }
                 let rights = CommitRights { scope_check, ..caller.commit_rights() };
                 let changed = self.executor.command(namespace, id, command, rights).await?;
                 convert::approval(&changed, &caller.policy)
             }
         })
         .await
+    }
+
+    /// Refuses to approve a request that a newer `refuse` rule covers, because it could never run.
+    /// This needs no lock: a reload repeats the call, and a move cancels the request.
+    async fn check_not_refused(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<(), Error> {
+        if !caller.policy.has_refusals() {
+            return Ok(());
+        }
+        let approval = self.visible(caller, namespace, id).await?;
+        if approval.state() != State::Pending {
+            return Ok(());
+        }
+        let operation = &approval.request.operation;
+        let path = match caller.policy.reads_path(&operation.action) {
+            true => Some(self.store.registered_path(namespace, &operation.workspace_id).await?),
+            false => None,
+        };
+        match caller.policy.refusal(operation, path.as_deref().filter(|path| !path.is_empty())) {
+            Some(reason) => Err(Error::Refused { reason }),
+            None => Ok(()),
+        }
     }
 
     /// Returns an approval that the caller may see. Other approvals cause the same error as missing

@@ -27,7 +27,6 @@ use uuid::Uuid;
 use super::{ApprovalService, wait::WaitingCall};
 use crate::{
     proto::{convert, fields::FieldParser},
-    rpc::scope::is_in_scope,
     transport::{
         auth_layer::{
             AuthenticatedCall, {self},
@@ -146,11 +145,6 @@ impl ParsedRequire {
         Ok(Self { namespace, operation, reason, key, consumes, wait })
     }
 
-    /// A refused call still goes to the gate, which knows whether its key was allowed before.
-    fn refused_terms(&self, caller: &Caller, reason: String) -> Terms {
-        Terms { refusal: Some(reason), ..caller.policy.terms_of(&self.operation) }
-    }
-
     /// The command for the executor.
     fn call(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, reason, key, consumes, .. } = self.clone();
@@ -207,13 +201,12 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<proto::RequireApprovalResponse, Error> {
         let stored = self.store.use_aliases(&caller.actor());
-        let terms = match requirement(&caller, &self.store, parsed).await? {
-            Requirement::Approval(terms) => terms,
-            Requirement::Refused(reason) => parsed.refused_terms(&caller, reason),
-            Requirement::Nothing => {
+        let terms = match gating(&caller, &self.store, parsed).await? {
+            Gating::Gated(terms) => terms,
+            Gating::Unlisted => {
                 return self.not_required(&caller, parsed, &METRICS.gate_not_required).await;
             }
-            Requirement::Exempt => {
+            Gating::Exempt => {
                 return self.not_required(&caller, parsed, &METRICS.gate_exempt).await;
             }
         };
@@ -262,10 +255,9 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<Permission, Error> {
         let once = |caller: Caller| async move {
-            let terms = match requirement(&caller, &self.store, parsed).await? {
-                Requirement::Approval(terms) => terms,
-                Requirement::Refused(reason) => parsed.refused_terms(&caller, reason),
-                Requirement::Nothing | Requirement::Exempt => return Ok(None),
+            let terms = match gating(&caller, &self.store, parsed).await? {
+                Gating::Gated(terms) => terms,
+                Gating::Unlisted | Gating::Exempt => return Ok(None),
             };
             let call = parsed.call(&caller, terms);
             self.executor.require(call, caller.commit_rights(), disconnected).await.map(Some)
@@ -302,30 +294,46 @@ impl ApprovalService {
     }
 }
 
+/// Whether a call goes to the gate.
+pub(crate) enum Gating {
+    /// Even a [refused](Terms::refusal) call does, because only the gate knows whether its key was
+    /// allowed before.
+    Gated(Terms),
+    /// The policy allows the actions that it does not list.
+    Unlisted,
+    /// A case allows the operation.
+    Exempt,
+}
+
 /// Whether and how an operation is gated for a caller. Reads the workspace's path if the caller's
 /// role or the terms depend on it.
 ///
 /// If the call names an approval, that approval answers it, even if the policy no longer requires
 /// one. Otherwise the approval would stay unused, and permit the same operation again later.
-pub(crate) async fn requirement(
+pub(crate) async fn gating(
     caller: &Caller,
     store: &Store,
     parsed: &ParsedRequire,
-) -> Result<Requirement, Error> {
+) -> Result<Gating, Error> {
     let ParsedRequire { namespace, operation, reason, consumes, .. } = parsed;
     let Operation { workspace_id, action, .. } = operation;
     let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-    if !is_in_scope(&scope, store, namespace, workspace_id).await? {
-        return Err(Error::RoleMissing);
-    }
-    let path = match caller.policy.reads_path(action) {
-        true => store.known_path(namespace, workspace_id).await?,
+    let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
+    let path = match !names_workspace || caller.policy.reads_path(action) {
+        true => Some(store.registered_path(namespace, workspace_id).await?),
         false => None,
     };
-    match caller.policy.gating(operation, reason, path.as_deref())? {
-        Requirement::Nothing | Requirement::Exempt if consumes.named().is_some() => {
-            Ok(Requirement::Approval(caller.policy.terms_of(operation)))
-        }
-        requirement => Ok(requirement),
+    let registered = path.as_deref().filter(|path| !path.is_empty());
+    if !names_workspace && !registered.is_some_and(|path| scope.covers(path)) {
+        return Err(Error::RoleMissing);
     }
+    let own_terms = || caller.policy.terms_of(operation);
+    let terms = match caller.policy.gating(operation, reason, registered)? {
+        Requirement::Approval(terms) => terms,
+        Requirement::Refused(reason) => Terms { refusal: Some(reason), ..own_terms() },
+        Requirement::Nothing | Requirement::Exempt if consumes.named().is_some() => own_terms(),
+        Requirement::Nothing => return Ok(Gating::Unlisted),
+        Requirement::Exempt => return Ok(Gating::Exempt),
+    };
+    Ok(Gating::Gated(Terms { path, ..terms }))
 }

@@ -2,8 +2,15 @@
 
 use std::mem;
 
-use approval_api::{escape::Visible, names::WorkspaceId, proto};
-use approval_core::error::Error;
+use approval_api::{
+    escape::Visible,
+    names::{Namespace, WorkspaceId},
+    proto,
+};
+use approval_core::{
+    approval::tree::{Change, ChangeKind},
+    error::Error,
+};
 use approval_engine::auth::{Caller, Scope};
 use approval_store::{Store, workspaces::Workspace};
 use tonic::{Request, Response, Status};
@@ -52,9 +59,8 @@ impl WorkspaceService {
         request: proto::PutWorkspaceRequest,
     ) -> Result<proto::PutWorkspaceResponse, Error> {
         let workspace = parse(request.workspace)?;
-        let scope = caller.scope(&workspace.namespace).ok_or(Error::RoleMissing)?;
-        let _commit = caller.commit_rights().begin_commit()?;
-        self.store.put_workspace(&workspace, &caller.principal, |path| scope.covers(path)).await?;
+        let Workspace { namespace, id, parent_id, display_name } = workspace.clone();
+        self.change(&caller, &namespace, id, ChangeKind::Put { parent_id, display_name }).await?;
         // Logged, because approvers of the new parent can decide its requests from now on.
         let parent = workspace.parent_id.as_ref().map(|id| Visible(id.as_str()));
         let parent = parent.map(tracing::field::display);
@@ -109,12 +115,24 @@ impl WorkspaceService {
         let (Some(namespace), Some(id)) = (namespace, id) else {
             return Err(fields.into_error());
         };
-        let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let _commit = caller.commit_rights().begin_commit()?;
-        let covers = |path: &[WorkspaceId]| scope.covers(path);
-        self.store.delete_workspace(&namespace, &id, &caller.principal, covers).await?;
+        self.change(&caller, &namespace, id.clone(), ChangeKind::Delete { force: request.force })
+            .await?;
         tracing::info!(actor = %caller.principal, %namespace, workspace = %Visible(id.as_str()), "workspace deleted");
         Ok(proto::DeleteWorkspaceResponse {})
+    }
+
+    async fn change(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: WorkspaceId,
+        kind: ChangeKind,
+    ) -> Result<(), Error> {
+        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let _commit = caller.commit_rights().begin_commit()?;
+        let change = Change { id, kind, actor: caller.principal.clone() };
+        let people = caller.policy.people();
+        self.store.change_tree(namespace, &change, people, &|path| scope.covers(path)).await
     }
 }
 

@@ -214,6 +214,15 @@ impl Caller {
         Ok(self.approvals.clone().watch_approvals(request).await?.into_inner())
     }
 
+    pub async fn delete_workspace(&self, id: &str, force: bool) -> Result<(), Status> {
+        let request = proto::DeleteWorkspaceRequest {
+            workspace_id: id.to_owned(),
+            force,
+            ..Default::default()
+        };
+        self.workspaces.clone().delete_workspace(request).await.map(drop)
+    }
+
     pub async fn put_workspace(&self, id: &str, parent: &str) -> Result<(), Status> {
         let workspace = proto::Workspace {
             id: id.to_owned(),

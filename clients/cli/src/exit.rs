@@ -250,7 +250,9 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::IdempotencyKeyReused => (Exit::Usage, "use a new key for each attempt"),
         ErrorReason::IdempotencyKeySpent => (Exit::StateChanged, "use a new key for each attempt"),
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
-        ErrorReason::ActionUnknown => (Exit::Refused, ""),
+        ErrorReason::ActionUnknown
+        | ErrorReason::WorkspaceDeleted
+        | ErrorReason::AlreadyCounted => (Exit::Refused, ""),
         ErrorReason::RefusedByPolicy => {
             (Exit::Refused, "nobody can approve it, so do not repeat it or work around it")
         }

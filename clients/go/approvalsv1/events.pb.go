@@ -101,7 +101,7 @@ const (
 	EventType_EVENT_TYPE_WITHDRAWN EventType = 8
 	// An approver revoked it, or it lost its quorum.
 	EventType_EVENT_TYPE_REVOKED EventType = 9
-	// A stop or a restore cancelled it: see Approval.cancellation.
+	// It was cancelled: see Approval.cancellation.
 	EventType_EVENT_TYPE_CANCELLED EventType = 10
 	// The operation's result was reported.
 	EventType_EVENT_TYPE_RESULT_REPORTED EventType = 11
@@ -118,9 +118,11 @@ const (
 	EventType_EVENT_TYPE_STOPPED EventType = 16
 	// Operations were resumed.
 	EventType_EVENT_TYPE_RESUMED EventType = 17
-	// A workspace was moved, which can change who may decide.
+	// A workspace was moved, revived, or registered below a parent. Subscribers
+	// on both sides get this. Its history moves with it, so a subscriber of a
+	// subtree should start again with WATCH_START_PENDING.
 	EventType_EVENT_TYPE_WORKSPACE_MOVED EventType = 18
-	// A workspace was deleted. Its children are roots now.
+	// A workspace was deleted. Each deleted descendant has its own event.
 	EventType_EVENT_TYPE_WORKSPACE_DELETED EventType = 19
 	// The actor registered a passkey. Only webhooks receive this.
 	EventType_EVENT_TYPE_PASSKEY_REGISTERED EventType = 20
@@ -659,7 +661,8 @@ type Event_Stop struct {
 
 type Event_Workspace struct {
 	// For WORKSPACE_MOVED and WORKSPACE_DELETED, without its display_name. Its
-	// parent_id is empty if it is now a root, or was deleted.
+	// parent_id is empty if it is now a root, if it was deleted, or if the
+	// subscriber may not see the new parent.
 	Workspace *Workspace `protobuf:"bytes,11,opt,name=workspace,proto3,oneof"`
 }
 

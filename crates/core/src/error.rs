@@ -3,8 +3,10 @@
 use approval_api::names::{Principal, Text};
 
 use crate::model::{
+    cancellation::CancelCause,
     state::{OperationResult, State},
     stop::Stop,
+    workspace::MAX_DEPTH,
 };
 
 /// A field of a request that is missing, malformed or over its limit.
@@ -87,6 +89,17 @@ errors! {
     /// There is no unused approval to revoke.
     #[error("only an approved, unused request can be used or revoked; it is {}", .0.word())]
     NotApproved(State) => FailedPrecondition, "NOT_APPROVED";
+    /// The approval that a call to the gate names was cancelled.
+    #[error("the request was cancelled, because {0}")]
+    Cancelled(CancelCause) => FailedPrecondition, "NOT_APPROVED";
+    /// Another principal, who may be the same person, has approved already.
+    #[error(
+        "your approval does not count, because {approver} has approved and could be you; if you are \
+         different people, list both in the policy"
+    )]
+    AlreadyCounted {
+        approver: Principal,
+    } => FailedPrecondition, "ALREADY_COUNTED";
     /// There is no denial to lift.
     #[error("the approval was not denied; it is {}", .0.word())]
     NotDenied(State) => FailedPrecondition, "NOT_DENIED";
@@ -165,9 +178,14 @@ errors! {
     /// The cursor belongs to another log, or is ahead of this one.
     #[error("after_cursor belongs to a different history of the log; start again with WATCH_START_PENDING")]
     HistoryChanged => FailedPrecondition, "HISTORY_CHANGED";
-    /// No such workspace.
-    #[error("no such workspace")]
-    WorkspaceNotFound => NotFound, "WORKSPACE_NOT_FOUND";
+    #[error("the workspace was deleted, so it takes no new requests or children")]
+    WorkspaceDeleted => FailedPrecondition, "WORKSPACE_DELETED";
+    #[error("the workspace has children; delete or move them first, or set force")]
+    WorkspaceHasChildren => FailedPrecondition, "WORKSPACE_HAS_CHILDREN";
+    #[error("a deleted workspace had this id; create it under its old parent, or choose another id")]
+    WorkspaceIdReserved => FailedPrecondition, "WORKSPACE_ID_RESERVED";
+    #[error("the tree would have more than {MAX_DEPTH} levels")]
+    TreeTooDeep => FailedPrecondition, "TREE_TOO_DEEP";
     /// The parent does not exist.
     #[error("the parent does not exist in this namespace")]
     ParentNotFound => FailedPrecondition, "PARENT_NOT_FOUND";
@@ -189,8 +207,8 @@ errors! {
     /// The database did not confirm a COMMIT, and its outcome could not be found.
     #[error("the database did not confirm the change; the outcome is unknown")]
     OutcomeUnknown => Unavailable, "OUTCOME_UNKNOWN";
-    /// The policy and tokens were reloaded after the caller's rights were checked. Nothing was
-    /// changed.
+    /// The policy and tokens were reloaded, or the workspace was moved, after the caller's rights
+    /// and terms were chosen. Nothing was changed, and handlers repeat the call.
     #[error("the policy was reloaded during the call and nothing was changed; try again")]
     RightsChanged => Unavailable, "POLICY_RELOADED";
     /// The server is overloaded.
@@ -218,6 +236,7 @@ impl Error {
             | Self::NotApproved(state)
             | Self::NotDenied(state)
             | Self::NotConsumed(state) => Some(("state", state.as_str().to_owned())),
+            Self::Cancelled(_) => Some(("state", State::Cancelled.as_str().to_owned())),
             Self::ResultRecorded(result) => Some(("result", result.as_str().to_owned())),
             Self::TooManyPending { limit } => Some(("limit", limit.to_string())),
             _ => None,

@@ -35,7 +35,7 @@ columns! {
     id requested_utc decided_utc ran_utc closed_utc workspace action title context requester person
     reason approvers approver_reasons outcome result closed_by close_reason budget amount
     request_hash policy_digest result_reported_by result_note lifted_utc lifted_by lift_reason
-    erased_utc stop_id
+    erased_utc stop_id cancellation
 }
 
 /// The first line of an export.
@@ -116,6 +116,7 @@ fn approval_row(approval: &Approval) -> Result<Row, String> {
         lift_reason: lift.note,
         erased_utc: utc(approval.erase_time),
         stop_id: approval.cancellation.clone().unwrap_or_default().stop_id,
+        cancellation: crate::why_cancelled(approval).to_owned(),
         ..Row::default()
     })
 }

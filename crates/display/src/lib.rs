@@ -212,6 +212,9 @@ fn why_cancelled(approval: &Approval) -> &'static str {
     match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
         Some(CancellationCause::Stop) => "it was stopped",
         Some(CancellationCause::Restore) => "the database was restored from a backup",
+        Some(CancellationCause::Denial) => "the same operation was denied",
+        Some(CancellationCause::WorkspaceMoved) => "its workspace was moved",
+        Some(CancellationCause::WorkspaceDeleted) => "its workspace was deleted",
         Some(CancellationCause::Unspecified) | None => "",
     }
 }

@@ -256,6 +256,7 @@ pub struct Policy {
     link_hosts: Vec<String>,
     /// Whether the file has `[actions]`. Otherwise `actions` are the built-in ones.
     lists_actions: bool,
+    has_refusals: bool,
     digest: Arc<str>,
     text: Arc<str>,
 }
@@ -272,6 +273,7 @@ impl Policy {
         link_hosts: Vec<String>,
     ) -> Self {
         Self {
+            has_refusals: Self::any_refusal(&actions, &backends),
             action_names: actions.keys().cloned().collect(),
             actions,
             defaults,
@@ -445,6 +447,7 @@ impl Policy {
             listed_actions: (!self.actions.contains_key(&operation.action))
                 .then(|| self.action_names.clone()),
             refusal: None,
+            path: None,
             self_approval: rule.self_approval,
             charges: Vec::new(),
             series: rule.series_hash(operation).map(|series| {

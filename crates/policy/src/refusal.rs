@@ -1,17 +1,18 @@
 //! Conditions under which an action is refused without asking anybody: `[[actions.NAME.refuse]]`.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
-use approval_api::names::{Text, WorkspaceId};
+use approval_api::names::{Action, Text, WorkspaceId};
 use approval_core::approval::Operation;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
     Policy, Rule,
+    backend::Backends,
     case::context_fields,
     condition::{Condition, ConditionInputs, FieldTypes},
-    routes::{HttpRequest, REQUEST_FIELD, Refusal, Settings, Treatment},
+    routes::{HttpRequest, REQUEST_FIELD, Refusal, Routes, Settings, Treatment},
 };
 use crate::parse::document::FileErrors;
 
@@ -83,6 +84,31 @@ impl Rule {
 }
 
 impl Policy {
+    /// Whether any action, route, tool or GraphQL rule refuses anything.
+    pub fn has_refusals(&self) -> bool {
+        self.has_refusals
+    }
+
+    pub(super) fn any_refusal(actions: &BTreeMap<Action, Rule>, backends: &Backends) -> bool {
+        let refuses = |routes: &Routes| {
+            routes.routes.iter().any(|route| route.refuse.is_some())
+                || routes
+                    .tools
+                    .iter()
+                    .chain(routes.graphql_rules())
+                    .any(|tool| tool.refuse.is_some())
+        };
+        actions.values().any(|rule| !rule.refusals.is_empty())
+            || backends.iter().any(|backend| refuses(&backend.routes))
+    }
+
+    /// Why this policy refuses a recorded operation, which may predate it. `path` is as for
+    /// [`Policy::gating`].
+    pub fn refusal(&self, operation: &Operation, path: Option<&[WorkspaceId]>) -> Option<String> {
+        let of_action = self.rule(&operation.action).refusal(operation, path);
+        of_action.or_else(|| self.route_refusal(operation))
+    }
+
     /// The reason of the route, tool or GraphQL rule that would refuse a recorded operation, if it
     /// came through a proxy. Only its method, path, tool and top-level field are matched.
     pub fn route_refusal(&self, operation: &Operation) -> Option<String> {

@@ -24,6 +24,7 @@ pub mod client;
 pub mod endpoints;
 mod error;
 pub mod evidence;
+mod lock_mode;
 pub mod log;
 pub mod passkeys;
 pub mod postgres;
@@ -32,6 +33,7 @@ mod request_groups;
 pub mod schema;
 pub mod sessions;
 mod stops;
+mod tree_changes;
 pub mod workspaces;
 
 pub use client::connection::{Connection, Lease};

@@ -46,7 +46,7 @@ impl Store {
         // A batch that began before the removal can still commit a verdict. Each holds its log's
         // lock, and all later ones see the removal.
         for namespace in self.namespaces().await? {
-            self.lock_log(&namespace).await?.tx.rollback().await?;
+            self.lock_log(&namespace, &Default::default()).await?.tx.rollback().await?;
         }
         self.open_with_verdict(&approving_verdicts(removed), &["PENDING", "APPROVED"]).await
     }

@@ -18,10 +18,7 @@ use uuid::Uuid;
 
 use super::{
     Lease, Store, StoreError, approvals,
-    client::{
-        rows::{Columns, ordinal_to_index},
-        transaction::Transaction,
-    },
+    client::rows::{Columns, ordinal_to_index},
     log::append::LockedLog,
     removed_passkeys,
 };
@@ -84,6 +81,13 @@ SELECT ",
     ", s.is_swept FROM approval_authority.stops AS s WHERE NOT s.is_over ORDER BY s.stop_time"
 );
 
+const OF_NAMESPACE: &str = concat!(
+    "-- stops_of_namespace(): those with an effect
+SELECT ",
+    stop!(),
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over ORDER BY s.stop_time"
+);
+
 const SAME: &str = concat!(
     "-- same_stop(): an active one, by the same approver for the same reason
 SELECT ",
@@ -100,9 +104,9 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 /// Searches the newest events, because servers start closing approvals as soon as a stop is active.
 const ENDED: &str = "-- ended_since(): the approvals that a stop has cancelled
 SELECT e.approval_id FROM (
-    SELECT e.approval_id, e.type, e.stop_id FROM approval_authority.events AS e
+    SELECT e.approval_id, e.type, e.cancellation FROM approval_authority.events AS e
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
-WHERE e.type = 'CANCELLED' AND e.stop_id = $2";
+WHERE e.type = 'CANCELLED' AND (e.cancellation ->> 'id')::uuid = $2";
 
 const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
 SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
@@ -276,7 +280,7 @@ impl Store {
 
     /// [`Error::LogLocked`] if another transaction holds the lock for too long.
     async fn lock_for_stop<'a>(&'a self, namespace: &'a Namespace) -> Result<LockedLog<'a>, Error> {
-        self.lock_log(namespace).await.map_err(|failure| match failure {
+        self.lock_log(namespace, &Default::default()).await.map_err(|failure| match failure {
             StoreError::Busy(why) => {
                 tracing::warn!(%namespace, %why, "another session holds the event log's lock");
                 Error::LogLocked
@@ -362,14 +366,13 @@ pub(super) async fn add_stops_of_retries(
     Ok(())
 }
 
-/// The stops of the subtrees that a workspace is in. Moving it out of one would bypass the stop.
-pub(super) async fn of_subtrees(
-    tx: &Transaction,
+/// The stops of a namespace that are not over.
+pub(super) async fn of_namespace(
+    on: &Lease,
     namespace: &Namespace,
-    workspace: &WorkspaceId,
 ) -> Result<Vec<Stop>, StoreError> {
-    let stops = of_workspace(tx, namespace, workspace).await?;
-    Ok(stops.into_iter().filter(|stop| !stop.is_everywhere()).collect())
+    let rows = on.rows(OF_NAMESPACE, &[&namespace.as_str()]).await?;
+    rows.iter().map(|row| stop(&mut Columns::of(row))).collect()
 }
 
 pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {

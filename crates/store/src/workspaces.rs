@@ -1,20 +1,16 @@
-//! The trees of workspaces.
+//! Reads the trees of workspaces. Only the lists omit deleted ones.
 
 use std::{collections::HashMap, sync::Arc};
 
-use approval_api::names::{Namespace, Principal, WorkspaceId};
-use approval_core::{
-    approval::{Entry, workspace::WorkspaceEvent},
-    error::Error,
-};
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::workspace::MAX_DEPTH;
 use tokio_postgres::types::ToSql;
 
 use super::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
-    log::append::LockedLog,
-    stops,
 };
+use crate::client::rows::{column, ordinal_to_index};
 
 /// A node of the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,16 +31,19 @@ pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool 
     paths.get(id).is_some_and(|path| path.iter().any(|above| roots.contains(above)))
 }
 
-/// A workspace and its ancestors, nearest first, for each of some workspaces. UNION, not UNION ALL,
-/// so that it terminates even if the tree has a cycle.
-const PATHS: &str = "-- paths(): each workspace with its ancestors
-WITH RECURSIVE path (start, id, distance) AS (
-    SELECT n.id, n.id COLLATE \"C\", 0 FROM unnest($2::text[]) AS n (id)
-    UNION
-    SELECT p.start, w.parent_id, p.distance + 1 FROM path AS p
-    JOIN approval_authority.workspaces AS w ON w.namespace = $1 AND w.id = p.id
-    WHERE w.parent_id IS NOT NULL AND p.distance < 1000)
-SELECT p.start, p.id FROM path AS p ORDER BY p.start, p.distance";
+/// It reads one level more than a tree may have, so that a longer path or a cycle is noticed.
+const PATHS: &str = "-- paths(): each registered workspace with its ancestors, nearest first
+WITH RECURSIVE path (ordinal, namespace, id, parent_id, length) AS (
+    SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", q.id COLLATE \"C\", 0
+    FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (namespace, id, ordinal)
+    UNION ALL
+    SELECT p.ordinal, p.namespace, w.id, w.parent_id, p.length + 1 FROM path AS p
+    CROSS JOIN LATERAL (
+        SELECT w.id, w.parent_id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = p.namespace AND w.id = p.parent_id OFFSET 0
+    ) AS w
+    WHERE p.length <= $3::bigint)
+SELECT p.ordinal, p.id FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
 const SUBTREES: &str = "-- subtrees(): some workspaces and all below them
@@ -58,40 +57,13 @@ WITH RECURSIVE below (id) AS (
     ) AS w)
 SELECT b.id FROM below AS b LIMIT $3";
 
-/// Has no depth limit, so it always reaches the root.
-const ANCESTORS: &str = "-- ancestors(): of a workspace, itself included
-WITH RECURSIVE up (id) AS (
-    SELECT $2::text COLLATE \"C\"
-    UNION
-    SELECT w.parent_id FROM up AS u
-    JOIN approval_authority.workspaces AS w ON w.namespace = $1 AND w.id = u.id
-    WHERE w.parent_id IS NOT NULL)
-SELECT u.id FROM up AS u";
-
 const NAMES: &str = "-- display_names(): of some workspaces that are in the tree
 SELECT w.id, w.display_name FROM approval_authority.workspaces AS w
 WHERE w.namespace = $1 AND w.id = ANY($2) AND w.display_name <> ''";
 
-const PARENT: &str = "-- parent_of(): no row if the workspace is not in the tree
-SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = $1 AND w.id = $2";
-
-const UPDATE: &str = "-- update_workspace()
-UPDATE approval_authority.workspaces SET parent_id = $3, display_name = $4
-WHERE namespace = $1 AND id = $2";
-
-const INSERT: &str = "-- insert_workspace()
-INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
-VALUES ($1, $2, $3, $4)";
-
-const ORPHAN: &str = "-- orphan_children(): they become roots
-UPDATE approval_authority.workspaces SET parent_id = NULL WHERE namespace = $1 AND parent_id = $2";
-
-const DELETE: &str = "-- delete_workspace()
-DELETE FROM approval_authority.workspaces WHERE namespace = $1 AND id = $2";
-
 const LIST: &str = "-- list_workspaces(): a page in order of id
 SELECT w.namespace, w.id, w.parent_id, w.display_name FROM approval_authority.workspaces AS w
-WHERE w.namespace = $1 AND w.id > $2
+WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
 const LIST_BELOW: &str = "-- list_workspaces_below(): some workspaces and all below them
@@ -105,7 +77,7 @@ WITH RECURSIVE below (id) AS (
     ) AS w)
 SELECT w.namespace, w.id, w.parent_id, w.display_name FROM below AS b
 JOIN approval_authority.workspaces AS w ON w.namespace = $1 AND w.id = b.id
-WHERE w.id > $2
+WHERE w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
 impl Store {
@@ -125,37 +97,6 @@ impl Store {
             names.insert(columns.next::<&str>()?, columns.next::<String>()?);
         }
         Ok(texts.iter().map(|id| names.remove(id).unwrap_or_else(|| (*id).to_owned())).collect())
-    }
-
-    /// Creates a workspace, or changes its parent and display name. The caller needs rights to it,
-    /// its ancestors and its new parent, because a move gives the parent's approvers a say in it.
-    ///
-    /// It holds the lock of the namespace's log. So two simultaneous moves cannot form a cycle, no
-    /// request escalates to a former parent, and no decision uses a right that the move has
-    /// removed.
-    pub async fn put_workspace(
-        &self,
-        workspace: &Workspace,
-        actor: &Principal,
-        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<(), Error> {
-        let tree = self.lock_log(&workspace.namespace).await?;
-        let changed = tree.put(workspace, actor, is_permitted).await?;
-        tree.end(changed).await
-    }
-
-    /// Removes a workspace if `is_permitted` accepts its path, as in
-    /// [`put_workspace`](Self::put_workspace); its children become roots.
-    pub async fn delete_workspace(
-        &self,
-        namespace: &Namespace,
-        id: &WorkspaceId,
-        actor: &Principal,
-        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<(), Error> {
-        let tree = self.lock_log(namespace).await?;
-        let changed = tree.delete(id, actor, is_permitted).await?;
-        tree.end(changed).await
     }
 
     /// Returns the workspaces after an id, in order of id. With `roots`, only these and the
@@ -209,130 +150,50 @@ impl Store {
         Ok(paths.remove(workspace).unwrap_or_default())
     }
 
-    /// Like `path`, but `None` if the workspace is not in the tree.
-    pub async fn known_path(
+    /// Like `path`, but empty if the workspace is not in the tree.
+    pub async fn registered_path(
         &self,
         namespace: &Namespace,
         workspace: &WorkspaceId,
-    ) -> Result<Option<Arc<[WorkspaceId]>>, StoreError> {
+    ) -> Result<Arc<[WorkspaceId]>, StoreError> {
         let lease = self.lookup_connection().await?;
-        let path =
-            paths(&lease, namespace, std::slice::from_ref(workspace)).await?.remove(workspace);
-        // Check this after reading the path: if the workspace was deleted meanwhile, the path may
-        // lack its ancestors.
-        let found = lease.rows(PARENT, &[&namespace.as_str(), &workspace.as_str()]).await?;
-        Ok(path.filter(|_| !found.is_empty()))
+        let mut paths = registered_paths(&lease, &[(namespace, workspace)]).await?;
+        Ok(paths.pop().unwrap_or_default().into())
     }
 }
 
-/// Nobody else can change the tree while the log is locked.
-impl LockedLog<'_> {
-    /// Commits a change of the tree together with its event. A refused one changes nothing.
-    async fn end(self, changed: Result<Option<WorkspaceEvent>, Error>) -> Result<(), Error> {
-        match changed {
-            Ok(None) => Ok(self.tx.commit().await?),
-            Ok(Some(event)) => Ok(self.commit(Entry::Workspace(event)).await?),
-            Err(refused) => {
-                self.tx.rollback().await?;
-                Err(refused)
-            }
-        }
+/// The path of each workspace, in the same order. It is empty if the workspace is not in the tree.
+/// A path of more than [`MAX_DEPTH`] levels is an error, because a part of it could miss a stop.
+pub(crate) async fn registered_paths(
+    on: &Lease,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
+    let mut paths = vec![Vec::new(); workspaces.len()];
+    if workspaces.is_empty() {
+        return Ok(paths);
     }
+    let namespaces = column(workspaces, |(namespace, _)| namespace.as_str());
+    let ids = column(workspaces, |(_, id)| id.as_str());
+    for row in &on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await? {
+        let mut columns = Columns::of(row);
+        let path = &mut paths[ordinal_to_index(columns.next()?, workspaces.len())?];
+        if path.len() == MAX_DEPTH {
+            return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
+        }
+        path.push(columns.name(WorkspaceId::parse)?);
+    }
+    Ok(paths)
+}
 
-    /// Returns the event, if the workspace is moved.
-    async fn put(
-        &self,
-        workspace: &Workspace,
-        actor: &Principal,
-        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
-        let Workspace { id, parent_id, display_name, .. } = workspace;
-        if !is_permitted(&self.ancestors(id).await?) {
-            return Ok(Err(Error::RoleMissing));
-        }
-        if let Some(parent) = parent_id {
-            let above = self.ancestors(parent).await?;
-            if !is_permitted(&above) {
-                return Ok(Err(Error::RoleMissing));
-            }
-            if above.contains(id) {
-                return Ok(Err(Error::WorkspaceCycle));
-            }
-            if self.parent_of(parent).await?.is_none() {
-                return Ok(Err(Error::ParentNotFound));
-            }
-        }
-        // A workspace can have requests before it is created. It is a root until then.
-        let moved_from = self.parent_of(id).await?.flatten();
-        let is_moved = moved_from != *parent_id;
-        let stops = stops::of_subtrees(&self.tx, self.namespace, id).await?;
-        if let Some(stop) = stops.iter().find(|stop| is_moved && stop.workspace_id != *id) {
-            return Ok(Err(Error::stopped(stop)));
-        }
-        let parent = parent_id.as_ref().map(WorkspaceId::as_str);
-        let parameters: [&(dyn ToSql + Sync); 4] =
-            [&self.namespace.as_str(), &id.as_str(), &parent, display_name];
-        if self.execute(UPDATE, &parameters).await? == 0 {
-            self.execute(INSERT, &parameters).await?;
-        }
-        Ok(Ok(is_moved.then(|| self.event(id, parent_id.clone(), moved_from, actor))))
-    }
-
-    async fn delete(
-        &self,
-        id: &WorkspaceId,
-        actor: &Principal,
-        is_permitted: impl Fn(&[WorkspaceId]) -> bool,
-    ) -> Result<Result<Option<WorkspaceEvent>, Error>, StoreError> {
-        if !is_permitted(&self.ancestors(id).await?) {
-            return Ok(Err(Error::RoleMissing));
-        }
-        let moved_from = self.parent_of(id).await?.flatten();
-        // The workspaces below it become roots.
-        if let Some(stop) = stops::of_subtrees(&self.tx, self.namespace, id).await?.first() {
-            return Ok(Err(Error::stopped(stop)));
-        }
-        let parameters: [&(dyn ToSql + Sync); 2] = [&self.namespace.as_str(), &id.as_str()];
-        self.execute(ORPHAN, &parameters).await?;
-        if self.execute(DELETE, &parameters).await? == 0 {
-            return Ok(Err(Error::WorkspaceNotFound));
-        }
-        let event = self.event(id, None, moved_from, actor);
-        Ok(Ok(Some(WorkspaceEvent { is_deleted: true, ..event })))
-    }
-
-    fn event(
-        &self,
-        id: &WorkspaceId,
-        parent_id: Option<WorkspaceId>,
-        moved_from: Option<WorkspaceId>,
-        actor: &Principal,
-    ) -> WorkspaceEvent {
-        let workspace_id = id.clone();
-        let actor = actor.clone();
-        let time = self.now;
-        WorkspaceEvent { workspace_id, parent_id, moved_from, is_deleted: false, actor, time }
-    }
-
-    async fn execute(
-        &self,
-        statement: &str,
-        parameters: &[&(dyn ToSql + Sync)],
-    ) -> Result<u64, StoreError> {
-        self.tx.with_timeout(self.tx.execute(statement, parameters)).await
-    }
-
-    /// A workspace and its ancestors.
-    async fn ancestors(&self, id: &WorkspaceId) -> Result<Vec<WorkspaceId>, StoreError> {
-        let rows = self.tx.rows(ANCESTORS, &[&self.namespace.as_str(), &id.as_str()]).await?;
-        rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
-    }
-
-    /// The parent of a workspace. `None` if it is not in the tree.
-    async fn parent_of(&self, id: &WorkspaceId) -> Result<Option<Option<WorkspaceId>>, StoreError> {
-        let rows = self.tx.rows(PARENT, &[&self.namespace.as_str(), &id.as_str()]).await?;
-        rows.first().map(|row| Columns::of(row).optional_name(WorkspaceId::parse)).transpose()
-    }
+/// Like [`registered_paths`], but a workspace that is not in the tree is a root.
+pub(crate) async fn paths_in_order(
+    on: &Lease,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
+    let paths = registered_paths(on, workspaces).await?.into_iter().zip(workspaces);
+    Ok(paths
+        .map(|(path, &(_, id))| if path.is_empty() { vec![id.clone()] } else { path })
+        .collect())
 }
 
 pub(super) async fn paths(
@@ -340,14 +201,8 @@ pub(super) async fn paths(
     namespace: &Namespace,
     workspaces: &[WorkspaceId],
 ) -> Result<Paths, StoreError> {
-    let rows = on.rows(PATHS, &[&namespace.as_str(), &texts(workspaces)]).await?;
-    let mut paths: HashMap<WorkspaceId, Vec<WorkspaceId>> = HashMap::new();
-    for row in &rows {
-        let mut columns = Columns::of(row);
-        let start = columns.name(WorkspaceId::parse)?;
-        paths.entry(start).or_default().push(columns.name(WorkspaceId::parse)?);
-    }
-    Ok(paths.into_iter().map(|(start, path)| (start, path.into())).collect())
+    let paths = paths_in_order(on, &column(workspaces, |id| (namespace, id))).await?;
+    Ok(workspaces.iter().cloned().zip(paths.into_iter().map(Arc::from)).collect())
 }
 
 /// Some workspaces and their descendants, up to `limit`.
@@ -363,6 +218,6 @@ pub(super) async fn subtrees(
     rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
 }
 
-fn texts(ids: &[WorkspaceId]) -> Vec<&str> {
+pub(crate) fn texts(ids: &[WorkspaceId]) -> Vec<&str> {
     ids.iter().map(WorkspaceId::as_str).collect()
 }

@@ -452,9 +452,11 @@ impl From<Error> for Rejection {
         let why = grpc_status::message(&error);
         match error {
             Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
-            Error::RoleMissing | Error::ActionUnknown | Error::Stopped { .. } => {
-                Self::plain(RejectionKind::Refused, why)
-            }
+            Error::RoleMissing
+            | Error::ActionUnknown
+            | Error::Stopped { .. }
+            | Error::Cancelled(_)
+            | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),
             Error::Refused { reason } => Self::plain(RejectionKind::RefusedByPolicy, reason),
             // These concern a call that is repeated after its approval's page was shown.
             Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {

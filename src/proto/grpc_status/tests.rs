@@ -5,8 +5,9 @@ use approval_api::{
     proto::ErrorReason,
 };
 use approval_core::{
-    approval::{OperationResult, State},
+    approval::{CancelCause, OperationResult, State},
     error::Violation,
+    test_util::example_principal,
 };
 use tonic_types::RetryInfo;
 
@@ -108,8 +109,18 @@ table! {
         => OutOfRange, "CURSOR_EXPIRED", None, false;
     Error::HistoryChanged, Error::HistoryChanged
         => FailedPrecondition, "HISTORY_CHANGED", None, false;
-    Error::WorkspaceNotFound, Error::WorkspaceNotFound
-        => NotFound, "WORKSPACE_NOT_FOUND", None, false;
+    Error::WorkspaceDeleted, Error::WorkspaceDeleted
+        => FailedPrecondition, "WORKSPACE_DELETED", None, false;
+    Error::WorkspaceHasChildren, Error::WorkspaceHasChildren
+        => FailedPrecondition, "WORKSPACE_HAS_CHILDREN", None, false;
+    Error::WorkspaceIdReserved, Error::WorkspaceIdReserved
+        => FailedPrecondition, "WORKSPACE_ID_RESERVED", None, false;
+    Error::TreeTooDeep, Error::TreeTooDeep
+        => FailedPrecondition, "TREE_TOO_DEEP", None, false;
+    Error::Cancelled(_), Error::Cancelled(CancelCause::Restore)
+        => FailedPrecondition, "NOT_APPROVED", Some(("state", "CANCELLED")), false;
+    Error::AlreadyCounted { .. }, Error::AlreadyCounted { approver: example_principal("alex") }
+        => FailedPrecondition, "ALREADY_COUNTED", None, false;
     Error::ParentNotFound, Error::ParentNotFound
         => FailedPrecondition, "PARENT_NOT_FOUND", None, false;
     Error::WorkspaceCycle, Error::WorkspaceCycle

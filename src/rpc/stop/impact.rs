@@ -91,7 +91,7 @@ impl ApprovalService {
                 return Ok(false);
             }
         }
-        if stop.is_everywhere() || store.known_path(namespace, workspace).await?.is_some() {
+        if stop.is_everywhere() || !store.registered_path(namespace, workspace).await?.is_empty() {
             return Ok(true);
         }
         let workspaces = Selection::These(vec![workspace.clone()]);

@@ -155,32 +155,35 @@ impl EventFilter {
         if applies_to_all {
             return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
         }
-        let addressed = if self.workspaces.is_empty() {
-            true
-        } else if self.include_descendants {
-            logged.path.iter().any(|workspace| self.workspaces.contains(workspace))
-        } else {
-            self.workspaces.contains(logged.entry.workspace_id())
-        };
-        addressed && has_type && (self.is_own(logged) || self.is_in_scope(logged))
+        let is_visible = |path| self.is_own(logged) || self.is_in_scope(logged, path);
+        // Both must hold on the same side of a move, or a filter could reveal the other side.
+        has_type && logged.paths().any(|path| self.selects(path) && is_visible(path))
+    }
+
+    /// Whether the subscriber has asked for the first workspace of a path.
+    fn selects(&self, path: &[WorkspaceId]) -> bool {
+        let levels = if self.include_descendants { path.len() } else { 1 };
+        self.workspaces.is_empty()
+            || path.iter().take(levels).any(|id| self.workspaces.contains(id))
     }
 
     /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
     /// shown only to subscribers who can see the whole namespace.
     fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
-        match &logged.entry {
-            Entry::Stop(event) if self.read_scope.scope != Scope::All => {
-                Arc::new(LoggedEvent { entry: Entry::Stop(event.redacted()), ..(*logged).clone() })
-            }
-            Entry::Approval(_) | Entry::Workspace(_) | Entry::Stop(_) | Entry::BudgetUsed(_) => {
-                logged
-            }
-        }
+        let scope = &self.read_scope.scope;
+        let entry = match &logged.entry {
+            _ if *scope == Scope::All => return logged,
+            Entry::Stop(event) => Entry::Stop(event.redacted()),
+            Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),
+            Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
+        };
+        Arc::new(LoggedEvent { entry, ..(*logged).clone() })
     }
 
-    fn is_in_scope(&self, logged: &LoggedEvent) -> bool {
+    /// An escalation also needs the right to its approval, which may have moved away since.
+    fn is_in_scope(&self, logged: &LoggedEvent, path: &[WorkspaceId]) -> bool {
         let scope = &self.read_scope.scope;
-        scope.covers(&logged.path) && scope.covers(&logged.origin)
+        scope.covers(path) && (logged.approval_event().is_none() || scope.covers(&logged.origin))
     }
 
     /// Whether the subscriber has requested the approval or used the budget. It does not learn

@@ -15,9 +15,13 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 17] = [
+const OTHER_REASONS: [(ErrorReason, &str); 21] = [
     (ErrorReason::Unspecified, "no server gives it"),
-    (ErrorReason::WorkspaceNotFound, "no command changes workspaces"),
+    (ErrorReason::AlreadyCounted, "guarantees::twin_requests causes it"),
+    (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
+    (ErrorReason::WorkspaceHasChildren, "no command deletes workspaces"),
+    (ErrorReason::WorkspaceIdReserved, "nor creates them"),
+    (ErrorReason::TreeTooDeep, "nor nests them"),
     (ErrorReason::ParentNotFound, "nor puts them below another"),
     (ErrorReason::WorkspaceCycle, "nor moves them"),
     (ErrorReason::StopNotFound, "`resume` looks for the stop itself"),

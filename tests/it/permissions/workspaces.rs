@@ -32,7 +32,7 @@ fn pair(id: &str, parent: &str) -> (String, String) {
 #[tokio::test]
 async fn workspaces_are_put_listed_moved_and_deleted() {
     let (_, server) = TestServer::new().await;
-    let mut admin = server.caller("admin").await;
+    let admin = server.caller("admin").await;
     for (id, parent) in [("a", ""), ("b", "a"), ("c", "b"), ("d", "")] {
         admin.put_workspace(id, parent).await.expect("put");
     }
@@ -41,11 +41,8 @@ async fn workspaces_are_put_listed_moved_and_deleted() {
         [pair("a", ""), pair("b", "a"), pair("c", "b"), pair("d", "")]
     );
     admin.put_workspace("d", "a").await.expect("moved");
-    let delete = DeleteWorkspaceRequest { workspace_id: "b".to_owned(), ..Default::default() };
-    admin.workspaces.delete_workspace(delete.clone()).await.expect("deleted");
-    assert_eq!(listed(&admin, 50).await, [pair("a", ""), pair("c", ""), pair("d", "a")]);
-    let gone = admin.workspaces.delete_workspace(delete).await.expect_err("gone");
-    assert_eq!(refusal(&gone), (Code::NotFound, "WORKSPACE_NOT_FOUND".to_owned()));
+    admin.delete_workspace("b", true).await.expect("deleted");
+    assert_eq!(listed(&admin, 50).await, [pair("a", ""), pair("d", "a")]);
 }
 
 /// An admin moves a workspace below another, so that its approvers can decide, and back again.

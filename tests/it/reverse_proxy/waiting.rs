@@ -171,7 +171,9 @@ async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
 
     let (client, _) = waiter("DELETE /workspaces/w2").await;
     stop(&scene.alice, "", "").await.expect("stopped");
-    assert_eq!(client.await.expect("done").outcome(), "403 refused");
+    let answer = client.await.expect("done");
+    assert_eq!(answer.outcome(), "403 refused");
+    assert!(answer.body.contains("stopped"), "{answer:?}");
     assert_eq!(scene.backend.count(), 1);
 }
 

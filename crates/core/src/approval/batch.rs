@@ -3,7 +3,7 @@
 //! memory.
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
-//! order within a batch, what counts towards limits and budgets, what a denial revokes, when an
+//! order within a batch, what counts towards limits and budgets, what a denial closes, when an
 //! operation is blocked from budgets, what a stop has cancelled, and what a run makes stale.
 
 use std::{
@@ -48,7 +48,8 @@ pub struct Snapshot {
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
-    /// For each approval that a step withdraws: the active stops that cover its workspace.
+    /// For each approval that a step withdraws, or cancels because the tree changes: the stops that
+    /// cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
@@ -258,7 +259,7 @@ impl Batch {
         self.record(events);
     }
 
-    /// A denial also revokes the unused approvals for the same operation, whoever requested them.
+    /// A denial also closes the open approvals for the same operation, whoever requested them.
     fn command(
         &mut self,
         key: &ApprovalKey,
@@ -272,8 +273,10 @@ impl Batch {
             return Err(Error::Unauthenticated);
         }
         self.void_removed_passkeys(key, people);
-        // A withdrawal starts no block, so it must not overtake the sweep of a stop.
-        if let (Command::Withdraw { .. }, Some(stops)) = (command, self.state.stops.get(key)) {
+        // These commands start no block, so they must not overtake the sweep of a stop.
+        if let (Command::Withdraw { .. } | Command::Cancel { .. }, Some(stops)) =
+            (command, self.state.stops.get(key))
+        {
             let ended = cancel_if_stopped(&self.approval(key)?, stops, people, now);
             self.record(ended);
         }
@@ -281,10 +284,10 @@ impl Batch {
         let Outcome { mut events, answer } =
             transition::apply(&approval, command, path, people, now);
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
-            let revoked: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
-                .filter_map(|other| transition::revoke_denied(other, denial, now))
+            let closed: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
+                .filter_map(|other| transition::close_twin(other, denial, now))
                 .collect();
-            events.extend(revoked);
+            events.extend(closed);
         }
         self.record(events);
         answer
@@ -377,7 +380,7 @@ fn cancel_if_stopped(
     let ends_it =
         |stop: &&Stop| stop.cancels(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
-    let cancel = Command::Cancel(stop.cancel_cause());
+    let cancel = stop.cancel_command();
     transition::apply(approval, &cancel, &[], people, now).events
 }
 

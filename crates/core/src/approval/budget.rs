@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::{Event, EventKind, transition::after};
+use super::{CancelCause, Event, EventKind, transition::after};
 pub use crate::model::{
     amount::Amount,
     budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Usage, Use},
@@ -52,10 +52,12 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
     match event.kind {
         EventKind::Denied => event.approval.status.cooldown_end,
         EventKind::Revoked => Some(event.time),
-        // A restore refuses nothing, but an approval that it cancels may have been used already.
+        // A denial starts its own block. Restores and moves refuse nothing, but once an operation has
+        // lost an approval, a person decides again.
         EventKind::Cancelled => {
             let approval = &event.approval;
-            (approval.stop_id().is_some() || approval.has_lost_approval()).then_some(event.time)
+            let is_stopped = matches!(approval.cancellation(), Some(CancelCause::Stop(_)));
+            (is_stopped || approval.has_lost_approval()).then_some(event.time)
         }
         EventKind::Requested
         | EventKind::Escalated

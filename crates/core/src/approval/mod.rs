@@ -12,6 +12,7 @@ pub mod quorum;
 pub mod series;
 pub mod stop;
 pub mod transition;
+pub mod tree;
 mod voiding;
 
 #[cfg(test)]
@@ -23,6 +24,7 @@ pub use crate::model::{
         Approval, ApprovalKey, ApprovalStatus, Closing, Consumption, FollowUp, Request, Terms,
         Verdict,
     },
+    cancellation::CancelCause,
     event::{Entry, EntryKind, Event, EventKind},
     operation::{Operation, OperationKey},
     signature,

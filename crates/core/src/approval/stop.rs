@@ -3,12 +3,13 @@
 use approval_api::names::{OnBehalfOf, WorkspaceId};
 
 use super::{
-    Approval,
+    Approval, CancelCause,
     people::{Actor, People},
+    transition::Command,
 };
 use crate::approval::people::target::{Target, significant_name};
 pub(crate) use crate::model::stop::EVERYWHERE;
-pub use crate::model::stop::{CancelCause, Stop, StopEvent, is_everywhere};
+pub use crate::model::stop::{Stop, StopEvent, is_everywhere};
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
 /// issuer may have this name.
@@ -60,6 +61,11 @@ impl Stop {
     /// older.
     pub fn cancels(&self, approval: &Approval) -> bool {
         approval.state().is_open() && self.is_newer_than(approval)
+    }
+
+    /// The command that cancels an approval for it.
+    pub fn cancel_command(&self) -> Command {
+        Command::Cancel { cause: CancelCause::Stop(self.id), by: Some(self.stopped_by.clone()) }
     }
 
     /// Whether it began after the request. Any approval consumed since then is newer, because the

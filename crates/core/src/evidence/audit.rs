@@ -461,7 +461,7 @@ fn difference(
             private.actor.as_deref().filter(|_| closes);
         close_reason: closing.and_then(|end| end.reason.as_ref()).map(Text::as_str),
             private.note.as_deref().filter(|_| closes);
-        close_stop_id: closing.and_then(|end| end.stop_id), leaf.stop_id;
+        cancellation: closing.and_then(|end| end.cancellation), leaf.cancellation;
         escalated_to: escalated_to, escalated.or(escalated_to.filter(|_| !is_complete));
     }
     None

@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use super::tree::{Hash, leaf_hash};
 use crate::approval::{
-    Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
+    CancelCause, Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
     budget::{BudgetUseEvent, Excess, Use},
     signature::Signature,
 };
@@ -75,9 +75,8 @@ pub struct Leaf<'a> {
     /// When the request became stale.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stale_time: Option<i64>,
-    /// The stop that cancelled the approval. A cancellation without one is from a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stop_id: Option<Uuid>,
+    pub cancellation: Option<CancelCause>,
     /// The transaction that wrote it.
     pub batch_id: Uuid,
     /// The request, in the first event of an approval.
@@ -282,7 +281,6 @@ impl<'a> PlainLeaf<'a> {
         };
         match entry {
             Entry::Approval(event) => Self {
-                stop_id: event.approval.stop_id(),
                 note: event.note.as_ref().map(Text::as_str),
                 passkeys: Some(event.passkeys.clone()).filter(|ids| !ids.is_empty()),
                 ..plain(event.kind.as_str(), event.actor.as_ref(), event.time)
@@ -378,7 +376,7 @@ fn leaf(event: &Event, batch_id: Uuid) -> Leaf<'_> {
         cooldown_end: status.cooldown_end.map(Timestamp::as_microsecond),
         result: status.result,
         stale_time: status.stale_time.map(Timestamp::as_microsecond),
-        stop_id: event.approval.stop_id(),
+        cancellation: event.approval.cancellation(),
         batch_id,
         request: event.is_request().then(|| LeafTerms::from(&*event.approval.request)),
         private: Hex::default(),

@@ -13,7 +13,7 @@ use super::{
     receipt::{LIMITS, VerifiedReceipt},
 };
 use crate::approval::{
-    Decision, EventKind, OperationResult,
+    CancelCause, Decision, EventKind, OperationResult,
     budget::{Excess, ExcessCause},
 };
 
@@ -79,9 +79,12 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
             format!("{who} asked the approvers of {}", quoted(&leaf.workspace_id))
         }
         (EventKind::Expired, _) => "the approval expired".to_owned(),
-        (EventKind::Cancelled, _) => match leaf.stop_id {
-            Some(stop) => format!("{who} cancelled the request with the stop {stop}"),
-            None => "the request was cancelled, because a backup was restored".to_owned(),
+        (EventKind::Cancelled, _) => match leaf.cancellation {
+            Some(CancelCause::Stop(stop)) => {
+                format!("{who} cancelled the request with the stop {stop}")
+            }
+            Some(cause) => format!("the request was cancelled, because {cause}"),
+            None => "the request was cancelled".to_owned(),
         },
         (EventKind::ResultReported, _) => match leaf.result {
             Some(OperationResult::Succeeded) => {
@@ -127,7 +130,7 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         decide_time: _,
         consume_time: _,
         result: _,
-        stop_id: _,
+        cancellation: _,
         // These only tie the event to the log.
         format: _,
         batch_id: _,
@@ -359,8 +362,11 @@ cooldown until 1970-01-01 01:00:00 UTC";
     fn cancellation_names_its_cause_even_without_the_private_part() {
         let stop = "00000000-0000-0000-0000-000000000007";
         for (leaf, expected) in [
-            (json!({"type": "CANCELLED", "stop_id": stop}), stop),
-            (json!({"type": "CANCELLED"}), "because a backup was restored"),
+            (json!({"type": "CANCELLED", "cancellation": {"cause": "STOP", "id": stop}}), stop),
+            (
+                json!({"type": "CANCELLED", "cancellation": {"cause": "RESTORE"}}),
+                "because a backup was restored",
+            ),
             (json!({"type": "EXPIRED"}), "the approval expired"),
         ] {
             let text = printed(&leaf, Value::Null);

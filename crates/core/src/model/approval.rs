@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use super::{
     budget::{Charge, Excess},
+    cancellation::CancelCause,
     operation::Operation,
     series::{Membership, Run},
     signature::Signature,
@@ -42,6 +43,9 @@ pub struct Terms {
     pub listed_actions: Option<Arc<[Action]>>,
     /// Why the policy refuses the operation. If set, no call requests or uses an approval.
     pub refusal: Option<String>,
+    /// The workspace and its ancestors, if they chose these terms or gave the caller its role.
+    /// Empty if the workspace is not in the tree. The gate checks that this is still its path.
+    pub path: Option<Arc<[WorkspaceId]>>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
@@ -158,8 +162,8 @@ pub struct Closing {
     pub by: Option<Principal>,
     /// That principal's reason.
     pub reason: Option<Text>,
-    /// The stop that cancelled it. A cancelled approval without one was cancelled by a restore.
-    pub stop_id: Option<Uuid>,
+    /// Set if it was cancelled.
+    pub cancellation: Option<CancelCause>,
 }
 
 /// One approver's verdict.
@@ -265,13 +269,13 @@ impl Approval {
                 time: denial.time,
                 by: Some(denial.approver.clone()),
                 reason: Some(denial.reason.clone()),
-                stop_id: None,
+                cancellation: None,
             }),
             State::Consumed => self.status.consumption.as_ref().map(|consumption| Closing {
                 time: consumption.time,
                 by: Some(consumption.by.clone()),
                 reason: None,
-                stop_id: None,
+                cancellation: None,
             }),
             State::Expired | State::Withdrawn | State::Revoked | State::Cancelled => {
                 self.status.closing.as_deref().cloned()
@@ -279,9 +283,9 @@ impl Approval {
         }
     }
 
-    /// The stop that cancelled it.
-    pub fn stop_id(&self) -> Option<Uuid> {
-        self.status.closing.as_ref()?.stop_id
+    /// Why it was cancelled, if it was.
+    pub fn cancellation(&self) -> Option<CancelCause> {
+        self.status.closing.as_ref()?.cancellation
     }
 
     /// Whether it was approved, and then revoked or cancelled.

@@ -11,7 +11,7 @@ use super::{
     budget::BudgetUseEvent,
     state::State,
     stop::StopEvent,
-    workspace::WorkspaceEvent,
+    workspace::{MovePaths, WorkspaceEvent},
 };
 use crate::model::{UnknownName, unknown_name};
 
@@ -209,6 +209,11 @@ impl TryFrom<String> for EntryKind {
 }
 
 impl Entry {
+    /// Set if a workspace was put in a new place.
+    pub fn move_paths(&self) -> Option<&MovePaths> {
+        if let Self::Workspace(event) = self { event.paths.as_ref() } else { None }
+    }
+
     pub fn kind(&self) -> EntryKind {
         match self {
             Self::Approval(event) => EntryKind::Approval(event.kind),

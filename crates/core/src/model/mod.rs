@@ -4,6 +4,7 @@
 pub(crate) mod amount;
 pub(crate) mod approval;
 pub(crate) mod budget;
+pub(crate) mod cancellation;
 pub(crate) mod event;
 pub(crate) mod operation;
 pub(crate) mod series;

@@ -46,15 +46,6 @@ pub struct StopEvent {
     pub time: Timestamp,
 }
 
-/// Why an open approval is cancelled.
-#[derive(Clone, Debug)]
-pub enum CancelCause {
-    /// A stop, and the principal that issued it.
-    Stop { id: Uuid, by: Principal },
-    /// The database was restored from a backup.
-    Restore,
-}
-
 /// Whether a workspace id is the wildcard.
 pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
     workspace.as_str() == EVERYWHERE
@@ -74,11 +65,6 @@ impl Stop {
             passkeys: Vec::new(),
             time: self.stop_time,
         }
-    }
-
-    /// The cause that the approvals it cancels record.
-    pub fn cancel_cause(&self) -> CancelCause {
-        CancelCause::Stop { id: self.id, by: self.stopped_by.clone() }
     }
 
     /// Whether it applies to all workspaces.

@@ -54,6 +54,9 @@ async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, 
             }
         }
     }
+    if store.prune_workspaces().await? > 0 {
+        done = done.and(Ok(RemainingWork::More));
+    }
     store.delete_old_request_groups(age).await.and(done)
 }
 

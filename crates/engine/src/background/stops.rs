@@ -13,7 +13,6 @@ use approval_core::{
         Approval, Operation, State,
         people::{Actor, People},
         stop::Stop,
-        transition::Command,
     },
     error::Error,
 };
@@ -254,7 +253,7 @@ async fn sweep(
     stop: &Stop,
     people: &People,
 ) -> Result<(), Error> {
-    let cancel = Command::Cancel(stop.cancel_cause());
+    let cancel = stop.cancel_command();
     let mut before = None;
     loop {
         let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;

@@ -2,7 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{stop::CancelCause, transition::Command},
+    approval::{CancelCause, transition::Command},
     error::Error,
 };
 use futures_util::future::try_join_all;
@@ -23,7 +23,7 @@ impl Executor {
         loop {
             let open = self.shared.store.open_approvals(namespace, limit).await?;
             let ended = open.iter().map(|id| {
-                let cancel = Command::Cancel(CancelCause::Restore);
+                let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
                 self.command(namespace, *id, cancel, CommitRights::default())
             });
             cancelled += try_join_all(ended).await?.len();

@@ -195,7 +195,13 @@ impl Job {
     pub(super) fn accept(&mut self, answer: Answer) {
         self.effect = Effect::Decided;
         match (&mut self.task, answer) {
-            (Task::Require(_, reply), Answer::Gate(result)) => reply.prepare(result),
+            (Task::Require(_, reply), Answer::Gate(result)) => {
+                if result == Err(Error::RightsChanged) {
+                    // The workspace has moved, so the handler repeats the call.
+                    self.rights.call.roll_back();
+                }
+                reply.prepare(result);
+            }
             (Task::Require(..), Answer::NeedsCounts) => {
                 // The approval from its lookup cannot be used any more.
                 self.needs_counts = true;

@@ -1,4 +1,4 @@
-//! Applies commands. Approvals change nowhere else.
+//! Applies commands. Approvals change only here, and in a transaction that changes the tree.
 //!
 //! All changes are made in batches, each of which is one transaction. A call to the gate starts
 //! with a lookup, unless it is the first for its operation, or this server has just seen the

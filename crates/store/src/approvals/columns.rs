@@ -17,7 +17,6 @@ use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
 };
-use uuid::Uuid;
 
 use crate::{
     Connection, StoreError,
@@ -47,7 +46,7 @@ macro_rules! status {
     ($table:literal) => {
         $crate::approvals::columns::list!($table:
             state version verdicts additional_reasons expire_time decide_time consume_time consumed_by
-            consumed_key cooldown_end result close_time closed_by close_reason close_stop_id
+            consumed_key cooldown_end result close_time closed_by close_reason cancellation
             escalated_to escalate_time stale_time)
     };
 }
@@ -66,7 +65,7 @@ macro_rules! status_after_event {
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.event_time END AS close_time,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.actor END AS closed_by,
     CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.note END AS close_reason,
-    e.stop_id AS close_stop_id,
+    e.cancellation,
     NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.stale_time, ",
             $crate::approvals::columns::last_run_column!(
                 "e.state",
@@ -166,7 +165,7 @@ WITH updated AS (
     ")
     FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::text[], $5::integer[], $6::jsonb[], $7::jsonb[], $8::timestamptz[],
         $9::timestamptz[], $10::timestamptz[], $11::text[], $12::text[], $13::timestamptz[], $14::text[], $15::timestamptz[],
-        $16::text[], $17::text[], $18::uuid[], $19::text[], $20::timestamptz[], $21::timestamptz[]
+        $16::text[], $17::text[], $18::jsonb[], $19::text[], $20::timestamptz[], $21::timestamptz[]
     ) AS n (namespace, id, version_read, ",
     status!(""),
     ")
@@ -256,10 +255,10 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
     let close_time: Option<Timestamp> = columns.next()?;
     let by = columns.optional_name(Principal::parse)?;
     let reason = columns.optional_name(Text::parse)?;
-    let stop_id: Option<Uuid> = columns.next()?;
-    if close_time.is_none() && (by.is_some() || reason.is_some() || stop_id.is_some()) {
+    let cancellation = columns.next::<Option<Json<_>>>()?.map(|Json(cause)| cause);
+    if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
         return Err(StoreError::corrupt(
-            "closed_by, close_reason or close_stop_id without close_time",
+            "closed_by, close_reason or cancellation without close_time",
         ));
     }
     Ok(ApprovalStatus {
@@ -272,7 +271,7 @@ fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> 
         consumption,
         cooldown_end,
         result,
-        closing: close_time.map(|time| Box::new(Closing { time, by, reason, stop_id })),
+        closing: close_time.map(|time| Box::new(Closing { time, by, reason, cancellation })),
         escalated_to: columns.optional_name(WorkspaceId::parse)?,
         escalate_time: columns.next()?,
         stale_time: columns.next()?,
@@ -392,7 +391,7 @@ pub(crate) async fn update(
         &column(&closings, |c| c.map(|c| c.time)),
         &column(&closings, |c| c.and_then(|c| c.by.as_ref()).map(Principal::as_str)),
         &column(&closings, |c| c.and_then(|c| c.reason.as_ref()).map(Text::as_str)),
-        &column(&closings, |c| c.and_then(|c| c.stop_id)),
+        &column(&closings, |c| c.and_then(|c| c.cancellation).map(Json)),
         &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
         &column(&statuses, |s| s.escalate_time),
         &column(&statuses, |s| s.stale_time),
@@ -408,7 +407,7 @@ mod tests {
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
-            close_stop_id";
+            cancellation";
         for column in concat!(request!(""), ", ", status!("")).split(", ") {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);
@@ -421,7 +420,7 @@ mod tests {
     #[test]
     fn each_column_is_copied_into_events_or_left_out_on_purpose() {
         let not_copied = "additional_reasons consumed_key close_time closed_by close_reason \
-            close_stop_id escalated_to escalate_time";
+            cancellation escalated_to escalate_time";
         for column in status!("").split(", ") {
             assert!(
                 status_after_event!().contains(&format!("e.{column}"))

@@ -1,8 +1,8 @@
 //! Approvals that are due to expire or escalate, and their ancestors.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use approval_api::names::{Namespace, WorkspaceId};
+use approval_api::names::Namespace;
 use approval_core::approval::ApprovalKey;
 use jiff::{SignedDuration, Timestamp};
 use tokio_postgres::Statement;
@@ -10,10 +10,7 @@ use uuid::Uuid;
 
 use crate::{
     Connection, Store, StoreError,
-    client::{
-        rows::{Columns, parts},
-        transaction::Transaction,
-    },
+    client::rows::{Columns, parts},
 };
 
 /// The approximate cap on the count of pending approvals.
@@ -61,16 +58,6 @@ CROSS JOIN LATERAL (
     LIMIT greatest(1, $1 / (SELECT count(*) FROM approval_authority.logs AS all_logs))
 ) AS p";
 
-const PATHS: &str = "-- paths_of(): the workspaces of some approvals with their ancestors
-WITH RECURSIVE path (namespace, approval_id, id, distance) AS (
-    SELECT a.namespace, a.id, a.workspace_id, 0 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
-    JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
-    UNION
-    SELECT p.namespace, p.approval_id, w.parent_id, p.distance + 1 FROM path AS p
-    JOIN approval_authority.workspaces AS w ON w.namespace = p.namespace AND w.id = p.id
-    WHERE w.parent_id IS NOT NULL AND p.distance < 1000)
-SELECT p.namespace, p.approval_id, p.id FROM path AS p ORDER BY p.namespace, p.approval_id, p.distance";
-
 impl Store {
     /// At most `limit` approvals of all namespaces that may be due.
     pub async fn due(&self, limit: i64) -> Result<Vec<(Namespace, Uuid)>, StoreError> {
@@ -115,23 +102,4 @@ pub(crate) async fn reschedule(
     let (namespaces, ids) = parts(keys);
     connection.execute(statement, &[&namespaces, &ids]).await?;
     Ok(())
-}
-
-/// For each approval, its workspace and ancestors, nearest first. While the log is locked, the tree
-/// does not change.
-pub(crate) async fn paths(
-    tx: &Transaction,
-    keys: &[ApprovalKey],
-) -> Result<BTreeMap<ApprovalKey, Vec<WorkspaceId>>, StoreError> {
-    let mut paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>> = BTreeMap::new();
-    if keys.is_empty() {
-        return Ok(paths);
-    }
-    let (namespaces, ids) = parts(keys);
-    for row in &tx.rows(PATHS, &[&namespaces, &ids]).await? {
-        let mut columns = Columns::of(row);
-        let key = (columns.name(Namespace::parse)?, columns.next()?);
-        paths.entry(key).or_default().push(columns.name(WorkspaceId::parse)?);
-    }
-    Ok(paths)
 }

@@ -1,6 +1,6 @@
 //! Finds and locks approvals. [`columns`](self::columns) writes them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind, Request};
@@ -16,6 +16,7 @@ use super::{
     Connection, Lease, Store, StoreError,
     client::rows::{Columns, parts},
 };
+use crate::lock_mode::LockMode;
 
 pub(super) mod columns;
 pub mod due;
@@ -27,6 +28,31 @@ pub mod stats;
 pub mod uses;
 
 const CHUNK_SIZE: i64 = 1_000;
+
+const LOCK_IDS: &str = "-- lock_approval_ids(): in the order of the parameter
+SELECT a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
+    SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE) AS a";
+
+const TRY_LOCK_IDS: &str = "-- try_lock_approval_ids(): those that nobody else has locked
+SELECT a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
+    SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE SKIP LOCKED) AS a";
+
+/// Locks approvals without reading them. Returns whether it has locked all.
+pub(crate) async fn lock_ids(
+    tx: &Lease,
+    namespace: &Namespace,
+    ids: &BTreeSet<Uuid>,
+    lock_mode: LockMode,
+) -> Result<bool, StoreError> {
+    if ids.is_empty() {
+        return Ok(true);
+    }
+    let statement = match lock_mode {
+        LockMode::Wait => LOCK_IDS,
+        LockMode::SkipLocked => TRY_LOCK_IDS,
+    };
+    Ok(tx.rows(statement, &[&namespace.as_str(), &Vec::from_iter(ids)]).await?.len() == ids.len())
+}
 
 /// Both parts of each approval, locking its row. It returns the latest row version, even after
 /// waiting for a lock. The last run is not read, because it can change until the log is locked.

@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::names::WorkspaceId;
 use approval_core::approval::{
-    Operation,
+    CancelCause, Operation,
     budget::EarlierUse,
     gate::{
         Require, RequireInputs, {self},
@@ -23,8 +23,8 @@ use crate::{
     stops,
 };
 
-/// Up to six index lookups for each call. Each part names all columns of its index, so that the
-/// plan suits every namespace. The parts `use` and `block` have a time instead of an approval.
+/// Up to seven index lookups for each call. Each part names all columns of its index, so that the
+/// plan suits every namespace. The parts from `use` onwards have a time instead of an approval.
 ///
 /// The key's use of a budget is looked up even if the operation has no budget, because a reload may
 /// have removed it since.
@@ -60,6 +60,10 @@ CROSS JOIN LATERAL (
     UNION ALL
     SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
     WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
+    UNION ALL
+    SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'revived' END, NULL, coalesce(w.revive_time, 'epoch'), NULL
+    FROM approval_authority.workspaces AS w
+    WHERE w.namespace = q.namespace AND w.id = q.workspace_id AND (w.is_deleted OR w.revive_time IS NOT NULL)
 ) AS f
 LEFT JOIN LATERAL (
     SELECT ",
@@ -106,6 +110,15 @@ SELECT q.ordinal, (
 FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[]) WITH ORDINALITY
     AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
+
+const DENIAL: &str = concat!(
+    "-- denial_of_twin(): the one that cancelled it
+SELECT ",
+    request!("a."),
+    ", ",
+    status!("a."),
+    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
+);
 
 /// The indexes of `f.time` and of the approval's first column in `LOOKUP`.
 const TIME_COLUMN: usize = 5;
@@ -209,6 +222,21 @@ pub(super) async fn add_other_spellings(
         let cooldown_end = found.denial.and_then(|denial| denial.status.cooldown_end);
         inputs.other_cooldown_end = inputs.other_cooldown_end.max(cooldown_end);
         inputs.other_block_start = inputs.other_block_start.max(found.block_start);
+    }
+    Ok(())
+}
+
+/// Adds the denial to the inputs of each call that names a request which it has cancelled.
+pub(super) async fn add_denials_of_named(
+    tx: &Lease,
+    inputs: &mut [RequireInputs],
+) -> Result<(), StoreError> {
+    for inputs in inputs {
+        let Some(named) = &inputs.named else { continue };
+        let Some(id) = named.cancellation().and_then(CancelCause::denial_id) else { continue };
+        let rows = tx.rows(DENIAL, &[&named.request.namespace.as_str(), &id]).await?;
+        inputs.denial_of_named =
+            rows.first().map(|row| approval(&mut Columns::of(row))).transpose()?;
     }
     Ok(())
 }
@@ -320,6 +348,11 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
             inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
         }
         "block" => inputs.block_start = Some(columns.next()?),
+        "deleted" | "revived" => {
+            inputs.is_workspace_deleted = part == "deleted";
+            // The epoch stands for never, and precedes every attempt.
+            inputs.revive_time = Some(columns.next()?);
+        }
         other => return Err(StoreError::corrupt(format!("part {other}"))),
     }
     Ok(())

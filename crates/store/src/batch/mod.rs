@@ -28,20 +28,13 @@ use super::{
     },
     removed_passkeys, stops,
 };
+pub use crate::lock_mode::LockMode;
+use crate::workspaces;
 
 pub(super) mod budgets;
 pub(super) mod lookup;
 pub mod related;
 pub(super) mod series;
-
-/// Whether to wait for rows that another transaction has locked.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LockMode {
-    /// Wait, up to a timeout.
-    Wait,
-    /// Skip locked rows.
-    SkipLocked,
-}
 
 /// The subjects of the commands in a batch.
 #[derive(Debug, Default)]
@@ -92,6 +85,19 @@ impl Subjects<'_> {
         related::find(tx, relations).await
     }
 
+    /// The paths of the locked approvals in `with_path`.
+    async fn paths(
+        &self,
+        tx: &Lease,
+        locked: &BTreeMap<ApprovalKey, Approval>,
+    ) -> Result<BTreeMap<ApprovalKey, Vec<WorkspaceId>>, StoreError> {
+        let with_workspace = self.with_path.iter().filter_map(|key| {
+            Some((key.clone(), (&key.0, &locked.get(key)?.request.operation.workspace_id)))
+        });
+        let (keys, ids): (Vec<_>, Vec<_>) = with_workspace.unzip();
+        Ok(keys.into_iter().zip(workspaces::paths_in_order(tx, &ids).await?).collect())
+    }
+
     /// The passkeys of the commands, and of the verdicts of some approvals.
     fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, Approval>) -> Vec<Uuid> {
         let open = approvals.values().filter(|approval| approval.state().is_open());
@@ -100,7 +106,7 @@ impl Subjects<'_> {
     }
 
     /// The series of the calls and of some approvals, each with the operation's denial hash.
-    fn series(
+    pub(crate) fn series(
         &self,
         approvals: &BTreeMap<ApprovalKey, Approval>,
     ) -> BTreeSet<(SeriesKey, RequestHash)> {
@@ -176,12 +182,14 @@ impl Store {
                 }
             }
             let BatchReads { snapshot, inputs, paths, .. } = &mut found;
-            *paths = due::paths(&tx, &subjects.with_path).await?;
+            *paths = subjects.paths(&tx, &snapshot.approvals).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
             snapshot.removed_passkeys =
                 removed_passkeys::among(&tx, subjects.passkeys(&snapshot.approvals)).await?;
+            add_paths(&tx, &subjects.calls, inputs).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
             lookup::add_other_spellings(&tx, &subjects.calls, inputs).await?;
+            lookup::add_denials_of_named(&tx, inputs).await?;
             stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
             return Ok((tx, found));
         }
@@ -253,6 +261,22 @@ impl Store {
     }
 }
 
+/// Reads the paths again that the calls' terms were chosen for.
+async fn add_paths(
+    tx: &Lease,
+    calls: &[&Require],
+    inputs: &mut [RequireInputs],
+) -> Result<(), StoreError> {
+    let with_path = calls.iter().zip(inputs).filter(|(call, _)| call.terms.path.is_some());
+    let (keys, inputs): (Vec<_>, Vec<_>) = with_path
+        .map(|(call, inputs)| ((&call.namespace, &call.operation.workspace_id), inputs))
+        .unzip();
+    for (inputs, path) in inputs.into_iter().zip(workspaces::registered_paths(tx, &keys).await?) {
+        inputs.path = path;
+    }
+    Ok(())
+}
+
 /// Writes the changes of a batch and commits, even if there are none.
 ///
 /// # Errors
@@ -265,29 +289,38 @@ pub async fn write_and_commit(
     changes: &Changes,
     rescheduled: &[ApprovalKey],
 ) -> Result<(), StoreError> {
+    tx.commit_with(prepare_writes(&tx, events, changes, rescheduled).await?).await
+}
+
+/// Prepares the statements of a batch's changes. The returned future sends them together.
+pub(crate) async fn prepare_writes(
+    tx: &Transaction,
+    events: &NewEvents<'_>,
+    changes: &Changes,
+    rescheduled: &[ApprovalKey],
+) -> Result<impl Future<Output = Result<(), tokio_postgres::Error>>, StoreError> {
     let [append, update, insert, reschedule] =
-        prepare(&tx, [APPEND, columns::UPDATE, columns::INSERT, due::RESCHEDULE]).await?;
+        prepare(tx, [APPEND, columns::UPDATE, columns::INSERT, due::RESCHEDULE]).await?;
     let [end_blocks, start_blocks, write_series] =
-        prepare(&tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
+        prepare(tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
     let rows =
         approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
     // The events come first: the database compares the approvals with them. An expired approval has
     // to leave the unique index before its successor enters it.
-    let writes = async {
+    Ok(async move {
         tokio::try_join!(
             biased;
-            events.append(&tx, &append),
-            columns::update(&tx, &update, &rows.changed),
-            columns::insert(&tx, &insert, &rows.new),
-            columns::update(&tx, &update, &rows.changed_after_insert),
-            due::reschedule(&tx, &reschedule, rescheduled),
-            budgets::end_blocks(&tx, &end_blocks, &changes.ended_blocks),
-            budgets::start_blocks(&tx, &start_blocks, &changes.started_blocks),
-            series::write(&tx, &write_series, changes),
+            events.append(tx, &append),
+            columns::update(tx, &update, &rows.changed),
+            columns::insert(tx, &insert, &rows.new),
+            columns::update(tx, &update, &rows.changed_after_insert),
+            due::reschedule(tx, &reschedule, rescheduled),
+            budgets::end_blocks(tx, &end_blocks, &changes.ended_blocks),
+            budgets::start_blocks(tx, &start_blocks, &changes.started_blocks),
+            series::write(tx, &write_series, changes),
         )
         .map(drop)
-    };
-    tx.commit_with(writes).await
+    })
 }
 
 async fn prepare<const N: usize>(

@@ -23,8 +23,8 @@ use crate::{StoreError, approvals::columns, client::rows::Columns};
 
 /// The events of the approvals in a range of ids.
 pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
-SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
-    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.stop_id, e.batch_id
+SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
 ORDER BY e.namespace, e.approval_id, e.version";
@@ -35,7 +35,7 @@ macro_rules! plain_columns {
         "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
     e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
-        e.stale_time)"
+        e.stale_time, e.cancellation)"
     };
 }
 
@@ -196,7 +196,7 @@ pub(crate) fn event<'a>(
         cooldown_end,
         result,
         stale_time: optional_time(columns)?,
-        stop_id: columns.next()?,
+        cancellation: columns.next::<Option<Json<_>>>()?.map(|Json(cause)| cause),
         batch_id: columns.next()?,
         request: first.map(|approval| LeafTerms::from(&*approval.request)),
         private: Hex::default(),

@@ -1,10 +1,10 @@
 //! The only way to append to a log: under its lock, after its head, with a leaf.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{Entry, OperationResult},
+    approval::{Approval, Entry, OperationResult},
     evidence::{leaf::PlainLeaf, seal::Seal},
 };
 use jiff::Timestamp;
@@ -16,10 +16,12 @@ use uuid::Uuid;
 
 use crate::{
     Connection, Store, StoreError,
+    approvals::lock_ids,
     client::{
         rows::{Columns, column},
         transaction::Transaction,
     },
+    lock_mode::LockMode,
     log,
 };
 
@@ -28,7 +30,7 @@ macro_rules! event {
     () => {
         "namespace, revision, type, workspace_id, actor, note, event_time, salt, leaf_hash,
     approval_id, version, state, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result,
-    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases, passkeys"
+    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases, passkeys, cancellation, move_paths"
     };
 }
 
@@ -43,7 +45,7 @@ SELECT $1, ",
 FROM unnest($2::text[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::bytea[], $10::bytea[],
     $11::uuid[], $12::integer[], $13::text[], $14::jsonb[], $15::timestamptz[], $16::timestamptz[], $17::timestamptz[], $18::text[],
     $19::timestamptz[], $20::text[], $21::timestamptz[], $22::text[], $23::text[], $24::uuid[], $25::text[], $26::jsonb[], $27::jsonb[],
-    $28::jsonb[]
+    $28::jsonb[], $29::jsonb[], $30::jsonb[]
 ) AS n (",
     event!(),
     ")"
@@ -130,19 +132,22 @@ impl<'a> NewEvents<'a> {
             &column(&plain, |event| event.budget_use.as_ref().map(Json)),
             &column(&plain, |event| event.stop_aliases.as_ref().map(Json)),
             &column(&plain, |event| event.passkeys.as_ref().map(Json)),
+            &column(&approvals, |approval| approval.and_then(Approval::cancellation).map(Json)),
+            &column(entries, |(_, entry)| entry.move_paths().map(Json)),
         ];
         connection.execute(statement, parameters).await?;
         Ok(())
     }
 }
 
-/// A log that is locked for one event. Stops and moves of workspaces do not use the executor's
+/// A log that is locked outside a batch. Stops and changes of the tree do not use the executor's
 /// queue: a stop must not wait behind the calls of the agent that it stops.
 pub(crate) struct LockedLog<'a> {
     store: &'a Store,
     pub(crate) tx: Transaction,
     pub(crate) namespace: &'a Namespace,
-    head: i64,
+    /// The last revision, including the events of this transaction.
+    pub(crate) head: i64,
     /// The time, read under the lock.
     pub(crate) now: Timestamp,
 }
@@ -164,12 +169,16 @@ impl LockedLog<'_> {
 impl Store {
     /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if another
     /// transaction holds the lock for too long.
+    ///
+    /// It locks `approvals` first, as a batch does, because the other order could deadlock.
     pub(crate) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
+        approvals: &BTreeSet<Uuid>,
     ) -> Result<LockedLog<'a>, StoreError> {
         loop {
             let tx = self.begin().await?;
+            lock_ids(&tx, namespace, approvals, LockMode::Wait).await?;
             match tx.with_timeout(log::lock(&tx, namespace)).await {
                 Ok(()) => {
                     let (head, now) = tx.with_timeout(log::head_and_time(&tx, namespace)).await?;

@@ -36,12 +36,10 @@ pub struct LoggedEvent {
     /// The tag of the previous event.
     pub follows: i64,
     pub entry: Entry,
-    /// The workspace it is addressed to and its ancestors, as the tree is now. If a workspace was
-    /// moved, also its former parent and that parent's ancestors, because their subscribers should
-    /// be notified.
+    /// The workspace it is addressed to and its ancestors, as the tree is now.
     pub path: Arc<[WorkspaceId]>,
     /// The workspace of its approval, and its ancestors. The tree may have changed since the
-    /// approval escalated. For an event about a workspace: its new parent, and the ancestors.
+    /// approval escalated. For other events, the same as `path`.
     pub origin: Arc<[WorkspaceId]>,
 }
 
@@ -52,6 +50,13 @@ impl LoggedEvent {
     /// The event, if it is about an approval.
     pub fn approval_event(&self) -> Option<&Event> {
         self.entry.of_approval()
+    }
+
+    /// The paths whose subscribers it concerns: `path`, and for a move also both sides of it.
+    pub fn paths(&self) -> impl Iterator<Item = &[WorkspaceId]> {
+        let sides =
+            self.entry.move_paths().into_iter().flat_map(|paths| [&paths.from[..], &paths.to[..]]);
+        [&self.path[..]].into_iter().chain(sides)
     }
 
     /// The total length of the strings that a requester or an approver supplied.
@@ -69,20 +74,11 @@ impl LoggedEvent {
     }
 }
 
-/// The parent that a moved workspace had.
-fn moved_from(entry: &Entry) -> Option<&WorkspaceId> {
-    match entry {
-        Entry::Approval(_) | Entry::Stop(_) | Entry::BudgetUsed(_) => None,
-        Entry::Workspace(event) => event.moved_from.as_ref(),
-    }
-}
-
 /// The workspace whose path is [`LoggedEvent::origin`].
 fn origin(entry: &Entry) -> &WorkspaceId {
     match entry {
         Entry::Approval(event) => &event.approval.request.operation.workspace_id,
-        Entry::Workspace(event) => event.parent_id.as_ref().unwrap_or(&event.workspace_id),
-        Entry::Stop(_) | Entry::BudgetUsed(_) => entry.workspace_id(),
+        Entry::Workspace(_) | Entry::Stop(_) | Entry::BudgetUsed(_) => entry.workspace_id(),
     }
 }
 
@@ -91,7 +87,7 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 const EVENTS_AFTER: &str = concat!(
     "-- events_after(): a page of the log
 SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, ",
+    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, ",
     columns::request!("a."),
     ", ",
     columns::status_after_event!(),
@@ -186,9 +182,10 @@ async fn with_paths(
     namespace: &Namespace,
     mut events: Vec<LoggedEvent>,
 ) -> Result<Vec<LoggedEvent>, StoreError> {
-    let workspaces = events.iter().map(|logged| &logged.entry).flat_map(|entry| {
-        [Some(entry.workspace_id()), Some(origin(entry)), moved_from(entry)].into_iter().flatten()
-    });
+    let workspaces = events
+        .iter()
+        .map(|logged| &logged.entry)
+        .flat_map(|entry| [entry.workspace_id(), origin(entry)]);
     let workspaces: BTreeSet<WorkspaceId> = workspaces.cloned().collect();
     if workspaces.is_empty() {
         return Ok(events);
@@ -199,9 +196,6 @@ async fn with_paths(
         let workspaces = [logged.entry.workspace_id(), origin(&logged.entry)];
         let [path, origin] = workspaces.map(|end| paths.get(end).cloned());
         logged.path = path.unwrap_or_else(|| logged.path.clone());
-        if let Some(former) = moved_from(&logged.entry).and_then(|parent| paths.get(parent)) {
-            logged.path = [&logged.path[..], former].concat().into();
-        }
         logged.origin = origin.unwrap_or_else(|| logged.origin.clone());
     }
     Ok(events)
@@ -262,6 +256,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
     let aliases: Option<Json<_>> = columns.next()?;
     let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
     let passkeys = passkeys.map(|Json(ids)| ids).unwrap_or_default();
+    let move_paths: Option<Json<_>> = columns.next()?;
     let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::resumes(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
@@ -287,6 +282,7 @@ fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
                 workspace_id,
                 parent_id,
                 moved_from,
+                paths: move_paths.map(|Json(paths)| paths),
                 is_deleted,
                 actor,
                 time,

@@ -6,7 +6,10 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     Store, StoreError,
-    client::rows::{Columns, milliseconds},
+    client::{
+        rows::{Columns, milliseconds},
+        transaction::Transaction,
+    },
 };
 
 /// The maximum number of events that one transaction deletes.
@@ -28,7 +31,18 @@ WHERE e.event_time < $1";
 const PRUNE_LOG: &str = "-- prune_log(): the oldest events, and the approvals that end there
 SELECT approval_authority.prune_log($1, $2, $3)";
 
+const PRUNE_WORKSPACES: &str = "-- prune_workspaces(): tombstones that nothing refers to
+SELECT approval_authority.prune_workspaces($1)";
+
 impl Store {
+    /// Removes a chunk of the tombstones that no event, child or stop refers to, and returns their
+    /// number. That may free their parents for the next call.
+    pub async fn prune_workspaces(&self) -> Result<u64, StoreError> {
+        let tx = self.begin().await?;
+        let row = tx.with_timeout(tx.query_one(PRUNE_WORKSPACES, &[&CHUNK_SIZE])).await?;
+        end_pruning(tx, Columns::of(&row).next()?).await
+    }
+
     /// Namespaces whose logs hold events older than `age`.
     pub async fn logs_to_prune(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
         let before = self.clock().await?.checked_sub(age).unwrap_or(Timestamp::MIN);
@@ -49,13 +63,7 @@ impl Store {
         let name = namespace.as_str();
         let age = milliseconds(age);
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
-        let cut: i64 = Columns::of(&row).next()?;
-        if cut > 0 {
-            tx.commit().await?;
-        } else {
-            tx.rollback().await?;
-        }
-        u64::try_from(cut).map_err(StoreError::corrupt)
+        end_pruning(tx, Columns::of(&row).next()?).await
     }
 
     /// The database's time.
@@ -64,4 +72,14 @@ impl Store {
         let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
         Columns::of(&row).next()
     }
+}
+
+/// Commits if any row was deleted.
+async fn end_pruning(tx: Transaction, deleted: i64) -> Result<u64, StoreError> {
+    if deleted > 0 {
+        tx.commit().await?;
+    } else {
+        tx.rollback().await?;
+    }
+    u64::try_from(deleted).map_err(StoreError::corrupt)
 }

@@ -76,6 +76,9 @@ impl Client {
         if self.rng.one_in(25) {
             return self.stop_or_resume().await;
         }
+        if self.rng.one_in(60) {
+            return self.change_tree().await;
+        }
         let chance = self.rng.within(0..100);
         let Some((seen, requester)) = self.board.any(&mut self.rng).filter(|_| chance >= 40) else {
             return self.require_approval().await;
@@ -98,6 +101,25 @@ impl Client {
         let answer = self.call(by, ask).await;
         if let Some(seen) = answer.seen() {
             self.board.post(seen, requester);
+        }
+    }
+
+    /// Moves, deletes or revives a subtree. The database shows whether it worked.
+    async fn change_tree(&mut self) {
+        const PLACES: [(&str, &str); 4] =
+            [("w1", "tree"), ("w1", "spare"), ("w2", "w1"), ("w2", "spare")];
+        let admin = self.caller("admin");
+        let (id, parent) = *self.rng.pick(&PLACES).unwrap();
+        let deletes = self.rng.one_in(5);
+        let change = async {
+            if deletes {
+                admin.delete_workspace(id, true).await
+            } else {
+                admin.put_workspace(id, parent).await
+            }
+        };
+        if let Ok(Err(status)) = tokio::time::timeout(CALL_TIMEOUT, change).await {
+            failure_answer(&status);
         }
     }
 

@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use super::{
     check::{RULES, check},
     example::{ALICE, BACKEND, BOB, operation, valid_history},
-    record::{Answer, Ask, Call, Event, History, Row},
+    record::{Answer, Ask, Call, Event, History, Row, TreeChange},
 };
 
 impl History {
@@ -106,7 +106,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("a_denial_holds_for_its_cooldown", "it is asked again too early", |history| {
         history.terms.deny_cooldown = SignedDuration::from_millis(5_001);
     }),
-    ("a_denial_revokes_unused_approvals", "an approval is consumed after a denial", |history| {
+    ("a_denial_closes_its_twins", "an approval is consumed after a denial", |history| {
         history.row("minted").operation = operation("denied", "two", "");
         let consumed = history.event("denied", EventKind::Consumed).revision;
         let place = history.events.iter().position(|event| event.revision == consumed);
@@ -327,6 +327,22 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("stop_closes_earlier_approvals", "an older approval is consumed", |history| {
         history.event("deployed", EventKind::Consumed).time += SignedDuration::from_secs(2);
         history.stops[0].resume_time = Some(history.stops[0].time);
+    }),
+    ("no_approval_outlives_a_change_of_its_path", "a move cancels nothing", |history| {
+        let time = history.event("silent", EventKind::Approved).time;
+        history.tree_changes.push(TreeChange {
+            workspace: "silent".to_owned(),
+            time,
+            ..TreeChange::default()
+        });
+    }),
+    ("nothing_starts_in_a_deleted_workspace", "a request follows the deletion", |history| {
+        let workspace = "silent".to_owned();
+        history.tree_changes.push(TreeChange {
+            workspace,
+            is_deletion: true,
+            ..TreeChange::default()
+        });
     }),
 ];
 

@@ -73,6 +73,18 @@ pub async fn stops(client: &Client) -> Vec<record::Stop> {
     client.query(stops, &[]).await.expect("the stops").iter().map(read).collect()
 }
 
+pub async fn tree_changes(client: &Client) -> Vec<record::TreeChange> {
+    let changes = "SELECT workspace_id, parent_id, type = 'WORKSPACE_DELETED', event_time
+        FROM approval_authority.events WHERE type LIKE 'WORKSPACE%' ORDER BY revision";
+    let read = |row: &Row| record::TreeChange {
+        workspace: row.get(0),
+        parent: row.get(1),
+        is_deletion: row.get(2),
+        time: row.get(3),
+    };
+    client.query(changes, &[]).await.unwrap().iter().map(read).collect()
+}
+
 fn event(row: &Row) -> Event {
     Event {
         revision: row.get(0),

@@ -18,7 +18,18 @@ pub struct History {
     /// The events `BUDGET_USED`, by revision.
     pub uses: Vec<Use>,
     pub stops: Vec<Stop>,
+    /// By revision.
+    pub tree_changes: Vec<TreeChange>,
     pub terms: Terms,
+}
+
+/// A workspace was registered, moved, revived or deleted.
+#[derive(Clone, Debug, Default)]
+pub struct TreeChange {
+    pub workspace: String,
+    pub parent: Option<String>,
+    pub is_deletion: bool,
+    pub time: Timestamp,
 }
 
 /// The use of a budget.

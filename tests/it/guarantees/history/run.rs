@@ -87,6 +87,8 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "revoke: done",
     "report: done",
     "require: STOPPED",
+    "require: WORKSPACE_DELETED",
+    "CANCELLED",
     "MARKED_STALE",
     "REVIEWED",
     "ESCALATED",
@@ -146,13 +148,7 @@ async fn run(seed: u64) -> (History, Vec<String>, Figures) {
         join_all((0..REPLICAS).map(|_| Replica::start(&url, &policy, Rng::new(rng.next()))));
     let replicas = replicas.await;
     let servers: Vec<_> = replicas.iter().map(Replica::address).collect();
-    let admin = Caller::lazy(servers[0].borrow().expect("alive"), "admin");
-    for (workspace, parent) in [("w1", ""), ("w2", "w1")] {
-        // A COMMIT may be lost here, too. Then the second attempt finds the workspace.
-        while admin.put_workspace(workspace, parent).await.is_err() {}
-    }
-
-    let traffic = Traffic::start(&servers, &TRAFFIC, &mut rng);
+    let traffic = Traffic::start(&servers, &TRAFFIC, &mut rng).await;
     let mut figures = Figures::default();
     let postgres = inject(&replicas, postgres, Rng::new(rng.next()), &mut figures).await;
     figures.lost = replicas.iter().map(Replica::lost).sum();

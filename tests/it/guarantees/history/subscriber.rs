@@ -16,6 +16,7 @@ use crate::{
 /// Follows the log up to the revision that `end` gives at last. Returns every message.
 pub async fn follow(
     servers: Vec<Address>,
+    subject: &str,
     mut rng: Rng,
     mut end: watch::Receiver<Option<i64>>,
 ) -> Vec<WatchApprovalsResponse> {
@@ -23,7 +24,7 @@ pub async fn follow(
     loop {
         let start = sent.last().map_or(from(WatchStart::Oldest), |last| after(&last.cursor));
         let alive: Vec<_> = servers.iter().filter_map(|address| *address.borrow()).collect();
-        let viewer = Caller::lazy(*rng.pick(&alive).expect("one is alive at any time"), "viewer");
+        let viewer = Caller::lazy(*rng.pick(&alive).expect("one is alive at any time"), subject);
         let mut stream = match viewer.watch(start).await {
             Ok(stream) => stream,
             Err(refused) => {

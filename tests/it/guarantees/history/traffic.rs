@@ -20,7 +20,7 @@ use tokio::{
 use super::{
     client::{Client, RecentApprovals},
     faults::Address,
-    outcome::{read, stops, uses},
+    outcome::{read, stops, tree_changes, uses},
     record::{Call, History, Terms},
     subscriber,
 };
@@ -29,8 +29,15 @@ use crate::{
     guarantees::nothing_is_lost::check::{
         EventCoverage, check_log, check_stream, {self as feed},
     },
+    harness::Caller,
     rng::Rng,
 };
+
+/// The workspaces and their first parents. Clients move and delete them, but only within `tree`.
+const TREE: [(&str, &str); 4] = [("tree", ""), ("spare", "tree"), ("w1", "tree"), ("w2", "w1")];
+
+/// Subscribers alternate between these. The second sees only `tree`.
+const SUBSCRIBERS: [&str; 2] = ["viewer", "tree-approver"];
 
 /// How many clients there are, and how fast they call.
 pub struct TrafficConfig {
@@ -51,7 +58,14 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    pub fn start(servers: &[Address], config: &TrafficConfig, rng: &mut Rng) -> Self {
+    pub async fn start(servers: &[Address], config: &TrafficConfig, rng: &mut Rng) -> Self {
+        let admin = Caller::lazy(servers[0].borrow().expect("alive"), "admin");
+        for (workspace, parent) in TREE {
+            // A COMMIT may be lost here, too. Then the second attempt finds the workspace.
+            while admin.put_workspace(workspace, parent).await.is_err() {
+                crate::poll::pause().await;
+            }
+        }
         let began = Instant::now();
         let board = Arc::new(RecentApprovals::default());
         let enough = Arc::new(AtomicBool::new(false));
@@ -69,9 +83,9 @@ impl Traffic {
         });
         let clients = clients.collect();
         let (end, ending) = watch::channel(None);
-        let subscribers = (0..config.subscribers).map(|_| {
+        let subscribers = SUBSCRIBERS.into_iter().cycle().take(config.subscribers).map(|subject| {
             let rng = Rng::new(rng.next());
-            tokio::spawn(subscriber::follow(servers.to_vec(), rng, ending.clone()))
+            tokio::spawn(subscriber::follow(servers.to_vec(), subject, rng, ending.clone()))
         });
         Self { began, enough, clients, end, subscribers: subscribers.collect() }
     }
@@ -94,16 +108,23 @@ impl Traffic {
         let (events, rows) = read(&connect(url).await).await;
         let uses = uses(&connect(url).await).await;
         let stops = stops(&connect(url).await).await;
+        let tree_changes = tree_changes(&connect(url).await).await;
         let log = feed::log(url).await;
-        for sent in subscribers {
+        for (sent, subject) in subscribers.iter().zip(SUBSCRIBERS.into_iter().cycle()) {
             // Background jobs continued after the subscriber had left.
-            let reached = feed::entries(&sent).len().min(log.len());
-            let found = check_stream(&sent, EventCoverage::All);
-            let found = found.into_iter().chain(check_log(&sent, &log[..reached]));
+            let reached = sent.last().map_or(0, crate::watch::revision);
+            let mut expected = log.clone();
+            expected.retain(|entry| entry.revision <= reached);
+            let mut coverage = EventCoverage::All;
+            if subject == "tree-approver" {
+                expected.retain(|entry| TREE.iter().any(|(id, _)| entry.workspace == *id));
+                coverage = EventCoverage::Some;
+            }
+            let found = check_stream(sent, coverage).into_iter().chain(check_log(sent, &expected));
             violations.extend(found.map(|violation| format!("a subscriber: {violation:?}")));
         }
         let calls = calls.into_iter().flatten().collect();
-        (History { calls, events, rows, uses, stops, terms }, violations)
+        (History { calls, events, rows, uses, stops, tree_changes, terms }, violations)
     }
 }
 

@@ -59,7 +59,7 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
     let addresses = servers.iter().map(|server| watch::channel(Some(server.address)).1);
     let addresses: Vec<_> = addresses.collect();
 
-    let traffic = Traffic::start(&addresses, &TRAFFIC, rng);
+    let traffic = Traffic::start(&addresses, &TRAFFIC, rng).await;
     let mut faults = Fault::ALL.to_vec();
     let mut times = Vec::new();
     while !faults.is_empty() {

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use uuid::Uuid;
 
-use super::{Consumes, REPLAY_WINDOW, Require, RequireInputs, applies_to};
+use super::{Consumes, Require, RequireInputs, applies_to};
 use crate::{
     approval::{
         Event,
@@ -119,7 +119,7 @@ pub(super) fn replay(
     if let Some(stop) = since.find(|stop| applies_to(stop, call, alias, people)) {
         return Err(Error::stopped_after_use(stop));
     }
-    if after(earlier.time, REPLAY_WINDOW) <= now {
+    if !inputs.can_replay(earlier.time, now) {
         return Err(Error::IdempotencyKeySpent);
     }
     Ok(Allowance::Replayed)

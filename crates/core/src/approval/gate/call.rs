@@ -4,12 +4,13 @@ use approval_api::names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use super::Allowance;
+use super::{Allowance, REPLAY_WINDOW};
 use crate::approval::{
     Approval, Operation, Terms,
     budget::{EarlierUse, Usage},
     series::Continuation,
     stop::Stop,
+    transition::after,
 };
 
 /// The approval that a call may consume.
@@ -98,6 +99,13 @@ pub struct RequireInputs {
     pub open: Option<Approval>,
     /// The approval that the call names.
     pub named: Option<Approval>,
+    /// The denial that cancelled `named`.
+    pub denial_of_named: Option<Approval>,
+    /// The current value of [`Terms::path`]. It is read only if the call has one.
+    pub path: Vec<WorkspaceId>,
+    pub is_workspace_deleted: bool,
+    /// When the workspace was last created again after a deletion.
+    pub revive_time: Option<Timestamp>,
     /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
     /// `consumed_with_key` predates them.
     pub stops: Vec<Stop>,
@@ -132,6 +140,12 @@ pub struct RequireInputs {
 }
 
 impl RequireInputs {
+    /// Whether an attempt that was allowed at some time may still get that answer again. After a
+    /// revival, it would run on another workspace of the same id.
+    pub(super) fn can_replay(&self, allowed: Timestamp, now: Timestamp) -> bool {
+        now < after(allowed, REPLAY_WINDOW) && self.revive_time.is_none_or(|time| time < allowed)
+    }
+
     /// When the operation became stale.
     pub(super) fn stale_time(&self) -> Option<Timestamp> {
         self.continuation?.stale_time

@@ -1,6 +1,6 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or creates a new request. The order of the checks is: key, closed named approval, stop, refusal,
-//! denial, open request, budget.
+//! or creates a new request. The order of the checks is: path, key, closed named approval, stop,
+//! refusal, denial, deleted workspace, open request, budget.
 
 use std::sync::Arc;
 
@@ -13,7 +13,8 @@ pub use self::{
     call::{Consumes, Permission, Require, RequireInputs},
 };
 use super::{
-    Approval, ApprovalStatus, Consumption, Event, EventKind, Operation, Request, State,
+    Approval, ApprovalStatus, CancelCause, Consumption, Event, EventKind, Operation, Request,
+    State,
     people::{Actor, People},
     series::revoke_stale,
     stop::Stop,
@@ -49,6 +50,9 @@ pub fn require(
     new_id: Uuid,
     now: Timestamp,
 ) -> Outcome<Permission> {
+    if call.terms.path.as_deref().is_some_and(|path| path != inputs.path) {
+        return Outcome::unchanged(Err(Error::RightsChanged));
+    }
     let alias = call.requester_alias.as_ref();
     let is_active = |stop: &&Stop| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);
@@ -76,6 +80,9 @@ pub fn require(
     if let Some(denial) = denial(inputs, now) {
         return Outcome::unchanged(Ok(denial));
     }
+    if inputs.is_workspace_deleted {
+        return Outcome::unchanged(Err(Error::WorkspaceDeleted));
+    }
     let mut events = Vec::new();
     if let Some(open) = &inputs.open {
         if open.has_expired(now) {
@@ -83,7 +90,7 @@ pub fn require(
         } else if let Some(stop) =
             inputs.stops.iter().find(|stop| cancels(stop, open, call, people))
         {
-            events.extend(cancel(open, &stop.cancel_cause(), now));
+            events.extend(cancel(open, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now));
         } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
         } else {
@@ -110,8 +117,11 @@ pub fn require(
     }
     if call.consumes.named().is_some() {
         // The approval has just been closed.
-        let ended = events.last().map_or(State::Expired, |event| event.approval.state());
-        return Outcome { events, answer: Err(Error::NotApproved(ended)) };
+        let closed = events.last().map(|event| unusable(&event.approval));
+        return Outcome {
+            events,
+            answer: Err(closed.unwrap_or(Error::NotApproved(State::Expired))),
+        };
     }
     if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
         return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
@@ -253,12 +263,26 @@ fn answer_for_closed(
         }
         None if !operation.is_same_as(&call.operation) => Err(Error::OtherOperation),
         // A paused run can resume long after the cooldown, and must still get the reason.
-        None if named.state() == State::Denied => {
-            Ok(Permission::Denied { approval: named.clone(), retry_after: SignedDuration::ZERO })
-        }
-        None => Err(Error::NotApproved(named.state())),
+        None if named.state() == State::Denied => Ok(denied(named, now)),
+        None => match &inputs.denial_of_named {
+            Some(denial) => Ok(denied(denial, now)),
+            None => Err(unusable(named)),
+        },
     };
     Some(Outcome::unchanged(answer))
+}
+
+/// The error for a call that names a closed approval.
+fn unusable(closed: &Approval) -> Error {
+    closed.cancellation().map_or(Error::NotApproved(closed.state()), Error::Cancelled)
+}
+
+/// The answer for a denial, during or after its cooldown.
+fn denied(denial: &Approval, now: Timestamp) -> Permission {
+    in_cooldown(denial, now).unwrap_or_else(|| Permission::Denied {
+        approval: denial.clone(),
+        retry_after: SignedDuration::ZERO,
+    })
 }
 
 /// Answers a call whose idempotency key has consumed an approval or used a budget before.
@@ -298,28 +322,18 @@ fn replay(
     let Some(consumption) = &consumed.status.consumption else {
         return Err(Error::IdempotencyKeySpent);
     };
-    let over = consumption.time.checked_add(REPLAY_WINDOW).map_or(true, |end| end <= now);
-    if over || consumed.status.result.is_some() || consumed.state() != State::Consumed {
+    if !inputs.can_replay(consumption.time, now)
+        || consumed.status.result.is_some()
+        || consumed.state() != State::Consumed
+    {
         return Err(Error::IdempotencyKeySpent);
     }
     Ok(Permission::Approved { approval: consumed.clone(), replayed: true })
 }
 
 /// The denial that still applies, if any.
-///
-/// Behind a proxy, a denial covers more than the request that was denied, so an approver can still
-/// approve a different one afterwards.
 fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
-    let denial = inputs.denial.as_ref()?;
-    let is_exception = |open: &Approval| {
-        open.state() == State::Approved
-            && open.request.operation.own_denial_hash().is_some()
-            && open.status.decide_time > denial.status.decide_time
-    };
-    if inputs.open.as_ref().is_some_and(is_exception) {
-        return None;
-    }
-    in_cooldown(denial, now)
+    in_cooldown(inputs.denial.as_ref()?, now)
 }
 
 fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Permission> {

@@ -200,7 +200,7 @@ impl System {
             Sweep(on) => {
                 let approval = self.world.approvals.get(on)?;
                 let stop = self.world.stop.as_ref().filter(|stop| stop.cancels(approval))?;
-                (on, Command::Cancel(stop.cancel_cause()))
+                (on, stop.cancel_command())
             }
         };
         (on < self.world.approvals.len()).then_some((on, command))

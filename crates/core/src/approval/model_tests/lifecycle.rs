@@ -245,7 +245,7 @@ impl Model for Approvals {
             ApprovalStep::Sweep { on } => {
                 let stop = before.world.stop.as_ref()?;
                 if stop.cancels(&before.world.approvals[on]) {
-                    after.world.apply(on, &Command::Cancel(stop.cancel_cause()));
+                    after.world.apply(on, &stop.cancel_command());
                 }
             }
         }

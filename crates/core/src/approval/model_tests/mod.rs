@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod budgets;
+mod changing_tree;
 mod examples;
 mod interactions;
 mod lifecycle;

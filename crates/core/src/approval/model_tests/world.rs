@@ -1,33 +1,42 @@
 //! A namespace in memory, for tests. It stands in for the store: it reads the inputs of a batch and
 //! writes its changes. The rules are the real ones, in [`batch::decide`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
-use crate::approval::{
-    Approval, Entry, State,
-    batch::{
-        Answer, BlockKey, Changes, Snapshot, Step, {self},
+use crate::{
+    approval::{
+        Approval, CancelCause, Entry, State,
+        batch::{
+            Answer, BlockKey, Changes, Snapshot, Step, {self},
+        },
+        budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
+        gate::{Permission, Require, RequireInputs},
+        people::People,
+        series::{Series, SeriesKey},
+        stop::Stop,
+        transition::{Command, Outcome},
+        tree::{Change, Node, Tree},
     },
-    budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
-    gate::{Permission, Require, RequireInputs},
-    people::People,
-    series::{Series, SeriesKey},
-    stop::Stop,
-    transition::{Command, Outcome},
+    error::Error,
 };
 
 /// Workspaces and their parents. All others are roots.
-const TREE: &[(&str, &str)] = &[("leaf", "team"), ("team", "root")];
+const TREE: &[(&str, &str)] = &[("leaf", "team"), ("team", "root"), ("root", "")];
 
 /// The approvals in order of creation, and the time.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct World {
     pub(super) now: Timestamp,
     pub(super) approvals: Vec<Approval>,
+    /// Shared, because few steps change it.
+    pub(super) tree: Arc<Tree>,
     pub(super) stop: Option<Stop>,
     pub(super) uses: Vec<BudgetUseEvent>,
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
@@ -47,6 +56,7 @@ impl World {
         Self {
             now: "2026-03-01T12:00:00Z".parse().unwrap(),
             approvals: Vec::new(),
+            tree: initial_tree().into(),
             stop: None,
             uses: Vec::new(),
             blocks: BTreeMap::new(),
@@ -73,7 +83,9 @@ impl World {
         let people = &People::default();
         let key = |index: &usize| self.approvals[*index].key();
         let paths = inputs.iter().map(|input| match input {
-            Input::Deadlines(index) => path(&self.approvals[*index].request.operation.workspace_id),
+            Input::Deadlines(index) => {
+                self.tree.path(&self.approvals[*index].request.operation.workspace_id)
+            }
             Input::Require(_) | Input::Command(..) => Vec::new(),
         });
         let paths: Vec<Vec<WorkspaceId>> = paths.collect();
@@ -112,6 +124,21 @@ impl World {
         let (mut answers, entries) = self.commit(&[Input::Command(index, command)]);
         let Some(Answer::Command(answer)) = answers.pop() else { unreachable!("its answer") };
         Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
+    }
+
+    /// Changes the tree and cancels approvals, as the store does in one transaction.
+    pub(super) fn change_tree(&mut self, change: &Change) -> Result<(), Error> {
+        let plan = self.tree.plan(change, self.stop.as_slice(), &|_| true, self.now)?;
+        if let Some((command, subtree)) = &plan.cancel {
+            for index in 0..self.approvals.len() {
+                if subtree.contains(&self.approvals[index].request.operation.workspace_id) {
+                    self.apply(index, command);
+                }
+            }
+        }
+        let nodes = plan.events.into_iter().map(|(event, node)| (event.workspace_id, node));
+        Arc::make_mut(&mut self.tree).0.extend(nodes);
+        Ok(())
     }
 
     fn write(&mut self, changes: Changes) -> Vec<Entry> {
@@ -175,6 +202,10 @@ impl World {
             usage
         };
         let earlier = uses().find(|event| call.key.is_some() && event.used.key == call.key);
+        let node = self.tree.0.get(&operation.workspace_id);
+        let by_id = |id| self.approvals.iter().find(|approval| Some(approval.id()) == id);
+        let named = by_id(call.consumes.named());
+        let cause = named.and_then(Approval::cancellation);
         RequireInputs {
             usages: call.terms.charges.iter().map(usage).collect(),
             allowed_with_key: earlier.map(|event| EarlierUse {
@@ -198,9 +229,13 @@ impl World {
                 .iter()
                 .find(|a| a.state().is_open() && of(a).is_same_as(operation))
                 .cloned(),
-            named: self.approvals.iter().find(|a| Some(a.id()) == call.consumes.named()).cloned(),
+            named: named.cloned(),
+            denial_of_named: by_id(cause.and_then(CancelCause::denial_id)).cloned(),
             stops: self.stop.iter().cloned().collect(),
-            parent: path(&operation.workspace_id).get(1).cloned(),
+            parent: node.and_then(|node| node.parent_id.clone()),
+            path: node.map(|_| self.tree.path(&operation.workspace_id)).unwrap_or_default(),
+            is_workspace_deleted: node.is_some_and(|node| node.is_deleted),
+            revive_time: node.and_then(|node| node.revive_time),
             pending: self.pending_with(call),
             recent_denials: denials()
                 .filter(|a| here(a) && of(a).action == operation.action)
@@ -221,13 +256,7 @@ impl World {
     }
 }
 
-/// A workspace and its ancestors, nearest first.
-fn path(workspace: &WorkspaceId) -> Vec<WorkspaceId> {
-    let mut path = vec![workspace.clone()];
-    while let Some((_, parent)) =
-        TREE.iter().find(|(child, _)| Some(*child) == path.last().map(WorkspaceId::as_str))
-    {
-        path.push(WorkspaceId::parse(parent).unwrap());
-    }
-    path
+fn initial_tree() -> Tree {
+    let node = |parent| Node { parent_id: WorkspaceId::parse(parent).ok(), ..Node::default() };
+    Tree(TREE.iter().map(|(id, parent)| (WorkspaceId::parse(id).unwrap(), node(parent))).collect())
 }

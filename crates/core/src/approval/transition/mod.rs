@@ -6,98 +6,18 @@ use approval_api::{
     names::{Principal, Text, WorkspaceId},
 };
 use jiff::{SignedDuration, Timestamp};
-use uuid::Uuid;
 
 use super::{
-    Approval, ApprovalStatus, Closing, Decision, Event, EventKind, OperationResult, State, Verdict,
+    Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
+    State, Verdict,
     people::{Actor, People},
     quorum,
-    signature::Signature,
-    stop::CancelCause,
 };
 use crate::error::Error;
 
-/// A command on an existing approval.
-#[derive(Clone, Debug)]
-pub enum Command {
-    /// An approver's verdict.
-    Decide {
-        approver: Actor,
-        decision: Decision,
-        reason: Text,
-        /// The hash of the request that the approver was shown. If given, it must be the
-        /// approval's.
-        request_hash: Option<RequestHash>,
-        /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed
-        /// to approve a stale request.
-        last_run: Option<Timestamp>,
-        groups: Vec<Principal>,
-        /// Denies without a cooldown, so the operation can be requested again immediately. Only
-        /// someone who could approve may set this. Ignored when approving.
-        allow_retry: bool,
-        /// As in [`Verdict::passkeys`].
-        passkeys: Vec<Uuid>,
-        /// The caller has verified it.
-        signature: Option<Box<Signature>>,
-    },
-    /// The requester withdraws a pending request, or gives back an unused approval.
-    Withdraw { requester: Principal, reason: Text },
-    /// An approver revokes an unused approval.
-    Revoke { approver: Principal, reason: Text },
-    /// An approver lifts a denial's cooldown, so that the operation can be requested again.
-    LiftDenial { approver: Actor, reason: Text, passkeys: Vec<Uuid> },
-    /// The consumer reports the operation's result. If it is unknown, an approver can settle it.
-    Report {
-        /// The consumer, or an approver of the action.
-        reporter: Principal,
-        result: OperationResult,
-        detail: Text,
-    },
-    /// Cancels an open approval.
-    Cancel(CancelCause),
-    /// Counts the verdicts again, because the policy has changed or a passkey was removed.
-    Recount,
-}
+mod command;
 
-impl Command {
-    /// The passkeys that it depends on. It is refused if one was removed.
-    pub fn passkeys(&self) -> &[Uuid] {
-        match self {
-            Self::Decide { passkeys, .. } | Self::LiftDenial { passkeys, .. } => passkeys,
-            Self::Withdraw { .. }
-            | Self::Revoke { .. }
-            | Self::Report { .. }
-            | Self::Cancel(_)
-            | Self::Recount => &[],
-        }
-    }
-
-    /// Whether it needs the confirmation that the policy requires for a decision.
-    pub fn needs_confirmation(&self) -> bool {
-        match self {
-            Self::Decide { .. } | Self::LiftDenial { .. } => true,
-            Self::Withdraw { .. }
-            | Self::Revoke { .. }
-            | Self::Report { .. }
-            | Self::Cancel(_)
-            | Self::Recount => false,
-        }
-    }
-
-    /// Whether it can lead to an operation being allowed. If so, the service must know which person
-    /// issues it, and its rule must reject the requester.
-    pub fn can_permit(&self) -> bool {
-        match self {
-            Self::Decide { decision: Decision::Approve, .. } | Self::LiftDenial { .. } => true,
-            Self::Decide { decision: Decision::Deny, allow_retry, .. } => *allow_retry,
-            Self::Withdraw { .. }
-            | Self::Revoke { .. }
-            | Self::Report { .. }
-            | Self::Cancel(_)
-            | Self::Recount => false,
-        }
-    }
-}
+pub use self::command::Command;
 
 /// The effect of a command. The events are written even if the command is refused: a verdict on an
 /// expired request is refused, and the expiry is recorded.
@@ -174,7 +94,7 @@ pub fn apply(
         Command::Report { reporter, result, detail } => {
             report(approval, reporter, *result, detail, now)
         }
-        Command::Cancel(cause) => Ok(cancel(approval, cause, now)),
+        Command::Cancel { cause, by } => Ok(cancel(approval, *cause, by.as_ref(), now)),
         Command::Recount => Ok(recount(approval, people, now)),
     };
     match changed {
@@ -211,13 +131,21 @@ fn decide(
     // The other kind of denial is not a retry: its caller would rely on the wrong cooldown.
     let is_other_denial =
         decision == Decision::Deny && approval.allows_retry() != cooldown.is_zero();
-    if !is_other_denial && repeats(approval, &verdict, people) {
+    let repeated = repeated_verdicts(approval, &verdict, people);
+    let is_retry = match decision {
+        Decision::Approve => repeated.iter().any(|earlier| earlier.approver == verdict.approver),
+        Decision::Deny => !is_other_denial && !repeated.is_empty(),
+    };
+    if is_retry {
         return Ok(None);
     }
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
     if decision == Decision::Approve {
+        if let Some(earlier) = repeated.first() {
+            return Err(Error::AlreadyCounted { approver: earlier.approver.clone() });
+        }
         check_last_run(approval, last_run)?;
     }
     let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
@@ -259,9 +187,13 @@ fn check_last_run(approval: &Approval, seen: Option<Timestamp>) -> Result<(), Er
     if is_current { Ok(()) } else { Err(Error::Stale) }
 }
 
-/// Whether the same person has given the same verdict before, it still counts, and the new one adds
-/// no required group.
-fn repeats(approval: &Approval, new: &Verdict, people: &People) -> bool {
+/// The same person's earlier verdicts with the same decision that still count. Empty if the new one
+/// adds a required group.
+fn repeated_verdicts<'a>(
+    approval: &'a Approval,
+    new: &Verdict,
+    people: &People,
+) -> Vec<&'a Verdict> {
     let counts = |verdict: &Verdict| {
         new.decision == Decision::Deny
             || quorum::may_approve(&approval.request, &verdict.actor(), people).is_ok()
@@ -276,7 +208,7 @@ fn repeats(approval: &Approval, new: &Verdict, people: &People) -> bool {
     let mut needed = approval.request.approvers_from.iter();
     let adds_group = approval.state() == State::Pending
         && needed.any(|group| new.groups.contains(group) && is_new(group));
-    !earlier.is_empty() && !adds_group
+    if adds_group { Vec::new() } else { earlier }
 }
 
 fn withdraw(
@@ -362,37 +294,43 @@ fn report(
     Ok(Some(event))
 }
 
-/// Cancels an open approval because of a stop, or after a restore, which can reopen approvals that
-/// were consumed since the backup. Callers must request them again.
+/// Cancels an approval if it is open.
 ///
 /// A stop's reason is not copied, because not everybody who sees the approval may read it.
-pub(super) fn cancel(approval: &Approval, cause: &CancelCause, now: Timestamp) -> Option<Event> {
-    let (stop_id, by) = match cause {
-        CancelCause::Stop { id, by } => (Some(*id), Some(by)),
-        CancelCause::Restore => (None, None),
-    };
+pub(super) fn cancel(
+    approval: &Approval,
+    cause: CancelCause,
+    by: Option<&Principal>,
+    now: Timestamp,
+) -> Option<Event> {
     approval.state().is_open().then(|| {
         change(approval, EventKind::Cancelled, by, now, |status| {
+            let closing =
+                Closing { time: now, by: by.cloned(), reason: None, cancellation: Some(cause) };
             status.state = State::Cancelled;
-            status.closing =
-                Some(Box::new(Closing { time: now, by: by.cloned(), reason: None, stop_id }));
+            status.closing = Some(Box::new(closing));
         })
     })
 }
 
-/// Revokes an unused approval because the same operation was denied. `None` if the denial does not
-/// apply to this approval.
-pub(super) fn revoke_denied(approval: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
+/// Closes another open approval for an operation that was denied. It revokes an approved one, and
+/// cancels a pending one if the denial has a cooldown. `None` if the approval stays open.
+pub(super) fn close_twin(twin: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
+    let denied = &denial.approval;
     let hash = |approval: &Approval| approval.request.operation.denial_hash;
-    let is_same = hash(approval) == hash(&denial.approval) && approval.id() != denial.approval.id();
-    if !is_same || approval.state() != State::Approved {
+    if hash(twin) != hash(denied) || twin.id() == denied.id() {
         return None;
     }
-    if approval.has_expired(now) {
-        return Some(expire(approval, now));
+    let by = denial.actor.as_ref();
+    if twin.has_expired(now) {
+        Some(expire(twin, now))
+    } else if twin.state() == State::Approved {
+        Some(revoke_by(twin, by, denial.verdict().map(|verdict| &verdict.reason), now))
+    } else if denied.allows_retry() {
+        None
+    } else {
+        cancel(twin, CancelCause::Denial(denied.id()), by, now)
     }
-    let reason = denial.verdict().map(|verdict| &verdict.reason);
-    Some(revoke_by(approval, denial.actor.as_ref(), reason, now))
 }
 
 fn recount(approval: &Approval, people: &People, now: Timestamp) -> Option<Event> {
@@ -434,7 +372,7 @@ fn close(
             time: now,
             by: by.cloned(),
             reason: reason.cloned(),
-            stop_id: None,
+            cancellation: None,
         }));
     });
     Event { note: reason.cloned(), ..event }

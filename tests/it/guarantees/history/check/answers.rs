@@ -145,7 +145,10 @@ pub fn every_event_has_a_matching_call(indexed: &IndexedHistory) -> Vec<String> 
     }
     for event in indexed.history.events.iter().filter(|event| event.actor.is_some()) {
         let of_the_gate = matches!(event.kind, EventKind::Requested | EventKind::Consumed);
-        if of_the_gate || indexed.denial_behind(event).is_some() || indexed.is_caused_by_stop(event)
+        if of_the_gate
+            || indexed.denial_behind(event).is_some()
+            || indexed.is_caused_by_stop(event)
+            || super::tree::is_caused_by_change(indexed, event)
         {
             continue;
         }

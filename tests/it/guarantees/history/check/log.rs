@@ -138,13 +138,13 @@ pub fn a_denial_holds_for_its_cooldown(indexed: &IndexedHistory) -> Vec<String> 
 }
 
 /// The revocation is in the same transaction as the denial.
-pub fn a_denial_revokes_unused_approvals(indexed: &IndexedHistory) -> Vec<String> {
+pub fn a_denial_closes_its_twins(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
-    let mut unused: HashMap<[&str; 3], HashSet<Uuid>> = HashMap::new();
+    let mut open: HashMap<[&str; 3], HashSet<Uuid>> = HashMap::new();
     for event in &indexed.history.events {
-        let unused = unused.entry(indexed.row(event).operation.request()).or_default();
+        let open = open.entry(indexed.row(event).operation.request()).or_default();
         if event.kind == EventKind::Denied {
-            for approval in unused.iter() {
+            for approval in open.iter().filter(|&&twin| twin != event.approval) {
                 let mut later = indexed.events_of(*approval).iter();
                 let next = later.find(|next| next.revision > event.revision);
                 if next.is_none_or(|next| next.time != event.time || next.state.is_open()) {
@@ -152,10 +152,10 @@ pub fn a_denial_revokes_unused_approvals(indexed: &IndexedHistory) -> Vec<String
                 }
             }
         }
-        if event.state == State::Approved {
-            unused.insert(event.approval);
+        if event.state.is_open() {
+            open.insert(event.approval);
         } else {
-            unused.remove(&event.approval);
+            open.remove(&event.approval);
         }
     }
     broken

@@ -12,6 +12,7 @@ mod answers;
 mod budgets;
 mod interactions;
 mod log;
+mod tree;
 
 /// Returns the violations of one rule.
 pub type Rule = fn(&IndexedHistory) -> Vec<String>;
@@ -28,7 +29,7 @@ pub const RULES: &[(&str, Rule)] = rules![
     log::one_open_approval_for_each_operation,
     log::enough_others_have_approved,
     log::a_denial_holds_for_its_cooldown,
-    log::a_denial_revokes_unused_approvals,
+    log::a_denial_closes_its_twins,
     log::the_cap_is_never_exceeded,
     log::deadlines_hold,
     log::a_key_consumes_once,
@@ -48,6 +49,8 @@ pub const RULES: &[(&str, Rule)] = rules![
     interactions::run_makes_other_requests_stale,
     interactions::no_budget_allows_a_stale_operation,
     interactions::stop_closes_earlier_approvals,
+    tree::no_approval_outlives_a_change_of_its_path,
+    tree::nothing_starts_in_a_deleted_workspace,
 ];
 
 /// A history, indexed.
@@ -77,11 +80,11 @@ impl<'a> IndexedHistory<'a> {
         self.events.get(&approval).map_or(&[], Vec::as_slice)
     }
 
-    /// The denial that revoked an approval. None if an approver revoked it.
+    /// The denial of a twin that revoked or cancelled an approval.
     fn denial_behind(&self, revoked: &Event) -> Option<&'a Event> {
         let request = self.row(revoked).operation.request();
         self.history.events.iter().find(|event| {
-            revoked.kind == EventKind::Revoked
+            matches!(revoked.kind, EventKind::Revoked | EventKind::Cancelled)
                 && event.kind == EventKind::Denied
                 && (event.time, &event.actor) == (revoked.time, &revoked.actor)
                 && self.row(event).operation.request() == request

@@ -40,6 +40,7 @@ impl Require {
                 max_pending: 3,
                 listed_actions: None,
                 refusal: None,
+                path: None,
                 self_approval: false,
                 charges: Vec::new(),
                 series: None,

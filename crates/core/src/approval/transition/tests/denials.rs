@@ -61,7 +61,7 @@ fn denial_revokes_unused_approvals_for_the_same_operation() {
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
     for &state in State::ALL {
         let approval = Approval::example_in(state);
-        let revoked = revoke_denied(&approval, &denial, approval.last_moment());
+        let revoked = close_twin(&approval, &denial, approval.last_moment());
         assert_eq!(revoked.is_some(), state == State::Approved, "{state:?}");
         if let Some(event) = revoked {
             assert_eq!((event.kind, event.approval.state()), (EventKind::Revoked, State::Revoked));
@@ -72,12 +72,12 @@ fn denial_revokes_unused_approvals_for_the_same_operation() {
         }
     }
     let approved = Approval::example_in(State::Approved);
-    let late = revoke_denied(&approved, &denial, approved.deadline()).unwrap();
+    let late = close_twin(&approved, &denial, approved.deadline()).unwrap();
     assert_eq!(late.kind, EventKind::Expired);
     let elsewhere = approved.with_request(|request| {
         request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
     });
-    assert_eq!(revoke_denied(&elsewhere, &denial, elsewhere.last_moment()), None);
+    assert_eq!(close_twin(&elsewhere, &denial, elsewhere.last_moment()), None);
 }
 
 fn deny_and_allow_retry(approver: &str) -> Command {

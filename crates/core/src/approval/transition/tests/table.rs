@@ -10,7 +10,7 @@ fn commands() -> [Command; 8] {
         revoke("alice"),
         lift("alice"),
         report("backend", OperationResult::Succeeded),
-        Command::Cancel(CancelCause::Restore),
+        Command::Cancel { cause: CancelCause::Restore, by: None },
         Command::Recount,
     ]
 }
@@ -54,8 +54,8 @@ fn in_time(state: State, command: &Command) -> Row {
             Command::Report { .. },
             Pending | Approved | Denied | Expired | Withdrawn | Revoked | Cancelled,
         ) => refused(Error::NotConsumed(state)),
-        (Command::Cancel(_), Pending | Approved) => moves(Cancelled, EventKind::Cancelled),
-        (Command::Cancel(_), Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled)
+        (Command::Cancel { .. }, Pending | Approved) => moves(Cancelled, EventKind::Cancelled),
+        (Command::Cancel { .. }, Denied | Consumed | Expired | Withdrawn | Revoked | Cancelled)
         | (Command::Recount, _) => (state, vec![], Ok(())),
     }
 }
@@ -102,16 +102,17 @@ fn commands_follow_the_state_table() {
 #[test]
 fn cancellation_records_its_cause_and_blocks_budgets_unless_a_restore_found_it_pending() {
     let id = Uuid::from_u128(7);
-    let stop = CancelCause::Stop { id, by: example_principal("alice") };
-    for (state, cause, stop_id, blocks) in [
-        (State::Pending, stop.clone(), Some(id), true),
-        (State::Approved, stop, Some(id), true),
-        (State::Pending, CancelCause::Restore, None, false),
-        (State::Approved, CancelCause::Restore, None, true),
+    for (state, cause, blocks) in [
+        (State::Pending, CancelCause::Stop(id), true),
+        (State::Approved, CancelCause::Stop(id), true),
+        (State::Pending, CancelCause::Restore, false),
+        (State::Approved, CancelCause::Restore, true),
+        (State::Pending, CancelCause::WorkspaceMoved, false),
     ] {
-        let outcome = apply_in_time(&Approval::example_in(state), &Command::Cancel(cause));
+        let outcome =
+            apply_in_time(&Approval::example_in(state), &Command::Cancel { cause, by: None });
         let event = outcome.only_event();
-        assert_eq!((event.approval.stop_id(), event.reason()), (stop_id, None));
+        assert_eq!((event.approval.cancellation(), event.reason()), (Some(cause), None));
         assert_eq!(crate::approval::budget::block_start(event).is_some(), blocks, "{event:?}");
     }
 }

@@ -1,0 +1,244 @@
+//! Two requesters ask for the same operation in root > team > leaf, while an admin moves, deletes
+//! and revives these workspaces. Each call chooses its terms in one step, and reaches the gate in
+//! another.
+
+use std::sync::Arc;
+
+use super::*;
+use crate::approval::{
+    CancelCause,
+    tree::{Change, ChangeKind},
+};
+
+const REQUESTERS: [&str; 2] = ["sam", "kim"];
+
+struct ChangingTree {
+    max_steps: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct TreeState {
+    world: World,
+    /// The path for which the calls have chosen their terms.
+    known_path: Arc<[WorkspaceId]>,
+    /// How many approvals existed when the leaf's place last changed, and when it was last revived.
+    before_change: usize,
+    before_revival: usize,
+    /// Whether a call has changed anything on outdated terms, or in a deleted workspace.
+    has_acted_wrongly: bool,
+    left: StepsLeft,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+enum TreeStep {
+    ReadPath,
+    Ask(&'static str),
+    Decide(usize, Decision),
+    Put(&'static str, &'static str),
+    Delete(&'static str),
+    Stop,
+    EndCooldown,
+}
+
+fn id(name: &str) -> WorkspaceId {
+    WorkspaceId::parse(name).unwrap()
+}
+
+impl TreeState {
+    fn path(&self) -> Vec<WorkspaceId> {
+        self.world.tree.path(&id("leaf"))
+    }
+
+    fn is_deleted(&self) -> bool {
+        self.world.tree.0[&id("leaf")].is_deleted
+    }
+
+    fn call(&self, requester: &str) -> Require {
+        let mut call = call(1, requester, Some("attempt"));
+        call.operation.workspace_id = id("leaf");
+        call.terms.max_pending = 2;
+        call.terms.path = Some(self.known_path.clone());
+        call
+    }
+
+    /// The answer for a call that names an approval, on current terms.
+    fn answer_for(&self, approval: &Approval, with_key: bool) -> Result<Permission, Error> {
+        let mut call = self.call(approval.request.operation.requested_by.subject());
+        call.consumes = Consumes::Only(approval.id());
+        call.key = call.key.filter(|_| with_key);
+        call.terms.path = None;
+        self.world.clone().require(&call).answer
+    }
+
+    fn change(&mut self, name: &str, kind: ChangeKind) -> Option<()> {
+        let old_path = self.path();
+        let was_deleted = self.is_deleted();
+        self.world
+            .change_tree(&Change { id: id(name), kind, actor: example_principal("admin") })
+            .ok()?;
+        if self.path() != old_path || self.is_deleted() != was_deleted {
+            self.before_change = self.world.approvals.len();
+        }
+        if was_deleted && !self.is_deleted() {
+            self.before_revival = self.world.approvals.len();
+        }
+        Some(())
+    }
+
+    fn causes(&self) -> impl Iterator<Item = CancelCause> {
+        self.world.approvals.iter().filter_map(Approval::cancellation)
+    }
+}
+
+impl Model for ChangingTree {
+    type State = TreeState;
+    type Action = TreeStep;
+
+    fn init_states(&self) -> Vec<TreeState> {
+        let world = World::new();
+        let known_path = world.tree.path(&id("leaf")).into();
+        vec![TreeState {
+            world,
+            known_path,
+            before_change: 0,
+            before_revival: 0,
+            has_acted_wrongly: false,
+            left: StepsLeft(self.max_steps),
+        }]
+    }
+
+    fn actions(&self, state: &TreeState, steps: &mut Vec<TreeStep>) {
+        if state.left.0 == 0 {
+            return;
+        }
+        steps.extend([TreeStep::ReadPath, TreeStep::Delete("leaf"), TreeStep::Delete("team")]);
+        let places = [("leaf", "team"), ("leaf", "root"), ("team", "root"), ("team", "")];
+        steps.extend(places.map(|(name, parent)| TreeStep::Put(name, parent)));
+        steps.extend(REQUESTERS.map(TreeStep::Ask));
+        steps.extend(state.world.stop.is_none().then_some(TreeStep::Stop));
+        for (index, approval) in state.world.approvals.iter().enumerate() {
+            steps.extend(Decision::ALL.iter().map(|&decision| TreeStep::Decide(index, decision)));
+            if approval.status.cooldown_end > Some(state.world.now) {
+                steps.push(TreeStep::EndCooldown);
+            }
+        }
+    }
+
+    fn next_state(&self, before: &TreeState, step: TreeStep) -> Option<TreeState> {
+        let mut after = TreeState { left: StepsLeft(before.left.0 - 1), ..before.clone() };
+        match step {
+            TreeStep::ReadPath => after.known_path = before.path().into(),
+            TreeStep::Ask(requester) => {
+                let events = after.world.require(&before.call(requester)).events;
+                let must_not_act = before.is_deleted() || *before.known_path != before.path();
+                after.has_acted_wrongly |= must_not_act && !events.is_empty();
+            }
+            TreeStep::Decide(index, decision) => {
+                let verdict = Command::Decide {
+                    approver: Actor { principal: example_principal("alice"), alias: None },
+                    decision,
+                    reason: Text::empty(),
+                    request_hash: None,
+                    last_run: None,
+                    groups: Vec::new(),
+                    allow_retry: false,
+                    passkeys: Vec::new(),
+                    signature: None,
+                };
+                after.world.apply(index, &verdict);
+            }
+            TreeStep::Put(name, parent) => {
+                let parent_id = WorkspaceId::parse(parent).ok();
+                after.change(name, ChangeKind::Put { parent_id, display_name: String::new() })?;
+            }
+            TreeStep::Delete(name) => after.change(name, ChangeKind::Delete { force: true })?,
+            TreeStep::Stop => after.world.stop = Some(stop_of_everything(before.world.now)),
+            TreeStep::EndCooldown => after.world.now += COOLDOWN,
+        }
+        (after != *before).then_some(after)
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let always = Property::<Self>::always;
+        let sometimes = Property::<Self>::sometimes;
+        vec![
+            always("no approval outlives a change of its path", |_, state| {
+                state.world.approvals[..state.before_change]
+                    .iter()
+                    .all(|old| !old.state().is_open())
+            }),
+            always("calls act only on current terms, in a live workspace", |_, state| {
+                !state.has_acted_wrongly
+            }),
+            always("a key replays after a deletion, but not after a revival", |_, state| {
+                let approvals = &state.world.approvals;
+                let replays = |approval| {
+                    matches!(state.answer_for(approval, true), Ok(Permission::Approved { .. }))
+                };
+                let must_replay = |approval: &&Approval| {
+                    approval
+                        .status
+                        .consumption
+                        .as_ref()
+                        .is_some_and(|used| used.time == state.world.now)
+                        && state.world.stop.is_none()
+                        && state.world.tree.0[&id("leaf")].revive_time.is_none()
+                };
+                !approvals[..state.before_revival].iter().any(replays)
+                    && approvals.iter().filter(must_replay).all(replays)
+            }),
+            always("a deleted workspace has no live child", |_, state| {
+                let nodes = &state.world.tree.0;
+                let parents =
+                    nodes.values().filter(|node| !node.is_deleted).flat_map(|node| &node.parent_id);
+                parents.map(|parent| &nodes[parent]).all(|parent| !parent.is_deleted)
+            }),
+            always("no twin is open during a cooldown", |_, state| {
+                let World { approvals, now, .. } = &state.world;
+                !approvals.iter().any(|approval| approval.status.cooldown_end > Some(*now))
+                    || approvals.iter().all(|approval| !approval.state().is_open())
+            }),
+            always("a call that names a cancelled approval learns the cause", |_, state| {
+                state.world.approvals.iter().all(|named| match named.cancellation() {
+                    None => true,
+                    Some(CancelCause::Denial(id)) => {
+                        let answer = state.answer_for(named, false);
+                        matches!(answer, Ok(Permission::Denied { approval, .. }) if approval.id() == id)
+                    }
+                    Some(cause) => state.answer_for(named, false) == Err(Error::Cancelled(cause)),
+                })
+            }),
+            sometimes("a move cancels", |_, state| {
+                state.causes().any(|cause| cause == CancelCause::WorkspaceMoved)
+            }),
+            sometimes("a denial cancels", |_, state| {
+                state.causes().any(|cause| cause.denial_id().is_some())
+            }),
+            // This model has no sweep, so only a change of the tree can record that cause.
+            sometimes("a stop stays the cause", |_, state| {
+                state.causes().any(|cause| cause.stop_id().is_some())
+            }),
+            sometimes("a workspace is revived after a run", |_, state| {
+                state.world.approvals[..state.before_revival]
+                    .iter()
+                    .any(|old| old.state() == State::Consumed)
+            }),
+        ]
+    }
+}
+
+fn explore(max_steps: usize) {
+    let checker = ChangingTree { max_steps }.checker().finish_when(HasDiscoveries::AnyFailures);
+    checker.spawn_bfs().join().assert_properties();
+}
+
+#[test]
+fn invariants_hold_for_five_steps() {
+    explore(5);
+}
+
+#[test]
+#[ignore = "slow"]
+fn invariants_hold_for_eight_steps() {
+    explore(8);
+}

@@ -1,0 +1,145 @@
+use jiff::SignedDuration;
+
+use super::*;
+
+fn with_key(action: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest { idempotency_key: action.to_owned(), ..request("w1", action) }
+}
+
+#[tokio::test]
+async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, .. } = &scene;
+    let approval_id = scene.approved("w1", DELETE).await;
+    assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Approved);
+    admin.delete_workspace("w1", false).await.unwrap();
+    admin.delete_workspace("w1", false).await.expect("a retry succeeds");
+
+    lead.get(&approval_id).await.unwrap();
+    assert_eq!(lead.list(Default::default()).await.unwrap().approvals.len(), 1);
+    let result = proto::OperationResult::Succeeded.into();
+    let report = proto::ReportResultRequest { approval_id, result, ..Default::default() };
+    backend.approvals.clone().report_result(report).await.unwrap();
+    let mut stream = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
+    for expected in [
+        EventType::WorkspaceMoved,
+        EventType::WorkspaceMoved,
+        EventType::Requested,
+        EventType::Escalated,
+        EventType::Approved,
+        EventType::Consumed,
+        EventType::WorkspaceDeleted,
+        EventType::ResultReported,
+    ] {
+        assert_eq!(next_event(&mut stream).await.r#type(), expected);
+    }
+    for (caller, count) in [(lead, 1), (admin, 3)] {
+        let listed = caller
+            .workspaces
+            .clone()
+            .list_workspaces(proto::ListWorkspacesRequest::default())
+            .await;
+        assert_eq!(listed.unwrap().into_inner().workspaces.len(), count);
+    }
+}
+
+#[tokio::test]
+async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
+    let Scene { admin, backend, server, .. } = Scene::new().await;
+    for workspace in ["w1", "never-registered"] {
+        admin.delete_workspace(workspace, false).await.unwrap();
+        for action in [DELETE, "refund"] {
+            assert_reason(backend.ask(request(workspace, action)).await, "WORKSPACE_DELETED");
+        }
+        assert_reason(admin.put_workspace("child", workspace).await, "WORKSPACE_DELETED");
+        assert_reason(admin.put_workspace(workspace, "other").await, "WORKSPACE_ID_RESERVED");
+    }
+    let script = crate::cli::Person::of("backend", server.address);
+    assert_eq!(script.runs(&["require", "w1", DELETE]).await.code, Some(5));
+}
+
+#[tokio::test]
+async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, .. } = &scene;
+    let unused = scene.approved("w1", "deploy").await;
+    lead.deny(&id(&backend.require("w1", "secret_write").await)).await;
+    scene.approved("w1", DELETE).await;
+    let attempts = [DELETE, "refund"].map(with_key);
+    for attempt in &attempts {
+        backend.ask(attempt.clone()).await.unwrap();
+    }
+
+    admin.delete_workspace("w1", false).await.unwrap();
+    assert_eq!(scene.cause(&unused).await, Some(CancellationCause::WorkspaceDeleted));
+    for attempt in &attempts {
+        assert!(backend.ask(attempt.clone()).await.unwrap().replayed);
+    }
+
+    admin.put_workspace("w1", "tree").await.unwrap();
+    assert_eq!(backend.require("w1", "deploy").await.outcome(), Outcome::Pending);
+    assert_eq!(backend.require("w1", "secret_write").await.outcome(), Outcome::Denied);
+    for attempt in &attempts {
+        assert_reason(backend.ask(attempt.clone()).await, "IDEMPOTENCY_KEY_SPENT");
+    }
+    admin.delete_workspace("w1", false).await.unwrap();
+    assert_reason(backend.ask(with_key(DELETE)).await, "IDEMPOTENCY_KEY_SPENT");
+}
+
+#[tokio::test]
+async fn subtree_is_deleted_only_with_force_and_without_a_stop() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, .. } = &scene;
+    assert_reason(admin.delete_workspace("tree", false).await, "WORKSPACE_HAS_CHILDREN");
+    let stop_id = stop(lead, "w1", "").await.unwrap();
+    assert_reason(admin.delete_workspace("root", true).await, "STOPPED");
+    resume(lead, &stop_id).await.unwrap();
+
+    // More than the store cancels in one chunk.
+    let requests = (0..140).map(|n| {
+        backend.ask(crate::harness::request_with(
+            ["tree", "w1"][n % 2],
+            DELETE,
+            serde_json::json!({ "n": n }),
+        ))
+    });
+    futures_util::future::try_join_all(requests).await.unwrap();
+    let outside = id(&backend.require("other", DELETE).await);
+    admin.delete_workspace("tree", true).await.unwrap();
+    let cancelled = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CANCELLED'";
+    assert_eq!(scene.database.count(cancelled).await, 140);
+    assert_eq!(scene.cause(&outside).await, None);
+
+    admin.put_workspace("tree", "root").await.unwrap();
+    assert_reason(backend.ask(request("w1", DELETE)).await, "WORKSPACE_DELETED");
+    admin.delete_workspace("tree", false).await.expect("its child is deleted already");
+}
+
+#[tokio::test]
+async fn retention_removes_a_tombstone_once_nothing_refers_to_it() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, database, .. } = &scene;
+    let tombstones_after = async |days: &str| {
+        database.move_clock(days).await;
+        let store = database.store();
+        let namespace = approval_api::names::Namespace::default_namespace();
+        store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.unwrap();
+        while store.prune_workspaces().await.unwrap() > 0 {}
+        database.count("SELECT count(*) FROM approval_authority.workspaces WHERE is_deleted").await
+    };
+    let approval_id = scene.approved("w1", DELETE).await;
+    backend.require("w1", DELETE).await;
+    admin.delete_workspace("root", true).await.unwrap();
+    assert_eq!(tombstones_after("50 days").await, 4);
+
+    let result = proto::OperationResult::Succeeded.into();
+    let report = proto::ReportResultRequest { approval_id, result, ..Default::default() };
+    backend.approvals.clone().report_result(report).await.unwrap();
+    assert_eq!(tombstones_after("100 days").await, 3, "the report keeps w1 and its ancestors");
+    let stop_id = stop(lead, "tree", "").await.unwrap();
+    assert_eq!(tombstones_after("200 days").await, 2, "the stop keeps tree and its parent");
+    resume(lead, &stop_id).await.unwrap();
+    assert_eq!(tombstones_after("250 days").await, 2, "so does the event of its end");
+    assert_eq!(tombstones_after("300 days").await, 0);
+    admin.put_workspace("w1", "").await.expect("the id is free");
+}

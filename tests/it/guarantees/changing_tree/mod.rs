@@ -1,0 +1,92 @@
+//! The guarantees while workspaces are moved, deleted and revived.
+
+use approval_client::proto::{
+    self, CancellationCause, EventType, Outcome, RequireApprovalRequest, WatchStart, event::Subject,
+};
+use tonic::Status;
+
+use crate::{
+    database::Database,
+    guarantees::fail_closed::stops::{resume, stop},
+    harness::{Caller, TestServer, binding, id, refusal, request},
+    server::{ServerBuilder, policy_text},
+    watch,
+};
+
+mod deleting;
+mod moving;
+
+const DELETE: &str = "delete_workspace";
+
+/// A deployment needs one approver below `tree`, and two elsewhere. Refunds have a budget.
+const ACTIONS: &str = r#"
+[actions.deploy]
+approvals_required = 2
+[[actions.deploy.cases]]
+when = "'tree' in path"
+approvals_required = 1
+
+[[actions.refund.cases]]
+when = "true"
+allow = true
+budget = { name = "refunds", max_calls = 100, window = "1h" }
+"#;
+
+/// root > tree > w1, and root > other.
+struct Scene {
+    database: Database,
+    server: TestServer,
+    admin: Caller,
+    backend: Caller,
+    /// An approver of `tree` only.
+    lead: Caller,
+    /// An approver everywhere.
+    alice: Caller,
+}
+
+impl Scene {
+    async fn new() -> Self {
+        let database = Database::new().await;
+        let policy = policy_text()
+            + ACTIONS
+            + &binding("viewer", "stranger", "workspaces = ['other']")
+            + &binding("requester", "acme-only", "workspaces = ['tree']");
+        let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+        let admin = server.caller("admin").await;
+        for (id, parent) in [("root", ""), ("tree", "root"), ("w1", "tree"), ("other", "root")] {
+            admin.put_workspace(id, parent).await.unwrap();
+        }
+        Self {
+            backend: server.caller("backend").await,
+            lead: server.caller("tree-approver").await,
+            alice: server.caller("alice").await,
+            admin,
+            server,
+            database,
+        }
+    }
+
+    async fn approved(&self, workspace: &str, action: &str) -> String {
+        self.lead.approve(&id(&self.backend.require(workspace, action).await)).await.id
+    }
+
+    async fn cause(&self, id: &str) -> Option<CancellationCause> {
+        Some(self.alice.get(id).await.unwrap().cancellation?.cause())
+    }
+}
+
+#[track_caller]
+fn assert_reason<T: std::fmt::Debug>(result: Result<T, Status>, reason: &str) {
+    assert_eq!(refusal(&result.unwrap_err()).1, reason);
+}
+
+/// The next event of a stream, of any kind.
+async fn next_event(stream: &mut tonic::Streaming<proto::WatchApprovalsResponse>) -> proto::Event {
+    loop {
+        if let Some(proto::watch_approvals_response::Message::Event(event)) =
+            watch::next(stream).await.message
+        {
+            return event;
+        }
+    }
+}

@@ -1,0 +1,159 @@
+use super::*;
+use crate::notify::{Endpoint, receiver::Receiver};
+
+const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
+
+#[tokio::test]
+async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, .. } = &scene;
+    let early = id(&backend.require("leaf", DELETE).await);
+    admin.put_workspace("leaf", "w1").await.unwrap();
+    let approval_id = scene.approved("leaf", "deploy").await;
+    let workspace = proto::Workspace {
+        id: "w1".to_owned(),
+        parent_id: "tree".to_owned(),
+        display_name: "Staging".to_owned(),
+        ..Default::default()
+    };
+    admin
+        .workspaces
+        .clone()
+        .put_workspace(proto::PutWorkspaceRequest { workspace: Some(workspace) })
+        .await
+        .unwrap();
+    assert_eq!(scene.cause(&early).await, None);
+
+    admin.put_workspace("w1", "other").await.unwrap();
+    assert_eq!(scene.cause(&early).await, Some(CancellationCause::WorkspaceMoved));
+    let named = RequireApprovalRequest { approval_id, ..request("leaf", "deploy") };
+    let refused = backend.ask(named).await.unwrap_err();
+    assert!(refused.message().contains("its workspace was moved"), "{refused:?}");
+    let again = backend.require("leaf", "deploy").await;
+    assert_eq!(again.outcome(), Outcome::Pending);
+    assert_eq!(again.approval.unwrap().approvals_required, 2);
+}
+
+/// Lets a call read the path of w1, and moves w1 before the call gets the log's lock.
+async fn ask_during_a_move(
+    subject: &str,
+    action: &str,
+) -> Result<proto::RequireApprovalResponse, Status> {
+    let scene = Scene::new().await;
+    let caller = scene.server.caller(subject).await;
+    let owner = scene.database.connect().await;
+    let moving = "UPDATE approval_authority.workspaces SET parent_id = 'other' WHERE id = 'w1'";
+    owner.batch_execute(&format!("BEGIN; {LOCK_LOG}; {moving}")).await.unwrap();
+    let commit = async {
+        scene.database.until_a_lock_is_waited_for().await;
+        owner.batch_execute("COMMIT").await.unwrap();
+    };
+    tokio::join!(caller.ask(request("w1", action)), commit).0
+}
+
+#[tokio::test]
+async fn request_during_a_move_gets_the_new_quorum() {
+    let held = ask_during_a_move("backend", "deploy").await.unwrap();
+    assert_eq!(held.approval.unwrap().approvals_required, 2);
+}
+
+#[tokio::test]
+async fn requester_of_the_old_subtree_uses_no_budget_during_a_move() {
+    assert_reason(ask_during_a_move("acme-only", "refund").await, "ROLE_MISSING");
+}
+
+#[tokio::test]
+async fn move_waits_for_a_locked_approval_without_holding_the_log() {
+    let scene = Scene::new().await;
+    let approval = scene.approved("w1", DELETE).await;
+    let batch = scene.database.connect().await;
+    batch
+        .batch_execute("BEGIN; SELECT id FROM approval_authority.approvals FOR UPDATE")
+        .await
+        .unwrap();
+    let finish_batch = async {
+        scene.database.until_a_lock_is_waited_for().await;
+        batch.batch_execute(&format!("{LOCK_LOG} NOWAIT; COMMIT")).await.unwrap();
+    };
+    tokio::join!(scene.admin.put_workspace("w1", "other"), finish_batch).0.unwrap();
+    assert_eq!(scene.cause(&approval).await, Some(CancellationCause::WorkspaceMoved));
+}
+
+#[tokio::test]
+async fn both_sides_learn_of_a_move_without_a_hidden_parent() {
+    let scene = Scene::new().await;
+    let new_side = scene.server.caller("stranger").await;
+    let mut stream = scene.lead.watch(Default::default()).await.unwrap();
+    let cursor = watch::next(&mut stream).await.cursor;
+    // Both read the log only after w1 has left them both.
+    scene.admin.put_workspace("w1", "other").await.unwrap();
+    scene.admin.put_workspace("w1", "root").await.unwrap();
+    scene.admin.put_workspace("last", "tree").await.unwrap();
+
+    let guess = vec!["other".to_owned(), "last".to_owned()];
+    for (caller, workspace_ids, expected) in [
+        (&scene.lead, vec![], &[("w1", ""), ("last", "tree")][..]),
+        (&new_side, vec![], &[("w1", "other"), ("w1", "")]),
+        // A filter must not confirm a guess of the new parent.
+        (&scene.lead, guess, &[("last", "tree")]),
+    ] {
+        let request = proto::WatchApprovalsRequest {
+            workspace_ids,
+            include_descendants: true,
+            ..watch::after(&cursor)
+        };
+        let mut stream = caller.watch(request).await.unwrap();
+        for &place in expected {
+            let Some(Subject::Workspace(moved)) = next_event(&mut stream).await.subject else {
+                panic!("not a move")
+            };
+            assert_eq!((&*moved.id, &*moved.parent_id), place);
+        }
+    }
+}
+
+#[tokio::test]
+async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
+    let scene = Scene::new().await;
+    scene.admin.put_workspace("w2", "tree").await.unwrap();
+    let mut receiver = Receiver::new().await;
+    let url = format!("http://{}/events", receiver.address);
+    let endpoint = Endpoint::new("team", "webhook", &url, "events = ['*']\nworkspaces = ['tree']");
+    let sender = endpoint.server(&scene.database.url).await;
+    crate::notify::programs::until_followed(&scene.database, "team").await;
+    sender.stop().await;
+
+    scene.approved("w1", DELETE).await;
+    scene.backend.require("w1", DELETE).await;
+    scene.admin.delete_workspace("w1", false).await.unwrap();
+    scene.admin.put_workspace("w2", "other").await.unwrap();
+
+    let _sender = endpoint.server(&scene.database.url).await;
+    for expected in
+        ["REQUESTED", "ESCALATED", "APPROVED", "CONSUMED", "WORKSPACE_DELETED", "WORKSPACE_MOVED"]
+    {
+        let event = receiver.next().await.json();
+        assert_eq!(event["type"], format!("EVENT_TYPE_{expected}"));
+        assert!(event["workspace"]["parentId"].is_null(), "{event}");
+    }
+}
+
+#[tokio::test]
+async fn tree_has_at_most_100_levels() {
+    let Scene { admin, backend, database, server: _server, .. } = Scene::new().await;
+    let owner = database.connect().await;
+    let add_levels = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
+        SELECT 'default', n::text, nullif(n - 1, 0)::text, '' FROM generate_series($1::int, $2::int) AS n";
+    owner.execute(add_levels, &[&1, &99]).await.unwrap();
+    admin.put_workspace("100", "99").await.unwrap();
+    assert_reason(admin.put_workspace("101", "100").await, "TREE_TOO_DEEP");
+    // A tombstone counts, because it can be revived.
+    admin.delete_workspace("w1", false).await.unwrap();
+    assert_reason(admin.put_workspace("tree", "99").await, "TREE_TOO_DEEP");
+    admin.put_workspace("tree", "98").await.unwrap();
+
+    // A path is never cut short, even if the database's owner has made it too long.
+    backend.require("100", "deploy").await;
+    owner.execute(add_levels, &[&101, &101]).await.unwrap();
+    assert_reason(backend.ask(request("101", "deploy")).await, "INTERNAL");
+}
