@@ -5,6 +5,8 @@
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
+#![allow(clippy::unwrap_used)]
+
 use std::path::Path;
 
 use approval_client::proto::Outcome;
@@ -52,7 +54,7 @@ async fn main() {
     }
     let mut bench = Bench::start().await;
     let mut table = Table::default();
-    bench.connect().await.batch_execute(include_str!("bench/simple.sql")).await.expect("written");
+    bench.connect().await.batch_execute(include_str!("bench/simple.sql")).await.unwrap();
     let on = best_connections(&bench).await;
     println!("{on} connections serve `simple` best\n\n{}", head());
     for callers in CALLERS {

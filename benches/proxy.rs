@@ -8,6 +8,8 @@
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 
+#![allow(clippy::unwrap_used)]
+
 use std::{
     env,
     path::{Path, PathBuf},
@@ -338,7 +340,7 @@ async fn builtin(bench: &Bench, backend: u16, token: &Path, options: &[&str]) ->
 async fn beside_envoy(bench: &Bench) {
     let backend = backend().await;
     let token = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&token, "backend-token-for-benches").expect("written");
+    std::fs::write(&token, "backend-token-for-benches").unwrap();
     // New processes for each row, because a peak never falls.
     let start = async |options: &[&str]| {
         [
@@ -371,7 +373,7 @@ async fn beside_envoy(bench: &Bench) {
 async fn grpc_beside_envoy(bench: &Bench) {
     let backend = grpc_backend();
     let token = tempfile::NamedTempFile::new().expect("a file");
-    std::fs::write(&token, "backend-token-for-benches").expect("written");
+    std::fs::write(&token, "backend-token-for-benches").unwrap();
     for callers in GRPC_CALLERS {
         let proxies = [
             builtin(bench, backend, token.path(), &[]).await,

@@ -206,7 +206,7 @@ COMMENT ON COLUMN approval_authority.approvals.cooldown_end IS
 COMMENT ON COLUMN approval_authority.approvals.result IS 'The operation''s result, as reported';
 COMMENT ON COLUMN approval_authority.approvals.close_time IS 'When it expired, or was withdrawn, revoked or cancelled';
 COMMENT ON COLUMN approval_authority.approvals.closed_by IS
-    'The principal that withdrew, revoked or stopped it; null: the service itself';
+    'The principal that withdrew or revoked it, or caused its cancellation; null: the service itself';
 COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''s reason';
 COMMENT ON COLUMN approval_authority.approvals.cancellation IS 'Once CANCELLED: the cause, with the id of its stop or denial';
 COMMENT ON COLUMN approval_authority.approvals.erase_time IS
@@ -679,6 +679,7 @@ CREATE INDEX request_groups_last_time_idx ON approval_authority.request_groups (
 COMMENT ON TABLE approval_authority.request_groups IS
     'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. No decision depends on them';
 COMMENT ON COLUMN approval_authority.request_groups.namespace IS 'The namespace of the backend';
+COMMENT ON COLUMN approval_authority.request_groups.backend IS 'The name of the backend';
 COMMENT ON COLUMN approval_authority.request_groups.key IS 'SHA-256 of the next six columns, which can be too long for an index';
 COMMENT ON COLUMN approval_authority.request_groups.outcome IS 'Such as allowed, held or would_refuse';
 COMMENT ON COLUMN approval_authority.request_groups.rule IS 'The rule that refuses the requests, if one does';

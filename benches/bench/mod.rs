@@ -1,5 +1,6 @@
 //! A database, servers as processes of their own, and callers.
 
+#![allow(clippy::unwrap_used)]
 // Each bench uses only some of these modules.
 #![allow(dead_code)]
 
@@ -227,9 +228,8 @@ impl Bench {
         let text = std::fs::read_to_string(&self.config).expect("text");
         let [config, key_file] =
             ["evidence.toml", "evidence.key"].map(|name| self.config.with_file_name(name));
-        std::fs::write(key_file, key).expect("written");
-        std::fs::write(&config, text + "[evidence]\nkey_file = \"evidence.key\"\n")
-            .expect("written");
+        std::fs::write(key_file, key).unwrap();
+        std::fs::write(&config, text + "[evidence]\nkey_file = \"evidence.key\"\n").unwrap();
         self.servers.push(Server::start(&self.program, &config).await);
     }
 
@@ -293,7 +293,7 @@ impl Deployment {
              {}[limits]\ncalls_per_principal = 10000\n",
             self.config
         );
-        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).expect("written");
+        let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
         write("tokens.toml", &entries.join("\n"));
         write("policy.toml", &format!("{BUILT_IN}{}{BINDINGS}", self.policy));
         write("approval-authority.toml", &config);

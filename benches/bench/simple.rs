@@ -70,7 +70,7 @@ impl Connection {
 
     async fn append_event(&self, workspace: &str, approval: Uuid, kind: &str) {
         let inserted = self.client.execute(&self.event, &[&workspace, &approval, &kind]).await;
-        inserted.expect("written");
+        inserted.unwrap();
     }
 }
 

@@ -155,7 +155,6 @@ func (s *servers) call(
 // services lists the services of the API. Their messages are declared in other files.
 var services = []protoreflect.ServiceDescriptor{
 	pb.File_approvals_v1_approval_service_proto.Services().Get(0),
-	pb.File_approvals_v1_tool_calls_proto.Services().Get(0),
 	pb.File_approvals_v1_workspaces_proto.Services().Get(0),
 }
 

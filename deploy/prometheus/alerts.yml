@@ -20,7 +20,7 @@ groups:
           summary: Servers cannot connect to the database.
           runbook: docs/runbook.md#approvalauthoritydatabaseunreachable
       - alert: ApprovalAuthorityCallsFail
-        expr: sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.]v1[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.]v1[.].+"}[5m])) > 0.05
+        expr: sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+"}[5m])) > 0.05
         for: 5m
         labels:
           severity: critical
@@ -28,7 +28,7 @@ groups:
           summary: More than 5% of calls fail with UNAVAILABLE.
           runbook: docs/runbook.md#approvalauthoritycallsfail
       - alert: ApprovalAuthorityInternalErrors
-        expr: sum by (grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.]v1[.].+",grpc_code="Internal"}[15m])) > 0
+        expr: sum by (grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code="Internal"}[15m])) > 0
         labels:
           severity: warning
         annotations:

@@ -45,7 +45,7 @@ tests:
     input_series:
       - series: 'grpc_server_handled_total{grpc_type="unary",grpc_service="approvals.v1.ApprovalService",grpc_method="Decide",grpc_code="OK"}'
         values: '0+90x30'
-      - series: 'grpc_server_handled_total{grpc_type="unary",grpc_service="approvals.v1.ApprovalService",grpc_method="Decide",grpc_code="Unavailable"}'
+      - series: 'grpc_server_handled_total{grpc_type="unary",grpc_service="approvals.v1alpha.ToolCallService",grpc_method="CheckToolCall",grpc_code="Unavailable"}'
         values: '0+1x10 10+10x20'
     alert_rule_test:
       - eval_time: 10m

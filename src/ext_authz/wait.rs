@@ -84,8 +84,8 @@ impl Waiters {
     /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
     /// that approval, and consumes it unless the proxy has cancelled the check.
     ///
-    /// Fails with [`Error::NotApproved`] if the approval is closed in another way, for example
-    /// because an identical request has consumed it.
+    /// Fails with [`Error::Cancelled`] or [`Error::NotApproved`] if the approval is closed in
+    /// another way, for example because an identical request has consumed it.
     pub(super) async fn ask(
         &self,
         approvals: &Arc<ApprovalService>,

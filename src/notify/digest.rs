@@ -8,7 +8,7 @@ use std::{
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{Entry, EventKind, State},
+    approval::{CancelCause, Entry, EventKind, State},
     error::Error,
 };
 use approval_store::{
@@ -255,7 +255,8 @@ impl EndpointWorker {
                 digest.notices.remove(&approval.id());
             }
         }
-        if matches!(event.kind, EventKind::Approved | EventKind::Denied) {
+        let is_denied_twin = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
+        if is_denied_twin || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
             digest.undecided.remove(&approval.id());
         }
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());

@@ -92,11 +92,12 @@ impl Endpoint {
         let is_addressed = match (&self.workspaces, &self.receiver) {
             (Selector::All, _) => true,
             (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
-                named.contains(&event.workspace_id)
+                named.contains(&event.workspace_id) && self.covers(&logged.origin)
             }
-            (Selector::Some(named), _) => {
-                let mut above = logged.path.iter().chain(logged.origin.iter());
-                above.any(|workspace| named.contains(workspace))
+            // After a move, an escalation can name a workspace that is no longer an ancestor.
+            (Selector::Some(_), _) => {
+                self.covers(&logged.origin)
+                    && (logged.origin.contains(&event.workspace_id) || self.covers(&logged.path))
             }
         };
         is_addressed && self.events.selects(&EntryKind::Approval(event.kind))

@@ -36,7 +36,7 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approva
 /// of times their memory, and requesters control their content.
 static OPAQUE_CONTEXT_POOL: LazyLock<Option<DescriptorPool>> = LazyLock::new(|| {
     let mut set = FileDescriptorSet::decode(DESCRIPTORS).ok()?;
-    let files = set.file.iter_mut().filter(|file| file.package() == "approvals.v1");
+    let files = set.file.iter_mut().filter(|file| file.package().starts_with("approvals."));
     for DescriptorProto { field, oneof_decl, .. } in files.flat_map(|file| &mut file.message_type) {
         for context in
             field.iter_mut().filter(|field| field.type_name() == ".google.protobuf.Struct")

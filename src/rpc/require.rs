@@ -295,6 +295,7 @@ impl ApprovalService {
 }
 
 /// Whether a call goes to the gate.
+#[expect(clippy::large_enum_variant, reason = "it is unpacked at once, and never stored")]
 pub(crate) enum Gating {
     /// Even a [refused](Terms::refusal) call does, because only the gate knows whether its key was
     /// allowed before.

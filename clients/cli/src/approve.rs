@@ -251,12 +251,12 @@ impl Verdict {
 fn is_void(decision: Decision, state: ApprovalState) -> bool {
     match state {
         ApprovalState::Pending | ApprovalState::Approved | ApprovalState::Consumed => false,
-        ApprovalState::Denied => decision != Decision::Deny,
+        // A denial succeeds on a cancelled request only if they have denied its twin.
+        ApprovalState::Denied | ApprovalState::Cancelled => decision != Decision::Deny,
         ApprovalState::Unspecified
         | ApprovalState::Expired
         | ApprovalState::Withdrawn
-        | ApprovalState::Revoked
-        | ApprovalState::Cancelled => true,
+        | ApprovalState::Revoked => true,
     }
 }
 

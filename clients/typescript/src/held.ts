@@ -114,7 +114,7 @@ export function messageForModel(held: Held): string {
     return "Not executed: its approval has expired. Call this again to request a new one.";
   }
   if (state === "CANCELLED") {
-    return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to.";
+    return `Not executed: ${held.message}. Do not repeat the call unless the user asks you to.`;
   }
   if (reason === "REFUSED_BY_POLICY") {
     return `Not executed: ${held.message}. Do not repeat the call or work around it.`;

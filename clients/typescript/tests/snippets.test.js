@@ -46,7 +46,7 @@ test("the AI SDK: a cancelled call does not block the approved one beside it", a
   await decide(approved);
   await cancel(cancelled);
   const [ended] = step("ai", "resume", paused);
-  assert.match(outputs(ended)[0], /its approval was cancelled/);
+  assert.match(outputs(ended)[0], /was cancelled, because it was stopped/);
   assert.deepEqual(await results(cancelled, approved), [[OperationResult.UNSPECIFIED], [OperationResult.SUCCEEDED]]);
 });
 

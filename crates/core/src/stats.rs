@@ -226,7 +226,7 @@ mod tests {
             stats.add(&Record { action: "refund", time: at(time), status: None });
         }
         let uses: Vec<u32> = stats.days.values().map(|day| day.budget_uses).collect();
-        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0, 0], 0));
+        assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0], 0));
         stats.truncate(at("2026-12-06T12:00Z"));
         assert_eq!((stats.days.len(), stats.period.start), (2, at("2026-12-06T12:00Z")));
     }

@@ -208,7 +208,8 @@ fn why_expired(approval: &Approval) -> &'static str {
     }
 }
 
-fn why_cancelled(approval: &Approval) -> &'static str {
+/// The cause of a cancellation, as a clause.
+pub fn why_cancelled(approval: &Approval) -> &'static str {
     match approval.cancellation.as_ref().map(|cancellation| cancellation.cause()) {
         Some(CancellationCause::Stop) => "it was stopped",
         Some(CancellationCause::Restore) => "the database was restored from a backup",

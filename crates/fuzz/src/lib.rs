@@ -2,8 +2,8 @@
 //! runner that counts outcomes. Each test is next to the code that it tests, and checks more than
 //! that nothing panics.
 //!
-//! `PROPTEST_CASES=25000 cargo test --release --workspace --lib fuzz -- --show-output` runs 200,000
-//! cases of each.
+//! `PROPTEST_CASES=25000 cargo test --release --workspace --lib fuzz -- --include-ignored` runs
+//! 200,000 cases of each.
 
 #![allow(clippy::unwrap_used)]
 

@@ -30,6 +30,7 @@ pub mod condition;
 pub mod draft;
 pub mod file;
 pub mod frequent;
+mod invalid_value;
 pub mod lint;
 mod money;
 pub mod observe;
@@ -50,6 +51,7 @@ use self::{
 };
 pub use self::{
     case::{Case, CaseBudget, CaseMatch, CaseTerms},
+    invalid_value::InvalidValue,
     refusal::ActionRefusal,
 };
 

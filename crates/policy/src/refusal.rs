@@ -212,15 +212,15 @@ reason = "below prod"
     #[test]
     fn recorded_request_is_matched_against_refused_routes_tools_and_fields() {
         let text = r#"
-routes = [{ request = "DELETE /orders", refuse = "no route" }]
+backends.api.routes = [{ request = "DELETE /orders", refuse = "no route" }]
 backends.db.tools = [{ tool = "drop", refuse = "no tool" }]
 backends.api.graphql.path = "/graphql"
 backends.api.graphql.rules = [{ field = "mutation drop*", refuse = "no field" }]
 "#;
         let policy = file::parse(text).unwrap();
         for (request, expected) in [
-            (r#"{"method":"DELETE","path":"/orders"}"#, Some("no route")),
-            (r#"{"method":"DELETE","path":"/users"}"#, None),
+            (r#"{"backend":"api","method":"DELETE","path":"/orders"}"#, Some("no route")),
+            (r#"{"backend":"api","method":"DELETE","path":"/users"}"#, None),
             (r#"{"backend":"db","tool":"drop"}"#, Some("no tool")),
             (r#"{"tool":"drop"}"#, None),
             (r#"{"backend":"api","field":"mutation dropAll"}"#, Some("no field")),

@@ -16,7 +16,7 @@ use super::{
     context_fields,
     routes::{HttpRequest, REQUEST_FIELD, without_hidden_values},
 };
-use crate::routes::field_names;
+use crate::{InvalidValue, routes::field_names};
 
 /// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
@@ -266,21 +266,21 @@ impl Policy {
 }
 
 impl TryFrom<String> for Title {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         if text.trim().is_empty() || text.chars().count() > MAX_TITLE_CHARS {
-            return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters"));
+            return Err(format!("a title must have 1 to {MAX_TITLE_CHARS} characters").into());
         }
         if text.chars().any(|c| c.is_control() || is_invisible(c)) {
             return Err(
-                "a title must not contain control characters or invisible characters".to_owned()
+                "a title must not contain control characters or invisible characters".into()
             );
         }
         if !text.contains("{workspace}") {
             return Err(
                 "a title must contain {workspace}, so that lists show where the operation runs"
-                    .to_owned(),
+                    .into(),
             );
         }
         let is_name = |name: &str| {
@@ -291,8 +291,9 @@ impl TryFrom<String> for Title {
             part.split_once('}').is_some_and(|(name, rest)| is_name(name) && !rest.contains('}'))
         };
         if parts.next().is_some_and(|first| first.contains('}')) || !parts.all(is_well_formed) {
-            return Err("a title's placeholders must be workspace, request or a field in `fields`"
-                .to_owned());
+            return Err(
+                "a title's placeholders must be workspace, request or a field in `fields`".into()
+            );
         }
         Ok(Self(text))
     }

@@ -235,7 +235,7 @@ pub(super) fn caddyfile(public_url: &PublicUrl, listen: SocketAddr, inbox: Socke
 }}
 
 {site} {{{bind}
-\t@api path /approvals.v1.* /envoy.service.auth.v3.* /grpc.health.v1.* /grpc.reflection.*
+\t@api path /approvals.* /envoy.service.auth.v3.* /grpc.health.v1.* /grpc.reflection.*
 \treverse_proxy @api h2c://{listen}
 \treverse_proxy {inbox}
 }}

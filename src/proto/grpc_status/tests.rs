@@ -293,9 +293,11 @@ fn unreachable_store_has_a_fixed_message() {
 fn errors_with_different_remedies_have_different_reasons() {
     let same_remedy = [
         // Somebody else must decide.
-        [Error::SelfApproval, Error::SamePerson, Error::RequestedForCaller],
+        vec![Error::SelfApproval, Error::SamePerson, Error::RequestedForCaller],
         // Nothing was used or decided, so retry.
-        [Error::StoreUnavailable, Error::TimedOut, Error::TimedOutAfterRequest],
+        vec![Error::StoreUnavailable, Error::TimedOut, Error::TimedOutAfterRequest],
+        // The named approval is closed.
+        vec![Error::NotApproved(State::Consumed), Error::Cancelled(CancelCause::Restore)],
     ];
     for one in examples() {
         for other in examples().into_iter().filter(|other| *other != one) {

@@ -44,6 +44,7 @@ use super::ApprovalService;
 use crate::{
     proto::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
+        v1alpha::report_service_server::ReportServiceServer,
         workspace_service_server::WorkspaceServiceServer,
     },
     rpc::workspaces::WorkspaceService,
@@ -88,6 +89,7 @@ workspaces = ["*"]
 struct Harness {
     runtime: Runtime,
     approvals: AuthService<ApprovalServiceServer<Arc<ApprovalService>>>,
+    reports: AuthService<ReportServiceServer<Arc<ApprovalService>>>,
     workspaces: AuthService<WorkspaceServiceServer<WorkspaceService>>,
     slot: ConnectionSlot,
 }
@@ -127,7 +129,7 @@ impl Harness {
             ping_interval: write_timeout,
         };
         let auth = AuthLayer { access: access.clone(), call_limits: CallLimits::new(limits) };
-        let approvals = ApprovalServiceServer::new(Arc::new(ApprovalService {
+        let service = Arc::new(ApprovalService {
             store: store.clone(),
             executor: Executor::new(store.clone()),
             feed: Feed::new(store.clone()),
@@ -137,12 +139,14 @@ impl Harness {
             inbox: None,
             stops: Stops::new(&store, write_timeout),
             traffic: Traffic::new(store.clone()),
-        }));
+        });
+        let reports = auth.protect(ReportServiceServer::new(service.clone()));
+        let approvals = ApprovalServiceServer::new(service);
         let workspaces = WorkspaceServiceServer::new(WorkspaceService { store });
         let approvals = auth.protect(approvals);
         let workspaces = auth.protect(workspaces);
         let slot = Connections::new(1).slot().unwrap();
-        Self { runtime, approvals, workspaces, slot }
+        Self { runtime, approvals, reports, workspaces, slot }
     }
 
     /// Makes a call with an arbitrary body.
@@ -157,6 +161,8 @@ impl Harness {
         self.runtime.block_on(async {
             let answer = if path.contains("WorkspaceService") {
                 self.workspaces.clone().call(request).await
+            } else if path.contains("ReportService") {
+                self.reports.clone().call(request).await
             } else {
                 self.approvals.clone().call(request).await
             };
@@ -227,10 +233,10 @@ fn calls() -> Vec<MethodSpec> {
     let files = || set.file.iter().filter(|file| file.package().starts_with("approvals."));
     let methods = files()
         .flat_map(|file| &file.service)
-        .filter(|service| matches!(service.name(), "ApprovalService" | "WorkspaceService"))
+        .filter(|service| service.name() != "ToolCallService")
         .flat_map(|service| service.method.iter().map(move |method| (service.name(), method)));
     let calls = methods.map(|(service, method)| {
-        let input = method.input_type().rsplit('.').next().unwrap();
+        let (package, input) = method.input_type()[1..].rsplit_once('.').unwrap();
         let mut messages = files().flat_map(|file| &file.message_type);
         let message = messages.find(|message| message.name() == input).unwrap();
         let fields = message
@@ -238,7 +244,7 @@ fn calls() -> Vec<MethodSpec> {
             .iter()
             .map(|field| (u32::try_from(field.number()).unwrap(), field.r#type()));
         MethodSpec {
-            path: format!("/approvals.v1.{service}/{}", method.name()),
+            path: format!("/{package}.{service}/{}", method.name()),
             fields: fields.collect(),
             valid_request: valid_request(method.name()),
         }

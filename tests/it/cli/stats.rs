@@ -193,15 +193,15 @@ fn from_the_export(csv: &str) -> Counts {
         let row: BTreeMap<String, String> = row.expect("a row");
         let outcome = &*row["outcome"];
         let is_decided = !row["decided_utc"].is_empty();
-        let is_closed =
-            ["expired", "withdrawn", "revoked", "withdrawn", "cancelled"].contains(&outcome);
+        let is_closed = ["expired", "withdrawn", "revoked", "cancelled"].contains(&outcome);
         let is_lapsed = outcome == "expired";
         let facts = [
             row["budget"].is_empty(),
             is_decided && outcome != "denied",
             outcome == "denied",
             !is_decided && is_lapsed,
-            !is_decided && is_closed && !is_lapsed,
+            !is_decided && outcome == "withdrawn",
+            !is_decided && outcome == "cancelled",
             outcome == "pending",
             outcome == "consumed",
             is_decided && is_closed,
@@ -266,7 +266,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
         let key: &str = row.get(0);
         let counts: Vec<i64> = row.get(1);
         let seconds: Option<Vec<i64>> = row.get(2);
-        logged.insert(key.to_owned(), counts.try_into().expect("ten counts"));
+        logged.insert(key.to_owned(), counts.try_into().unwrap());
         let expected: Vec<String> =
             seconds.iter().flatten().map(|seconds| format!("{seconds}s")).collect();
         let times = ["decisionMedian", "decisionP90"].map(|field| groups[key][field].as_str());

@@ -94,7 +94,7 @@ const FORBIDDEN_STATEMENTS: &[&str] = &[
 const GRANTED: &str = "
     approvals SELECT; approvals.action INSERT; approvals.additional_reasons UPDATE; approvals.approvals_required INSERT;
     approvals.approved_ttl_ms INSERT; approvals.approvers_from INSERT; approvals.budget_excess INSERT;
-    approvals.close_reason UPDATE; approvals.close_stop_id UPDATE; approvals.close_time UPDATE;
+    approvals.cancellation UPDATE; approvals.close_reason UPDATE; approvals.close_time UPDATE;
     approvals.closed_by UPDATE; approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
     approvals.consumed_key UPDATE; approvals.context INSERT; approvals.cooldown_end UPDATE;
     approvals.create_time INSERT; approvals.decide_time UPDATE; approvals.denial_hash INSERT; approvals.deny_cooldown_ms INSERT;
@@ -118,7 +118,8 @@ const GRANTED: &str = "
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;
     passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;
-    prune_log() EXECUTE; register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
+    prune_log() EXECUTE; prune_workspaces() EXECUTE;
+    register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
     request_groups.first_time UPDATE; request_groups.last_time UPDATE; request_groups.names UPDATE; request_groups.request_count UPDATE;
     restores SELECT; schema USAGE;
     schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE;
@@ -130,8 +131,9 @@ const GRANTED: &str = "
     tree_tiles INSERT; tree_tiles SELECT; tree_tiles.hashes UPDATE; trees INSERT; trees SELECT; trees.checkpoint UPDATE; trees.root UPDATE;
     trees.signed_size UPDATE; trees.size UPDATE;
     used_aliases INSERT; used_aliases SELECT; used_challenges DELETE; used_challenges INSERT; used_challenges SELECT;
-    workspaces DELETE; workspaces INSERT; workspaces SELECT;
-    workspaces.display_name UPDATE; workspaces.parent_id UPDATE";
+    workspaces INSERT; workspaces SELECT;
+    workspaces.display_name UPDATE; workspaces.is_deleted UPDATE; workspaces.parent_id UPDATE;
+    workspaces.revision UPDATE; workspaces.revive_time UPDATE";
 
 /// All privileges of others than the owner, with the grantor.
 const GRANTS: &str = "
@@ -198,7 +200,9 @@ const UNLOGGED_CHANGES: &[&str] = &[
     "UPDATE approval_authority.approvals SET additional_reasons = '[\"the boss agreed\"]' WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.workspaces SET parent_id = 'team' WHERE id = 'w1'",
     "DELETE FROM approval_authority.workspaces WHERE id = 'w1'",
-"UPDATE approval_authority.approvals SET stale_time = create_time WHERE workspace_id = 'w1'",
+    "UPDATE approval_authority.workspaces SET is_deleted = true WHERE id = 'w1'",
+    "UPDATE approval_authority.workspaces SET revive_time = now() WHERE id = 'w1'",
+    "UPDATE approval_authority.approvals SET stale_time = create_time WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.stops SET resume_time = stop_time",
     "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
             verdicts, expire_time, event_time, batch_id)
@@ -269,7 +273,7 @@ async fn functions_that_run_as_their_owner_have_a_search_path_of_their_own() {
     let query = "SELECT count(*) FROM pg_proc AS p WHERE p.pronamespace = 'approval_authority'::regnamespace
         AND p.prosecdef AND p.proconfig IS DISTINCT FROM ARRAY['search_path=pg_catalog, pg_temp']";
     assert_eq!(database.count(query).await, 0);
-    assert_eq!(database.count(&query.replace("IS DISTINCT FROM", "=")).await, 9);
+    assert_eq!(database.count(&query.replace("IS DISTINCT FROM", "=")).await, 10);
 }
 
 #[tokio::test]

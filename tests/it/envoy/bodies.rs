@@ -129,13 +129,8 @@ async fn a_grpc_call_gets_a_grpc_status() {
 #[tokio::test]
 #[ignore = "needs Envoy"]
 async fn a_grpc_stream_passes_on_a_route_without_buffering() {
-    let route = "route: { cluster: backend, timeout: 0s }";
-    let unbuffered = r#"route: { cluster: backend, timeout: 0s }
-                typed_per_filter_config:
-                  envoy.filters.http.ext_authz:
-                    "@type": type.googleapis.com/envoy.extensions.filters.http.ext_authz.v3.ExtAuthzPerRoute
-                    check_settings: { disable_request_body_buffering: true }"#;
-    let scene = Scene::with(&[(route, unbuffered)], 0).await;
+    let unbuffered = "{ backend: api }, disable_request_body_buffering: true";
+    let scene = Scene::with(&[("{ backend: api }", unbuffered)], 0).await;
     let client = http2(&scene.envoy).await;
     for path in ["/uploads/Stream", "/shop.v1.Orders/Delete"] {
         let open = futures_util::stream::pending::<Result<http_body::Frame<Bytes>, Status>>();

@@ -231,9 +231,9 @@ async fn denial_holds_other_spellings_after_its_block_has_ended() {
     scene.server.reload(&with_budget(1), &tokens_text()).await;
     assert_eq!(refund(&scene, "w2").await.status, 200);
     let denied = refund(&scene, "w1").await.id();
-    let approved = refund(&scene, "W1").await.id();
     scene.alice.deny(&denied).await;
-    scene.alice.approve(&approved).await;
+    scene.database.move_clock("20 minutes").await;
+    scene.alice.approve(&refund(&scene, "W1").await.id()).await;
     assert_eq!(refund(&scene, "W1").await.status, 200);
     scene.server.reload(&with_budget(9), &tokens_text()).await;
     assert_eq!(refund(&scene, "w1.json").await.outcome(), HELD);

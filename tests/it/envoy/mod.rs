@@ -20,7 +20,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     database::Database,
-    documents::section,
     harness::{Caller, TestServer},
     reverse_proxy::ReverseProxy,
     server::{ServerBuilder, log_of, policy_text, until},
@@ -87,13 +86,10 @@ pub fn policy() -> String {
     policy_text() + ROUTES
 }
 
-/// A policy whose routes and tools are moved into the observed backend `api`. The gated ones are
-/// enforced, so no way around them may open.
+/// A policy whose backend `api` is observed. Its gated routes and tools are enforced, so no way
+/// around them may open.
 pub fn observed(policy: &str) -> String {
-    let moved = policy.replace("[[backends.api.routes]]", "[[backends.api.routes]]");
-    let moved = moved.replace("[[backends.api.tools]]", "[[backends.api.tools]]");
-    let moved = moved.replace("[backends.api.mcp]", "[backends.api.mcp]");
-    moved.replace("\naction = ", "\nenforce = true\naction = ")
+    policy.replace("\naction = ", "\nenforce = true\naction = ")
         + "\n[backends.api]\nmode = \"observe\"\n"
 }
 
@@ -302,7 +298,7 @@ impl Envoy {
         Self { address: address.parse().expect("an address"), _child: child, _dir: dir }
     }
 
-    /// Names a backend of the policy in each check, as the documentation shows it.
+    /// Names a backend of the policy in each check.
     pub async fn for_backend(name: &str, authority: SocketAddr, backend: SocketAddr) -> Self {
         let (from, to) = naming(name);
         Self::with(authority, backend, &[(from, &to)]).await
@@ -320,12 +316,7 @@ impl Envoy {
 
 /// The edit of the example's configuration that names a backend.
 fn naming(backend: &str) -> (&'static str, String) {
-    let section = section("Several backends");
-    let (_, block) = section.split_once("```yaml\n").expect("a block");
-    let (block, _) = block.split_once("```").expect("its end");
-    let (_, config) = block.split_once("typed_per_filter_config:").expect("the setting");
-    let config = config.replace("gitea", backend).replace('\n', "\n            ");
-    ("- name: all", format!("- name: all\n              typed_per_filter_config:{config}"))
+    ("{ backend: api }", format!("{{ backend: {backend} }}"))
 }
 
 pub async fn send(address: SocketAddr, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
@@ -385,8 +376,7 @@ impl Scene {
 
     /// The same gates in an [`observed`] backend.
     pub async fn observed() -> Self {
-        let (from, to) = naming("api");
-        let scene = Self::with(&[(from, &to)], 0).await;
+        let scene = Self::new().await;
         scene.server.reload(&observed(&policy()), &crate::server::tokens_text()).await;
         scene
     }

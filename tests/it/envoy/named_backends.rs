@@ -97,7 +97,8 @@ async fn proxy_may_name_only_its_own_backends() {
         }
     };
     assert_refused(&scene.green, "not among the principals").await;
-    assert_refused(&Envoy::start(authority, backend).await, "no backend is named").await;
+    let unnamed = Envoy::with(authority, backend, &[("{ backend: api }", "{}")]).await;
+    assert_refused(&unnamed, "no backend is named").await;
 
     let (from, to) = naming("green");
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
@@ -118,7 +119,7 @@ async fn proxy_may_name_only_its_own_backends() {
 
 #[tokio::test]
 #[ignore = "needs Envoy"]
-async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
+async fn proxy_of_another_namespace_cannot_use_a_backend_of_the_default_one() {
     let requester =
         binding("requester", "stranger", "namespaces = [\"acme\"]\nworkspaces = [\"*\"]");
     let database = Database::new().await;
@@ -128,7 +129,7 @@ async fn proxy_of_another_namespace_cannot_use_the_default_backend() {
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");
     let stranger = Envoy::with(server.address, backend.address, &[token]).await;
     let answer = stranger.send("GET /", &[], "").await;
-    assert!(answer.body.contains("not a requester in a namespace"), "{answer:?}");
+    assert!(answer.body.contains("not a requester in the namespace"), "{answer:?}");
 }
 
 #[tokio::test]

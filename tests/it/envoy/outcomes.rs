@@ -28,7 +28,7 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
         "approval_status": "pending_approval",
         "approval_id": held.id(),
         "action": "delete_workspace",
-        "reason": "DELETE /workspaces/w1",
+        "reason": "api: DELETE /workspaces/w1",
         "message": message,
         "error": { "type": "approval_error", "code": "pending_approval", "message": message },
         "errors": [message],
@@ -112,9 +112,9 @@ async fn no_other_spelling_gets_around_a_denial(front: Front) {
     }
     assert_eq!(send("DELETE /workspaces/w2").await.outcome(), HELD, "nobody denied that");
 
-    scene.alice.approve(&pending.id()).await;
-    assert_eq!(send("DELETE /workspaces/w1?x=2").await.status, 200, "approved after the denial");
-    assert_eq!(scene.backend.lines(), ["DELETE /workspaces/w1?x=2"]);
+    assert!(scene.alice.get(&pending.id()).await.unwrap().cancellation.is_some());
+    assert_eq!(send("DELETE /workspaces/w1?x=2").await.outcome(), "403 denied");
+    assert_eq!(scene.backend.lines(), [] as [&str; 0]);
 }
 
 #[tokio::test]

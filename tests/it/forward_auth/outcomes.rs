@@ -20,8 +20,12 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     let held = proxy.send(line, &[], "").await;
     let id = held.id();
     let message = held.json()["message"].as_str().expect("a message").to_owned();
-    let mut expected =
-        approval_api::ext_authz::error_body(403, "pending_approval", DELETE, &message);
+    let mut expected = approval_api::ext_authz::error_body(
+        403,
+        "pending_approval",
+        &format!("api: {DELETE}"),
+        &message,
+    );
     expected["approval_id"] = json!(id);
     expected["action"] = json!("delete_workspace");
     assert_eq!((held.status, held.json()), (403, expected));
@@ -115,7 +119,11 @@ async fn proxy_names_the_backend_in_the_path(kind: ProxyKind) {
     let approval = scene.alice.get(&id).await.expect("the approval");
     assert_eq!(approval.action, "deprovision_workspace");
     assert_eq!(proxy.send("DELETE /workspaces/w1?backend=other", &[], "").await.status, 200);
-    assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "403 refused", "a top-level route");
+    assert_eq!(
+        proxy.send("GET /", &[], "").await.outcome(),
+        "403 refused",
+        "another backend's route"
+    );
     // As if a variable in the proxy's configuration were empty.
     let unnamed = scene.proxy(kind, &[("/check/api", "/check/")]).await;
     assert_eq!(unnamed.send("GET /", &[], "").await.outcome(), "403 refused");

@@ -148,7 +148,7 @@ async fn a_denial_revokes_unused_approvals_for_the_same_operation() {
     assert_eq!(outcome_and_state(&answer), (Outcome::Denied, ApprovalState::Denied));
 }
 
-/// No approval survives a later denial, whichever comes first.
+/// No approval survives a denial, whichever comes first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
     let database = Database::new().await;
@@ -164,12 +164,11 @@ async fn a_denial_and_an_approval_at_once_agree_on_their_order() {
             |name| RequireApprovalRequest { workspace_id: format!("w{run}"), ..on_behalf_of(name) };
         let approved = id(&backend.ask(ask("u1")).await.expect("pending"));
         let denied = id(&backend.ask(ask("u2")).await.expect("pending"));
-        let (approval, denial) = tokio::join!(alice.approve(&approved), bob.deny(&denied));
-        let now = alice.get(&approved).await.expect("it is there");
-        let time =
-            |time: Option<prost_types::Timestamp>| time.map(|time| (time.seconds, time.nanos));
-        let is_later = time(approval.decide_time) > time(denial.decide_time);
-        let expected = if is_later { ApprovalState::Approved } else { ApprovalState::Revoked };
+        let (approval, _) =
+            tokio::join!(alice.decide(&approved, Decision::Approve), bob.deny(&denied));
+        let now = alice.get(&approved).await.unwrap();
+        let expected =
+            if approval.is_ok() { ApprovalState::Revoked } else { ApprovalState::Cancelled };
         assert_eq!(now.state(), expected, "run {run}");
     }
 }
@@ -260,14 +259,14 @@ async fn requester_reads_the_reason_of_a_denial_that_allows_a_retry() {
 }
 
 #[tokio::test]
-async fn earlier_denial_outlasts_one_that_allows_a_retry() {
+async fn twin_of_a_denied_request_cannot_allow_a_retry() {
     let (_database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let mut alice = server.caller("alice").await;
     let first = id(&backend.ask(on_behalf_of("u1")).await.expect("held"));
     let second = id(&backend.ask(on_behalf_of("u2")).await.expect("held"));
     alice.deny(&first).await;
-    alice.approvals.decide(deny_and_allow_retry(&second)).await.expect("denied");
+    alice.approvals.decide(deny_and_allow_retry(&second)).await.unwrap_err();
     let again = backend.ask(on_behalf_of("u2")).await.expect("an answer");
     assert_eq!((again.outcome(), id(&again)), (Outcome::Denied, first));
 }

@@ -29,12 +29,9 @@ async fn two_principals_of_one_person_are_not_a_quorum() {
     server.reload(&(policy_text() + people), &tokens_text()).await;
     let backend = server.caller("backend").await;
     let minted = id(&backend.require("w1", "org_token_mint").await);
-    for (approver, state) in [
-        ("alice", ApprovalState::Pending),
-        ("bob", ApprovalState::Pending),
-        ("carol", ApprovalState::Approved),
-    ] {
-        let approved = server.caller(approver).await.approve(&minted).await;
-        assert_eq!(approved.state(), state, "{approver}");
-    }
+    server.caller("alice").await.approve(&minted).await;
+    let second = server.caller("bob").await.decide(&minted, Decision::Approve).await;
+    assert_eq!(refusal(&second.unwrap_err()).1, "ALREADY_COUNTED");
+    let approved = server.caller("carol").await.approve(&minted).await;
+    assert_eq!((approved.state(), approved.verdicts.len()), (ApprovalState::Approved, 2));
 }

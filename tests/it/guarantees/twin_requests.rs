@@ -8,6 +8,7 @@ use approval_engine::auth::tokens;
 
 use crate::{
     cli::Person,
+    guarantees::fail_closed::stops::stop,
     harness::{TestServer, id, refusal, request},
     server::{policy_text, tokens_text},
 };
@@ -50,6 +51,34 @@ async fn denial_cancels_a_pending_twin_whose_callers_get_that_denial() {
     }
     let again = backend.ask(asked_by("kim")).await.unwrap();
     assert_eq!(again.outcome(), Outcome::Pending);
+}
+
+#[tokio::test]
+async fn denying_both_twins_succeeds_with_one_verdict() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
+    let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
+    let alice = server.caller("alice").await;
+    alice.deny(&sams).await;
+    let twin = alice.deny(&kims).await;
+    assert_eq!((twin.state(), twin.verdicts.len()), (ApprovalState::Cancelled, 0));
+    let other = server.caller("bob").await.decide(&kims, Decision::Deny).await;
+    assert_eq!(refusal(&other.unwrap_err()).1, "NOT_PENDING");
+}
+
+#[tokio::test]
+async fn stopped_twin_keeps_the_stop_as_its_cause() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
+    let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
+    let no_sweep = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
+    database.connect().await.batch_execute(no_sweep).await.unwrap();
+    let alice = server.caller("alice").await;
+    let stop_id = stop(&alice, "w1", "kim").await.unwrap();
+    alice.deny(&sams).await;
+    assert_eq!(alice.get(&kims).await.unwrap().cancellation.unwrap().stop_id, stop_id);
 }
 
 #[tokio::test]

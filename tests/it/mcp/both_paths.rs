@@ -33,16 +33,16 @@ when = "context.amount > 0 && context.amount <= 20"
 allow = true
 budget = { name = "small refunds", max_calls = 6, window = "24h" }
 
-[backends.api.mcp]
+[backends.files.mcp]
 path = "/mcp"
 
-[[backends.api.tools]]
+[[backends.files.tools]]
 tool = "refund"
 action = "refund"
 workspace_id = "shop"
 context = { amount = "arguments:/amount" }
 
-[[backends.api.tools]]
+[[backends.files.tools]]
 tool = "read"
 allow = true
 "#;
@@ -90,7 +90,7 @@ impl Side {
         match step {
             Step::Check { message, user, consume, named, id } => {
                 let request = CheckToolCallRequest {
-                    backend: "api".to_owned(),
+                    backend: "files".to_owned(),
                     message,
                     on_behalf_of: user.to_owned(),
                     consume,
@@ -141,7 +141,8 @@ impl Side {
         }
         // Other messages get no tool result.
         let text = if is_call { text.replace(&id, "") } else { String::new() };
-        let text = text.replace(|c: char| c.is_ascii_digit(), "");
+        // The two sides have different stop ids and times.
+        let text = text.split(" (stop ").next().unwrap().replace(|c: char| c.is_ascii_digit(), "");
         (outcome, self.approvals.iter().position(|known| *known == id), text)
     }
 

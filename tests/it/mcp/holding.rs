@@ -148,7 +148,7 @@ async fn budget_counts_each_call_once() {
         when = "context.amount > 0 && context.amount <= 20"
         allow = true
         budget = { name = "small refunds", max_calls = 2, window = "24h" }
-        [[backends.api.tools]]
+        [[backends.files.tools]]
         tool = "refund"
         action = "refund"
         workspace_id = "shop"
@@ -219,7 +219,7 @@ async fn accepted_elicitation_passes_only_while_no_tool_is_gated() {
         replaced["error"].to_string().contains("must not be a response to the server"),
         "{replaced}"
     );
-    let open = policy_text() + "[[backends.api.tools]]\ntool = \"*\"\nallow = true\n";
+    let open = policy_text() + "[[backends.files.tools]]\ntool = \"*\"\nallow = true\n";
     scene.server.reload(&open, &tokens_text()).await;
     client.passes(&answer("accept")).await;
 }
@@ -318,8 +318,8 @@ reason = "it is a system file"
 #[tokio::test]
 async fn held_call_says_how_many_approvals_it_has() {
     let policy = policy_text()
-        + "\n[actions.grant]\napprovals_required = 2\n[backends.api.mcp]\npath = '/mcp'\n"
-        + "[[backends.api.tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
+        + "\n[actions.grant]\napprovals_required = 2\n[backends.files.mcp]\npath = '/mcp'\n"
+        + "[[backends.files.tools]]\ntool = 'grant'\naction = 'grant'\nworkspace_id = 'w1'\n";
     let scene = Scene::with_policy(&policy).await;
     let mut peer = scene.around_cat(&["--wait", "0s"]);
     let first = peer.exchange(call(1, "grant", json!({ "role": "admin" }))).await;

@@ -104,7 +104,7 @@ fn wrapper(authority: &str, token: &Token, options: &[&str], server: &[&str]) ->
     let mut command = bare(&["mcp", "--server", authority, "--token-file"]);
     command.arg(token.path());
     if !options.contains(&"--backend") {
-        command.args(["--backend", "api"]);
+        command.args(["--backend", "files"]);
     }
     command.args(options).arg("--").args(server);
     command

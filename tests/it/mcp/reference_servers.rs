@@ -64,7 +64,10 @@ async fn held_call_returns_the_real_result_after_the_approval() {
     fs::write(&file, "old").unwrap();
     client.send(write(2, &file)).await;
     let approval = scene.pending("a.txt").await;
-    assert_eq!((&*approval.on_behalf_of, &*approval.reason), ("sam", "MCP: the tool write_file"));
+    assert_eq!(
+        (&*approval.on_behalf_of, &*approval.reason),
+        ("sam", "files: MCP: the tool write_file")
+    );
     let meanwhile = client.exchange(call(3, "read_text_file", json!({ "path": file }))).await;
     assert_eq!(text(&meanwhile), "old");
 
@@ -120,7 +123,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
     let warning = "Warning: the server may ignore arguments that the tool's schema does not name: \
                    dry_run.\nMCP: the tool edit_file";
     for (id, flag, reason, content) in
-        [(2, "dryRun", "MCP: the tool edit_file", "old"), (3, "dry_run", warning, "new")]
+        [(2, "dryRun", "files: MCP: the tool edit_file", "old"), (3, "dry_run", warning, "new")]
     {
         let edits = json!([{ "oldText": "old", "newText": "new" }]);
         client

@@ -51,7 +51,7 @@ async fn only_complete_single_messages_are_forwarded_byte_for_byte() {
 #[tokio::test]
 async fn server_gets_the_environment_without_our_credential() {
     let script = r#"echo "$OTHER ${APPROVAL_AUTHORITY_TOKEN-no} ${APPROVAL_AUTHORITY_TOKEN_FILE-no}"; echo log >&2"#;
-    let mut command = bare(&["mcp", "--backend", "api", "--", "sh", "-c", script]);
+    let mut command = bare(&["mcp", "--backend", "files", "--", "sh", "-c", script]);
     let token = Token::of("backend");
     command.env("OTHER", "kept").env("APPROVAL_AUTHORITY_TOKEN", "secret");
     command.env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
@@ -61,7 +61,7 @@ async fn server_gets_the_environment_without_our_credential() {
 
 #[tokio::test]
 async fn wrapper_never_uses_the_login_of_a_person() {
-    let done = run(bare(&["mcp", "--backend", "api", "--", "echo", "started"])).await;
+    let done = run(bare(&["mcp", "--backend", "files", "--", "echo", "started"])).await;
     assert!(done.code == Some(2) && done.err.contains("--token-file is required"), "{done:?}");
     assert_eq!(done.out, "");
 }
@@ -162,7 +162,7 @@ async fn check_with_the_same_request_id_can_be_retried_but_not_without_consuming
     let backend = scene.server.caller("backend").await;
     let check = async |approval_id: &str, request_id: &str, consume| {
         let request = CheckToolCallRequest {
-            backend: "api".to_owned(),
+            backend: "files".to_owned(),
             message: call(1, "write", json!({ "path": "a.txt" })).to_string(),
             on_behalf_of: "sam".to_owned(),
             consume,

@@ -125,7 +125,7 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     for (workspace, parent) in [("team", ""), ("w9", "team")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let delete = DeleteWorkspaceRequest { workspace_id: "team".to_owned(), ..Default::default() };
+    let delete = DeleteWorkspaceRequest { workspace_id: "w9".to_owned(), ..Default::default() };
     admin.workspaces.delete_workspace(delete).await.expect("deleted");
     let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
     let stop = alice.approvals.stop(stop).await.expect("stopped").into_inner().stop;

@@ -62,7 +62,12 @@ async fn proxy_does_not_start_without_a_user_or_with_a_path() {
         (&["--to", "127.0.0.1:1", "--user", "agent"], "must be http://"),
         (&["--to", "http://127.0.0.1:1", "--user", "agent"], "--token-file is required"),
     ] {
-        let output = approvalctl().env_clear().arg("proxy").args(arguments).output().await;
+        let output = approvalctl()
+            .env_clear()
+            .args(["proxy", "--backend", "api"])
+            .args(arguments)
+            .output()
+            .await;
         let output = output.expect("the program");
         let why = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.code() == Some(2) && why.contains(expected), "{why}");

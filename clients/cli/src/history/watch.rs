@@ -149,7 +149,8 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
     let is_deleted = event.r#type() == EventType::WorkspaceDeleted;
     let (kind, to) = match (is_deleted, workspace.parent_id.as_str()) {
         (true, _) => ("deleted", String::new()),
-        (false, "") => ("moved", "to the root, ".to_owned()),
+        // It became a root, or the caller may not see its parent.
+        (false, "") => ("moved", String::new()),
         (false, parent) => ("moved", format!("below {}, ", quoted(parent))),
     };
     let time = times::date(event.time);
@@ -181,6 +182,7 @@ fn approval_line(event: &Event, approval: &Approval) -> String {
     let details = match event.r#type() {
         EventType::Requested => requested(approval),
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
+        EventType::Cancelled => with_note(by(&event.actor), display::why_cancelled(approval)),
         EventType::ResultReported => {
             let result = display::result(approval.result());
             with_note(format!("{result} {}", by(&event.actor)), &event.note)

@@ -142,7 +142,10 @@ fn announcement(agent: Agent, approval: &Approval) -> Option<String> {
         ApprovalState::Expired => Some(message::closed(approval, "has expired")),
         ApprovalState::Withdrawn => Some(message::closed(approval, "was withdrawn")),
         ApprovalState::Revoked => Some(message::closed(approval, "was revoked")),
-        ApprovalState::Cancelled => Some(message::closed(approval, "was cancelled")),
+        ApprovalState::Cancelled => {
+            let what = format!("was cancelled ({})", approval_display::why_cancelled(approval));
+            Some(message::closed(approval, &what))
+        }
         ApprovalState::Consumed | ApprovalState::Pending | ApprovalState::Unspecified => None,
     }
 }

@@ -24,7 +24,7 @@ def message_for_model(held: Held) -> str:
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
     if isinstance(held, Closed) and held.state == "CANCELLED":
-        return "Not executed: its approval was cancelled. Do not repeat the call unless the user asks you to."
+        return f"Not executed: {held}. Do not repeat the call unless the user asks you to."
     if reason == "REFUSED_BY_POLICY":
         return f"Not executed: {held}. Do not repeat the call or work around it."
     # A model that reads "call again later" calls again at once.

@@ -29,7 +29,7 @@ test("a cancelled call does not block the next one", async () => {
   assert.equal(step("mastra", "resume", runId)[0].finishReason, "suspended");
   await decide(next);
   const [messageForModel, done] = JSON.parse(step("mastra", "resume", runId)[0].text);
-  assert.match(messageForModel, /its approval was cancelled/);
+  assert.match(messageForModel, /was cancelled, because it was stopped/);
   assert.equal(done, `deleted ${next}`);
   assert.deepEqual(await results(cancelled, next), [[OperationResult.UNSPECIFIED], [OperationResult.SUCCEEDED]]);
 });

@@ -48,8 +48,8 @@ pub struct Snapshot {
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
-    /// For each approval that a step withdraws, or cancels because the tree changes: the stops that
-    /// cover its workspace.
+    /// For each approval that a step may close by a withdrawal, a twin's denial or a change of the
+    /// tree: the stops that cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
@@ -285,7 +285,12 @@ impl Batch {
             transition::apply(&approval, command, path, people, now);
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
             let closed: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
-                .filter_map(|other| transition::close_twin(other, denial, now))
+                .filter_map(|twin| {
+                    let closed = transition::close_twin(twin, denial, now)?;
+                    // An earlier stop remains the cause, even if its sweep has not arrived yet.
+                    let stops = self.state.stops.get(&twin.key()).map_or(&[][..], Vec::as_slice);
+                    Some(cancel_if_stopped(twin, stops, people, now).pop().unwrap_or(closed))
+                })
                 .collect();
             events.extend(closed);
         }

@@ -4,7 +4,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use super::{CancelCause, Event, EventKind, transition::after};
 pub use crate::model::{
-    amount::Amount,
+    amount::{Amount, InvalidAmount},
     budget::{Budget, BudgetUseEvent, Charge, EarlierUse, Excess, ExcessCause, Usage, Use},
 };
 

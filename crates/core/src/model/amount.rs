@@ -45,10 +45,15 @@ impl Add for &Amount {
     }
 }
 
-impl FromStr for Amount {
-    type Err = String;
+/// Text that is not a plain decimal number within the limits of an [`Amount`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not an amount")]
+pub struct InvalidAmount(String);
 
-    fn from_str(text: &str) -> Result<Self, String> {
+impl FromStr for Amount {
+    type Err = InvalidAmount;
+
+    fn from_str(text: &str) -> Result<Self, InvalidAmount> {
         // `BigDecimal` also accepts signs and exponents. Receipts are untrusted input, and printing
         // `1e9999999999` would exhaust memory.
         let (integer, fraction) = text.split_once('.').unwrap_or((text, ""));
@@ -56,7 +61,7 @@ impl FromStr for Amount {
             && fraction.len() <= MAX_FRACTION_DIGITS
             && integer.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
         let decimal = is_valid.then(|| text.parse().ok()).flatten();
-        decimal.map(Self).ok_or_else(|| format!("{text:?} is not an amount"))
+        decimal.map(Self).ok_or_else(|| InvalidAmount(text.to_owned()))
     }
 }
 
@@ -68,9 +73,9 @@ impl fmt::Display for Amount {
 }
 
 impl TryFrom<String> for Amount {
-    type Error = String;
+    type Error = InvalidAmount;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidAmount> {
         text.parse()
     }
 }

@@ -39,7 +39,7 @@ pub enum State {
     Withdrawn,
     /// Revoked before it was consumed.
     Revoked,
-    /// Cancelled by a stop or a restore, undecided or unused.
+    /// Cancelled while undecided or unused. The approval records the cause.
     Cancelled,
 }
 

@@ -44,46 +44,45 @@ fn policy(text: &str) -> Policy {
     parse(text).expect("a policy")
 }
 
-fn delete(backend: Option<&str>, target: &str) -> Treatment {
+fn delete(backend: &str, target: &str) -> Treatment {
     let headers = &[("x-attempt", "1"), ("x-hop", "1")];
     let request = HttpRequest { method: "DELETE", target, headers, ..HttpRequest::default() };
     let policy = policy(POLICY);
-    let backend = policy.backends().get(backend).expect("a backend");
+    let backend = policy.backends().get(Some(backend)).expect("a backend");
     backend.routes.gating(&request, &Settings::default()).0
 }
 
-fn held(backend: Option<&str>) -> GatedRequest {
+fn held(backend: &str) -> GatedRequest {
     match delete(backend, "/w1") {
         Treatment::Gated(gated) => *gated,
         other => panic!("{other:?}"),
     }
 }
 
-fn request_field(backend: Option<&str>, name: &str) -> Value {
+fn request_field(backend: &str, name: &str) -> Value {
     let context: Value = held(backend).context.as_str().parse().expect("JSON");
     context["request"][name].clone()
 }
 
 #[test]
 fn routes_apply_only_within_their_backend() {
-    assert_eq!(delete(Some("git"), "/labels/1"), Treatment::Ungated);
-    assert!(matches!(delete(Some("store"), "/labels/1"), Treatment::Gated(_)));
-    assert!(matches!(delete(None, "/labels/1"), Treatment::Refused(_)));
+    assert_eq!(delete("git", "/labels/1"), Treatment::Ungated);
+    assert!(matches!(delete("store", "/labels/1"), Treatment::Gated(_)));
+    assert!(matches!(delete("api", "/labels/1"), Treatment::Refused(_)));
 }
 
 #[test]
 fn approval_covers_the_backend_and_denial_does_not() {
-    assert_eq!(request_field(Some("git"), "backend"), "git");
-    assert_eq!(request_field(None, "backend"), Value::Null);
-    assert_eq!(held(Some("git")).reason.as_str(), "git: DELETE /w1");
-    assert_eq!(held(Some("git")).denial_hash, held(None).denial_hash);
-    assert!(held(Some("git")).unnamed.is_empty(), "a case can still allow it");
+    assert_eq!(request_field("git", "backend"), "git");
+    assert_eq!(held("git").reason.as_str(), "git: DELETE /w1");
+    assert_eq!(held("git").denial_hash, held("api").denial_hash);
+    assert!(held("git").unnamed.is_empty(), "a case can still allow it");
 }
 
 #[test]
 fn ignore_applies_to_its_backend_and_at_the_top_to_all() {
-    assert_eq!(request_field(Some("git"), "headers"), Value::Null);
-    for other in [None, Some("store")] {
+    assert_eq!(request_field("git", "headers"), Value::Null);
+    for other in ["api", "store"] {
         assert_eq!(request_field(other, "headers"), json!({ "x-attempt": "1" }));
     }
 }
@@ -92,12 +91,12 @@ fn ignore_applies_to_its_backend_and_at_the_top_to_all() {
 fn namespace_defaults_to_the_backends() {
     let policy = policy(POLICY);
     for (name, gated, served) in [
-        (Some("api"), "default", [true, false, false]),
-        (Some("git"), "acme", [false, true, false]),
-        (Some("store"), "globex", [true, false, true]),
+        ("api", "default", [true, false, false]),
+        ("git", "acme", [false, true, false]),
+        ("store", "globex", [true, false, true]),
     ] {
         assert_eq!(held(name).namespace.as_str(), gated);
-        let backend = policy.backends().get(name).expect("a backend");
+        let backend = policy.backends().get(Some(name)).expect("a backend");
         let serves = |namespace| backend.serves(&Namespace::parse(namespace).expect("a name"));
         assert_eq!(["default", "acme", "globex"].map(serves), served, "{name:?}");
     }

@@ -140,7 +140,7 @@ impl Route<'_> {
     }
 
     fn template(&self, method: &str) -> Result<Template, String> {
-        Template::try_from(format!("{method} {}", self.path))
+        Template::try_from(format!("{method} {}", self.path)).map_err(|error| error.to_string())
     }
 }
 

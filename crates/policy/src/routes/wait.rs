@@ -4,7 +4,7 @@ use std::{fmt, time::Duration};
 
 use serde::Deserialize;
 
-use crate::parse::duration;
+use crate::{InvalidValue, parse::duration};
 
 /// Clients such as boto3 give up after 60 s, and so do many load balancers.
 const MAX_WAIT: Duration = Duration::from_secs(50);
@@ -35,13 +35,13 @@ impl fmt::Display for Wait {
 }
 
 impl TryFrom<String> for Wait {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         let wait =
             Duration::try_from(duration::parse(&text).map_err(|error| error.to_string())?).ok();
         let wait = wait.filter(|wait| *wait <= MAX_WAIT).map(Self);
-        wait.ok_or_else(|| "must be between 0s and 50s".to_owned())
+        wait.ok_or_else(|| "must be between 0s and 50s".into())
     }
 }
 

@@ -251,9 +251,12 @@ impl Store {
             now,
         };
         if is_stopped {
-            let withdrawn = subjects.withdrawn.iter().filter_map(|key| snapshot.approvals.get(key));
-            let withdrawn: Vec<&Approval> = withdrawn.collect();
-            snapshot.stops = stops::of_approvals(&tx, &withdrawn).await?;
+            // A denial also closes its twins, which no step names.
+            let may_close = |approval: &&Approval| {
+                !subjects.denied.is_empty() || subjects.withdrawn.contains(&approval.key())
+            };
+            let closing: Vec<&Approval> = snapshot.approvals.values().filter(may_close).collect();
+            snapshot.stops = stops::of_approvals(&tx, &closing).await?;
         }
         let blocked = Default::default();
         let paths = Default::default();

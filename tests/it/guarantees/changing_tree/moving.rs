@@ -126,6 +126,8 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
     scene.approved("w1", DELETE).await;
     scene.backend.require("w1", DELETE).await;
     scene.admin.delete_workspace("w1", false).await.unwrap();
+    // Its events move with it, even the escalation to `tree`.
+    scene.backend.require("w2", DELETE).await;
     scene.admin.put_workspace("w2", "other").await.unwrap();
 
     let _sender = endpoint.server(&scene.database.url).await;

@@ -330,6 +330,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     }),
     ("no_approval_outlives_a_change_of_its_path", "a move cancels nothing", |history| {
         let time = history.event("silent", EventKind::Approved).time;
+        history.event("silent", EventKind::Consumed).time += SignedDuration::from_secs(2);
         history.tree_changes.push(TreeChange {
             workspace: "silent".to_owned(),
             time,

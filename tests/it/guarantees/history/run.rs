@@ -13,11 +13,7 @@ use super::{
     record::{History, Terms},
     traffic::{Traffic, TrafficConfig},
 };
-use crate::{
-    database::deploy,
-    harness::{BINDINGS, Caller},
-    rng::Rng,
-};
+use crate::{database::deploy, harness::BINDINGS, rng::Rng};
 
 const DATABASE: &str = "approvals";
 const REPLICAS: usize = 3;

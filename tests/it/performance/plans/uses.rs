@@ -97,7 +97,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     streams(&viewer, of_subtree).await;
 
     admin.put_workspace("new", "w3").await.expect("put");
-    admin.put_workspace("new", "w4").await.expect("moved");
+    name_the_twin_of_a_denial(&backend, &alice).await;
+    move_with_a_locked_approval(database, &admin, &backend).await;
     let delete = DeleteWorkspaceRequest { workspace_id: "new".to_owned(), ..Default::default() };
     admin.workspaces.clone().delete_workspace(delete).await.expect("deleted");
     for caller in [admin, server.caller("tree-approver").await] {
@@ -316,4 +317,28 @@ async fn streams(viewer: &Caller, of_subtree: WatchStart) {
             resumed.message().await.expect("a message").expect("no end");
         }
     }
+}
+
+async fn name_the_twin_of_a_denial(backend: &Caller, approver: &Caller) {
+    let mut twin = request("new", "delete_workspace");
+    let denied = id(&backend.ask(twin.clone()).await.unwrap());
+    twin.on_behalf_of = "kim".to_owned();
+    twin.approval_id = id(&backend.ask(twin.clone()).await.unwrap());
+    approver.deny(&denied).await;
+    backend.ask(twin).await.unwrap();
+}
+
+/// The move's first attempt skips the approval, and its second waits for it.
+async fn move_with_a_locked_approval(database: &Database, admin: &Caller, backend: &Caller) {
+    let open = id(&backend.require("new", "org_token_mint").await);
+    let other = database.connect().await;
+    let lock = format!(
+        "BEGIN; SELECT id FROM approval_authority.approvals WHERE namespace = 'default' AND id = '{open}' FOR UPDATE"
+    );
+    other.batch_execute(&lock).await.unwrap();
+    let unlock = async {
+        database.until_a_lock_is_waited_for().await;
+        other.batch_execute("COMMIT").await.unwrap();
+    };
+    tokio::join!(admin.put_workspace("new", "w4"), unlock).0.unwrap();
 }

@@ -412,12 +412,12 @@ fn retry_after_a_denial_goes_to_approvers_and_never_to_a_budget() {
 }
 
 #[test]
-fn earlier_denial_outlasts_one_that_allows_a_retry() {
+fn twin_of_a_denied_request_cannot_allow_a_retry() {
     let both_denied =
         [Commit(Deploy(0, BackendForSam)), Commit(Deny(0)), Commit(DenyAndAllowRetry(1))];
     let system = System::new(1, &[&OVER_BUDGET[..], &both_denied].concat());
     let system = system.after(Commit(Deploy(0, BackendForSam)));
-    assert!(system.world.approvals[1].allows_retry());
+    assert_eq!(system.world.approvals[1].state(), State::Cancelled);
     assert_eq!((system.world.approvals.len(), system.observer.violation), (2, None));
 }
 

@@ -134,6 +134,7 @@ fn decide(
     let repeated = repeated_verdicts(approval, &verdict, people);
     let is_retry = match decision {
         Decision::Approve => repeated.iter().any(|earlier| earlier.approver == verdict.approver),
+        Decision::Deny if has_denied_twin(approval, &verdict.approver) => !allow_retry,
         Decision::Deny => !is_other_denial && !repeated.is_empty(),
     };
     if is_retry {
@@ -172,6 +173,15 @@ fn decide(
             Decision::Approve => {}
         }
     })))
+}
+
+/// Whether this approver's denial of another request has cancelled this one. That happens when they
+/// deny a group of requests, one after the other.
+fn has_denied_twin(approval: &Approval, approver: &Principal) -> bool {
+    approval.status.closing.as_ref().is_some_and(|closing| {
+        matches!(closing.cancellation, Some(CancelCause::Denial(_)))
+            && closing.by.as_ref() == Some(approver)
+    })
 }
 
 /// Checks that the approver of a stale request knew what ran. `seen` is the time of the

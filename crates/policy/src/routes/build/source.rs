@@ -7,13 +7,16 @@ use approval_api::{digest::LARGEST_INTEGER, json};
 use serde::Deserialize;
 use serde_json::{Number, Value, value::RawValue};
 
-use crate::routes::{
-    HttpRequest,
-    matching::template::Template,
-    read::{
-        body::{Body, BodyKind},
-        call::Call,
-        form_fields::{Field, at, is_field, names, pairs, plain},
+use crate::{
+    InvalidValue,
+    routes::{
+        HttpRequest,
+        matching::template::Template,
+        read::{
+            body::{Body, BodyKind},
+            call::Call,
+            form_fields::{Field, at, is_field, names, pairs, plain},
+        },
     },
 };
 
@@ -375,9 +378,9 @@ fn is_exact(number: &Number, written: &str) -> bool {
 }
 
 impl TryFrom<String> for Source {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         let kind = match text.split_once(':') {
             Some(("query", name)) if !name.is_empty() => SourceKind::Query(name.to_owned()),
             Some(("header", name)) if !name.is_empty() => {
@@ -390,9 +393,7 @@ impl TryFrom<String> for Source {
                 SourceKind::Arguments(pointer.to_owned())
             }
             Some(("body" | "arguments", _)) => {
-                return Err(
-                    "must have a path that begins with a slash, as in body:/name".to_owned()
-                );
+                return Err("must have a path that begins with a slash, as in body:/name".into());
             }
             _ => SourceKind::Text(pieces(&text)?),
         };
@@ -406,7 +407,7 @@ impl TryFrom<String> for Source {
             _ => {
                 return Err("can have * only after the start of a header or a query field, as in \
                             header:x-trace-*"
-                    .to_owned());
+                    .into());
             }
         }
         Ok(Self { text, kind })

@@ -50,10 +50,18 @@ impl Graphql {
         if path.contains(['{', '}']) {
             return Err("must not have fields".to_owned());
         }
-        let endpoint = Template::try_from(format!("POST {path}"))?;
+        let endpoint =
+            Template::try_from(format!("POST {path}")).map_err(|error| error.to_string())?;
         let prefix = path.trim_end_matches('/');
         let mount = |method: &str| Template::try_from(format!("{method} {prefix}/{{rest...}}"));
-        Ok(Self { endpoint, rules: Vec::new(), mounts: [mount("POST")?, mount("GET")?] })
+        Ok(Self {
+            endpoint,
+            rules: Vec::new(),
+            mounts: [
+                mount("POST").map_err(|error| error.to_string())?,
+                mount("GET").map_err(|error| error.to_string())?,
+            ],
+        })
     }
 
     /// The first rule for a name such as `query volumes`. Names that differ in case are different

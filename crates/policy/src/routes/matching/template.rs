@@ -4,9 +4,12 @@ use std::{collections::HashSet, fmt};
 
 use serde::Deserialize;
 
-use crate::routes::read::{
-    form_fields::Field,
-    path::{Path, is_named, is_same, may_end_with},
+use crate::{
+    InvalidValue,
+    routes::read::{
+        form_fields::Field,
+        path::{Path, is_named, is_same, may_end_with},
+    },
 };
 
 /// A method and a path with fields.
@@ -280,15 +283,15 @@ fn may_be(path: &[Segment], segments: impl IntoIterator<Item: AsRef<str>>, drops
 }
 
 impl TryFrom<String> for Template {
-    type Error = String;
+    type Error = InvalidValue;
 
-    fn try_from(text: String) -> Result<Self, String> {
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
         let (method, path) = text.split_once(' ').ok_or("must be a method, a space and a path")?;
         if method.is_empty() || !method.bytes().all(|byte| byte.is_ascii_uppercase()) {
-            return Err("must begin with an uppercase method, such as DELETE".to_owned());
+            return Err("must begin with an uppercase method, such as DELETE".into());
         }
         if method == "HEAD" {
-            return Err("must not use HEAD: a route for GET also matches HEAD".to_owned());
+            return Err("must not use HEAD: a route for GET also matches HEAD".into());
         }
         let segments = Path::read(path).segments.filter(|_| !path.contains(['%', '*']));
         let segments =
@@ -299,10 +302,10 @@ impl TryFrom<String> for Template {
             .iter()
             .all(|part| part.kind == SegmentKind::Fixed || names.insert(part.name.clone()))
         {
-            return Err("must not have two fields with the same name".to_owned());
+            return Err("must not have two fields with the same name".into());
         }
         if path.iter().rev().skip(1).any(|part| part.kind == SegmentKind::Rest) {
-            return Err("can have a field with ... only at its end".to_owned());
+            return Err("can have a field with ... only at its end".into());
         }
         Ok(Self { method: method.to_owned(), path, text })
     }

@@ -126,9 +126,9 @@ allow = true
         let Treatment::Gated(gated) = treatment(POLICY, &call("drop")) else { panic!("gated") };
         assert_eq!(
             gated.context.as_str(),
-            r#"{"request":{"arguments":"{\"a\":1}","tool":"drop"}}"#
+            r#"{"request":{"arguments":"{\"a\":1}","backend":"api","tool":"drop"}}"#
         );
-        assert_eq!(gated.reason.as_str(), "MCP: the tool drop");
+        assert_eq!(gated.reason.as_str(), "api: MCP: the tool drop");
     }
 
     #[test]

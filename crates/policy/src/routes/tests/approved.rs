@@ -18,6 +18,7 @@ fn approvers_read_the_whole_request() {
         "force": "1",
         "team": "red",
         "request": {
+            "backend": "api",
             "method": "POST",
             "host": "api",
             "path": "/orgs/o%31/secrets",
@@ -161,7 +162,7 @@ fn ignored_fields_do_not_need_a_new_approval() {
     assert!(
         !first.context.as_str().contains("late") && !first.context.as_str().contains("requestId")
     );
-    let reason = "POST /refunds/w1. Not part of the approval: it was late";
+    let reason = "api: POST /refunds/w1. Not part of the approval: it was late";
     assert_eq!(again.reason.as_str(), reason);
     for (line, body) in [
         ("POST /refunds/w1?a=3", r#"{"amount":5,"client":{"id":1}}"#),

@@ -57,7 +57,7 @@ fn tool_call(name: &str) -> String {
 
 /// The same tables in the observed backend `git`.
 fn observed(text: &str) -> Policy {
-    let tables = text.replace("[[", "[[backends.git.");
+    let tables = text.replace("backends.api", "backends.git");
     policy(&format!("[backends.git]\nmode = \"observe\"\n{tables}"))
 }
 
@@ -89,7 +89,7 @@ fn refused_route_closes_its_spellings_and_other_writes() {
 #[test]
 fn held_wildcard_does_not_evade_the_refusal_of_an_action() {
     let text = r#"
-routes = [
+backends.api.routes = [
     { request = "POST /{rest...}", action = "other", workspace_id = "w1" },
     { request = "PUT /{rest...}", action = "other", workspace_id = "w1" },
     { request = "POST /shops/{workspace_id}/refund", action = "refund" },

@@ -149,7 +149,9 @@ fn a_client_answers_a_server_only_if_no_tool_is_gated() {
     assert_eq!(brief(&policy(ROUTES), sent), "400");
     assert_eq!(
         brief(
-            &policy("mcp.path = '/mcp'\n[[backends.api.tools]]\ntool = \"*\"\nallow = true\n"),
+            &policy(
+                "[backends.api.mcp]\npath = '/mcp'\n[[backends.api.tools]]\ntool = \"*\"\nallow = true\n"
+            ),
             sent
         ),
         "allow"

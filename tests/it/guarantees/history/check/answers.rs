@@ -97,6 +97,10 @@ fn log_confirms(indexed: &IndexedHistory, call: &Call, shown: &Event) -> bool {
             State::Denied => asked.request() == operation.request(),
             _ => asked == operation,
         },
+        // The caller's denial of a twin has closed it.
+        Ask::Decide { approval, decision: Decision::Deny } if shown.state == State::Cancelled => {
+            *approval == shown.approval && shown.actor.as_ref() == Some(&call.by)
+        }
         Ask::Decide { approval, .. }
         | Ask::Withdraw { approval }
         | Ask::Revoke { approval }

@@ -352,9 +352,9 @@ fn denial_takes_precedence_over_an_open_approval() {
 }
 
 #[test]
-fn behind_a_proxy_an_approval_after_a_denial_works() {
+fn no_approval_is_consumed_during_a_cooldown() {
     let now = cooldown_end() - 1.minute();
-    for (hash, expected) in [(None, vec![]), (Some([7; 32]), vec![EventKind::Consumed])] {
+    for hash in [None, Some([7; 32])] {
         let mut approved = Approval::example_in(State::Approved);
         approved.status.decide_time = Some(now);
         approved.status.expire_time = cooldown_end();
@@ -364,7 +364,7 @@ fn behind_a_proxy_an_approval_after_a_denial_works() {
         }
         approved.request = request.into();
         let outcome = call_at(&no_inputs().denial(denied()).open(approved), now);
-        assert_eq!(outcome.kinds(), expected);
+        assert_eq!(outcome.kinds(), []);
     }
 }
 

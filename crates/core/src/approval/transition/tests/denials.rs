@@ -55,16 +55,20 @@ fn a_denial_replaces_the_approvers_own_approval() {
 }
 
 #[test]
-fn denial_revokes_unused_approvals_for_the_same_operation() {
+fn denial_closes_open_approvals_for_the_same_operation() {
     let mut other = Approval::example();
     other.request = Arc::new(Request { id: Uuid::from_u128(9), ..(*other.request).clone() });
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
     for &state in State::ALL {
         let approval = Approval::example_in(state);
-        let revoked = close_twin(&approval, &denial, approval.last_moment());
-        assert_eq!(revoked.is_some(), state == State::Approved, "{state:?}");
-        if let Some(event) = revoked {
-            assert_eq!((event.kind, event.approval.state()), (EventKind::Revoked, State::Revoked));
+        let closed = close_twin(&approval, &denial, approval.last_moment());
+        let expected = match state {
+            State::Pending => Some((EventKind::Cancelled, State::Cancelled)),
+            State::Approved => Some((EventKind::Revoked, State::Revoked)),
+            _ => None,
+        };
+        assert_eq!(closed.as_ref().map(|event| (event.kind, event.approval.state())), expected);
+        if let Some(event) = closed.filter(|event| event.kind == EventKind::Revoked) {
             assert_eq!(
                 (event.actor, event.note),
                 (denial.actor.clone(), Some(text("Looks right")))

@@ -26,8 +26,8 @@ fn a_person_approves_again_to_count_for_a_group() {
         request.approvers_from = [Principal::parse(finance).unwrap()].into();
     });
     for again in ["corp:alice", "tokens:alice"] {
-        let first = [approve_in("tokens:alice", &[]), approve_in(again, &["corp:legal"])];
-        let reviewed = after_all(pending.clone(), &first);
+        let reviewed = after_all(pending.clone(), &[approve_in("tokens:alice", &[])]);
+        assert_eq!(apply_in_time(&reviewed, &approve_in(again, &["corp:legal"])).events, []);
         assert_eq!((reviewed.state(), reviewed.status.verdicts.len()), (State::Pending, 1));
         let approved = after_all(reviewed, &[approve_in(again, &[finance])]);
         assert_eq!(approved.state(), State::Approved);

@@ -182,6 +182,10 @@ fn nobody_approves_their_own_request_and_everybody_may_deny_it() {
     }
 }
 
+fn already_counted(name: &str) -> Error {
+    Error::AlreadyCounted { approver: example_principal(name) }
+}
+
 #[test]
 fn a_person_with_two_principals_is_one_person() {
     let alice = listed("alice", &["tokens:alice", "tokens:asmith"], &["a.smith@corp.example"]);
@@ -194,7 +198,7 @@ fn a_person_with_two_principals_is_one_person() {
 
     let reviewed = after_all(requiring(2), &[approve("alice")]);
     let again = apply(&reviewed, &approve("asmith"), &[], &alice, reviewed.last_moment());
-    assert_eq!(again, Outcome::unchanged(Ok(reviewed)));
+    assert_eq!(again, Outcome::unchanged(Err(already_counted("alice"))));
 }
 
 /// Without any list of people: `tokens:alice` requests or approves, and `corp:alice` approves.
@@ -218,8 +222,11 @@ fn nobody_approves_with_two_logins() {
     assert_eq!(refused(&own, &other_login, &People::default()), Some(Error::SamePerson));
 
     let reviewed = after_all(requiring(2), &[approve("alice")]);
-    assert_eq!(after_all(reviewed.clone(), std::slice::from_ref(&other_login)), reviewed);
-    assert_eq!(after_all(reviewed, &[other_login, approve("bob")]).state(), State::Approved);
+    assert_eq!(
+        refused(&reviewed, &other_login, &People::default()),
+        Some(already_counted("alice"))
+    );
+    assert_eq!(after_all(reviewed, &[approve("bob")]).state(), State::Approved);
 
     // Sharing a name can only remove rights, never grant them.
     let withdraw = Command::Withdraw {
@@ -249,7 +256,10 @@ fn an_alias_of_the_issuer_makes_two_principals_one_person() {
         passkeys: Vec::new(),
     };
     let reviewed = after_all(requiring(2), &[approve(email("a1"))]);
-    assert_eq!(after_all(reviewed.clone(), &[approve(email("a2"))]).state(), State::Pending);
+    assert_eq!(
+        refused(&reviewed, &approve(email("a2")), &People::default()),
+        Some(already_counted("a1"))
+    );
     let own = Approval::example().with_request(|request| {
         request.requester_alias = email("a1").alias;
     });
