@@ -1,6 +1,6 @@
 //! `envoy.service.auth.v3.Authorization`: checks the requests of a proxy, by the routes and tools
-//! of the policy. [`forward_auth`] offers the same over plain HTTP, and [`tool_calls`] for the
-//! lines of an MCP client. All three share [`AuthorizationService::decide`].
+//! of the policy. `forward_auth` offers the same over plain HTTP, and `tool_calls` for the
+//! lines of an MCP client. All three share `AuthorizationService::decide`.
 //!
 //! A gated request takes the same path as `RequireApproval`. Every outcome other than an approval
 //! refuses the request.

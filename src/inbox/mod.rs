@@ -7,11 +7,11 @@
 //! | module | content |
 //! |---|---|
 //! | [`auth`] | OpenID Connect and passkey login, sessions, host and CSRF checks, security headers |
-//! | [`pages`] | the handlers of pages and forms |
-//! | [`view`] | the parts that several pages show |
-//! | [`lookup`] | reads approvals with the rights of the current user |
-//! | [`search`] | matches approvals against search words |
-//! | [`form`] | parses forms and query strings |
+//! | `pages` | the handlers of pages and forms |
+//! | `view` | the parts that several pages show |
+//! | `lookup` | reads approvals with the rights of the current user |
+//! | `search` | matches approvals against search words |
+//! | `form` | parses forms and query strings |
 
 use std::{sync::Arc, time::Duration};
 

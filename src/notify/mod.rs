@@ -7,15 +7,15 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`endpoint`] | the events that an endpoint subscribes to, and its receiver |
-//! | [`topics`], [`recipient`] | each person's ntfy topic, and who is notified of a request |
-//! | [`worker`] | the lease of an endpoint, attempts and delays |
-//! | [`webhook_worker`] | sends every event to a webhook |
-//! | [`digest`] | batches events into digests for people |
-//! | [`new_passkeys`] | announces each new passkey |
-//! | [`message`], [`escape`] | message content and escaping |
-//! | [`webhook`], [`slack`], [`teams`], [`ntfy`], [`email`] | the kinds of receivers |
-//! | [`delivery`] | HTTP requests and retry backoff |
+//! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
+//! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
+//! | `worker` | the lease of an endpoint, attempts and delays |
+//! | `webhook_worker` | sends every event to a webhook |
+//! | `digest` | batches events into digests for people |
+//! | `new_passkeys` | announces each new passkey |
+//! | `message`, `escape` | message content and escaping |
+//! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
+//! | `delivery` | HTTP requests and retry backoff |
 
 use std::{mem, sync::Arc};
 

@@ -13,7 +13,7 @@ use crate::proto::{RequireApprovalRequest, Struct, context};
 /// An operation that may need an approval. Its approval covers exactly these values, except the
 /// reason.
 ///
-/// [`Gate::require`] checks the operation, and holds it if it is invalid.
+/// [`crate::Gate::require`] checks the operation, and holds it if it is invalid.
 #[derive(Clone, Debug)]
 pub struct Operation {
     namespace: Option<String>,

@@ -1,4 +1,5 @@
-//! `series_key` and `series`: which operations are in one [series](approval_core::approval::series).
+//! `series_key` and `series`: which operations are in one
+//! [series](approval_core::approval::series).
 
 use approval_api::{
     digest::{Context, RequestHash},

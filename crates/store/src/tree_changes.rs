@@ -1,5 +1,6 @@
-//! Changes the tree of workspaces, and cancels the approvals that this concerns, in one transaction.
-//! So no server can use such an approval after the change, and a crash leaves nothing half done.
+//! Changes the tree of workspaces, and cancels the approvals that this concerns, in one
+//! transaction. So no server can use such an approval after the change, and a crash leaves nothing
+//! half done.
 
 use std::collections::BTreeSet;
 

@@ -52,8 +52,8 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
     match event.kind {
         EventKind::Denied => event.approval.status.cooldown_end,
         EventKind::Revoked => Some(event.time),
-        // A denial starts its own block. Restores and moves refuse nothing, but once an operation has
-        // lost an approval, a person decides again.
+        // A denial starts its own block. Restores and moves refuse nothing, but once an operation
+        // has lost an approval, a person decides again.
         EventKind::Cancelled => {
             let approval = &event.approval;
             let is_stopped = matches!(approval.cancellation(), Some(CancelCause::Stop(_)));

@@ -1,8 +1,8 @@
 //! The rules for changing the tree of workspaces.
 //!
-//! A workspace's place decides who approves its requests, on which terms, and who reads its history.
-//! So a move cancels the open approvals below it, and a deleted workspace stays in its place as a
-//! tombstone.
+//! A workspace's place decides who approves its requests, on which terms, and who reads its
+//! history. So a move cancels the open approvals below it, and a deleted workspace stays in its
+//! place as a tombstone.
 
 use std::{collections::BTreeMap, iter};
 

@@ -1,4 +1,4 @@
-//! This server's cache of the stops. [`rpc`](crate::rpc) creates, resumes and lists them.
+//! This server's cache of the stops. The server's `rpc` creates, resumes and lists them.
 //!
 //! Gated calls read the stops in the transaction that consumes the approval. Ungated calls need no
 //! database, because they use the cached stops. If the cache is more than a second old, for example

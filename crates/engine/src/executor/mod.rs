@@ -7,7 +7,7 @@
 //!
 //! There is one lookup and one batch at a time, for all namespaces. Jobs that arrive meanwhile form
 //! the next batch, so a single caller does not wait and concurrent callers share one commit: see
-//! [`queue`]. If a batch hangs, the next one starts concurrently.
+//! `queue`. If a batch hangs, the next one starts concurrently.
 //!
 //! Batches do not wait for locks. If another transaction has locked a log or an approval, its
 //! commands go into another batch, which belongs to their namespace alone and waits.

@@ -4,7 +4,7 @@
 //! tool's `readOnlyHint` decides. Words in names and summaries miss too many dangerous operations,
 //! so they can hold a read, but never allow a write.
 //!
-//! The input is untrusted. All of it reaches the draft through [`output`], which escapes it.
+//! The input is untrusted. All of it reaches the draft through `output`, which escapes it.
 
 use approval_api::names::{BackendName, WorkspaceId};
 

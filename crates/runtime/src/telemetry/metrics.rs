@@ -29,7 +29,7 @@ pub static METRICS: LazyLock<Metrics> = LazyLock::new(|| {
 });
 
 /// A field for each series whose labels are constant, so that counting is one atomic addition. The
-/// help texts in [`Metrics::register`] say what each counts.
+/// help texts in `Metrics::register` say what each counts.
 pub struct Metrics {
     pub ready: IntGauge,
     /// By kind of credential.

@@ -1,4 +1,4 @@
-//! Finds and locks approvals. [`columns`](self::columns) writes them.
+//! Finds and locks approvals. `columns` writes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! Passkeys: invitations, registration, and signature verification.
 //!
 //! `webauthn-rs` verifies what the browser sends. This module adds what WebAuthn leaves to the
-//! server: who may register, whose key it is, and that a [`challenge`] expires and works once.
+//! server: who may register, whose key it is, and that a `challenge` expires and works once.
 
 use anyhow::anyhow;
 use approval_api::names::Principal;

@@ -22,14 +22,14 @@ pub enum Command {
         /// The hash of the request that the approver was shown. If given, it must be the
         /// approval's.
         request_hash: Option<RequestHash>,
-        /// The [time](super::series::Run::time) of the last run that the approver was shown. Needed
-        /// to approve a stale request.
+        /// The [time](crate::approval::series::Run::time) of the last run that the approver was
+        /// shown. Needed to approve a stale request.
         last_run: Option<Timestamp>,
         groups: Vec<Principal>,
         /// Denies without a cooldown, so the operation can be requested again immediately. Only
         /// someone who could approve may set this. Ignored when approving.
         allow_retry: bool,
-        /// As in [`Verdict::passkeys`].
+        /// As in [`crate::approval::Verdict::passkeys`].
         passkeys: Vec<Uuid>,
         /// The caller has verified it.
         signature: Option<Box<Signature>>,
