@@ -115,7 +115,8 @@ type RequireApprovalRequest struct {
 	// (self_approval).
 	OnBehalfOf string `protobuf:"bytes,8,opt,name=on_behalf_of,json=onBehalfOf,proto3" json:"on_behalf_of,omitempty"`
 	// Consume only this approval, and never create a new request. If it is closed,
-	// the call fails, because the operation may have been executed already.
+	// the call fails, because the operation may have been executed already. If it
+	// was denied, or cancelled by a denial, the response has the denied request.
 	ApprovalId    string `protobuf:"bytes,9,opt,name=approval_id,json=approvalId,proto3" json:"approval_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

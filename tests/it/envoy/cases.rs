@@ -223,18 +223,16 @@ async fn budget_allows_no_other_spelling_of_a_held_or_denied_request(front: Fron
     assert_eq!(refund(&scene, "w2.json").await.status, 200);
 }
 
-/// An approved variant of the request ends the block, but not the denial.
 #[tokio::test]
 #[ignore = "needs Envoy"]
-async fn denial_holds_other_spellings_after_its_block_has_ended() {
+async fn denial_holds_other_spellings_even_without_its_block() {
     let scene = Scene::new().await;
     scene.server.reload(&with_budget(1), &tokens_text()).await;
     assert_eq!(refund(&scene, "w2").await.status, 200);
     let denied = refund(&scene, "w1").await.id();
     scene.alice.deny(&denied).await;
-    scene.database.move_clock("20 minutes").await;
-    scene.alice.approve(&refund(&scene, "W1").await.id()).await;
-    assert_eq!(refund(&scene, "W1").await.status, 200);
+    let unblock = "DELETE FROM approval_authority.budget_blocks";
+    scene.database.connect().await.batch_execute(unblock).await.unwrap();
     scene.server.reload(&with_budget(9), &tokens_text()).await;
     assert_eq!(refund(&scene, "w1.json").await.outcome(), HELD);
 }

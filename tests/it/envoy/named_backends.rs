@@ -98,7 +98,7 @@ async fn proxy_may_name_only_its_own_backends() {
     };
     assert_refused(&scene.green, "not among the principals").await;
     let unnamed = Envoy::with(authority, backend, &[("{ backend: api }", "{}")]).await;
-    assert_refused(&unnamed, "no backend is named").await;
+    assert_refused(&unnamed, "names no backend").await;
 
     let (from, to) = naming("green");
     let token = ("%ENVIRONMENT(BACKEND)%", "stranger-token-for-tests");

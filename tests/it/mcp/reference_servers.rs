@@ -121,7 +121,7 @@ async fn approvers_are_warned_of_an_argument_that_the_server_ignores() {
     let file = dir.path().join("a.txt");
     fs::write(&file, "old").unwrap();
     let warning = "Warning: the server may ignore arguments that the tool's schema does not name: \
-                   dry_run.\nMCP: the tool edit_file";
+                   dry_run.\nfiles: MCP: the tool edit_file";
     for (id, flag, reason, content) in
         [(2, "dryRun", "files: MCP: the tool edit_file", "old"), (3, "dry_run", warning, "new")]
     {

@@ -149,7 +149,8 @@ impl Database {
 
     /// How many statements wait for a lock.
     pub async fn waiting_for_locks(&self) -> i64 {
-        let waiting = "SELECT count(*) FROM pg_stat_activity
+        let waiting = "-- the test's own
+            SELECT count(*) FROM pg_stat_activity
             WHERE datname = current_database() AND wait_event_type = 'Lock'";
         self.count(waiting).await
     }

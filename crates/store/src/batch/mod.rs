@@ -98,6 +98,12 @@ impl Subjects<'_> {
         Ok(keys.into_iter().zip(workspaces::paths_in_order(tx, &ids).await?).collect())
     }
 
+    /// The approvals that a withdrawal or a twin's denial may close.
+    fn closing<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
+        let may_close = |key| !self.denied.is_empty() || self.withdrawn.contains(key);
+        locked.iter().filter(|(key, _)| may_close(key)).map(|(_, approval)| approval).collect()
+    }
+
     /// The passkeys of the commands, and of the verdicts of some approvals.
     fn passkeys(&self, approvals: &BTreeMap<ApprovalKey, Approval>) -> Vec<Uuid> {
         let open = approvals.values().filter(|approval| approval.state().is_open());
@@ -138,6 +144,8 @@ pub struct BatchReads {
     pub inputs: Vec<RequireInputs>,
     /// For each approval in `with_path`, its workspace and ancestors, nearest first.
     pub paths: BTreeMap<ApprovalKey, Vec<WorkspaceId>>,
+    /// Whether one of the namespaces has a stop that is not over.
+    has_stops: bool,
 }
 
 impl Store {
@@ -181,7 +189,11 @@ impl Store {
                     continue;
                 }
             }
-            let BatchReads { snapshot, inputs, paths, .. } = &mut found;
+            let BatchReads { snapshot, inputs, paths, has_stops, .. } = &mut found;
+            if *has_stops {
+                snapshot.stops =
+                    stops::of_approvals(&tx, &subjects.closing(&snapshot.approvals)).await?;
+            }
             *paths = subjects.paths(&tx, &snapshot.approvals).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
             snapshot.removed_passkeys =
@@ -243,24 +255,16 @@ impl Store {
         let calls = subjects.calls.len();
         let consuming = &subjects.consuming;
         let inputs = lookup::inputs(&looked_up, stops, counts, calls, consuming)?;
-        let mut snapshot = Snapshot {
+        let snapshot = Snapshot {
             approvals,
             series: BTreeMap::new(),
             stops: BTreeMap::new(),
             removed_passkeys: BTreeSet::new(),
             now,
         };
-        if is_stopped {
-            // A denial also closes its twins, which no step names.
-            let may_close = |approval: &&Approval| {
-                !subjects.denied.is_empty() || subjects.withdrawn.contains(&approval.key())
-            };
-            let closing: Vec<&Approval> = snapshot.approvals.values().filter(may_close).collect();
-            snapshot.stops = stops::of_approvals(&tx, &closing).await?;
-        }
         let blocked = Default::default();
         let paths = Default::default();
-        Ok((tx, BatchReads { heads, snapshot, blocked, inputs, paths }))
+        Ok((tx, BatchReads { heads, snapshot, blocked, inputs, paths, has_stops: is_stopped }))
     }
 }
 

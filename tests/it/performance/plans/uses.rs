@@ -333,7 +333,8 @@ async fn move_with_a_locked_approval(database: &Database, admin: &Caller, backen
     let open = id(&backend.require("new", "org_token_mint").await);
     let other = database.connect().await;
     let lock = format!(
-        "BEGIN; SELECT id FROM approval_authority.approvals WHERE namespace = 'default' AND id = '{open}' FOR UPDATE"
+        "-- the test's own
+        BEGIN; SELECT id FROM approval_authority.approvals WHERE namespace = 'default' AND id = '{open}' FOR UPDATE"
     );
     other.batch_execute(&lock).await.unwrap();
     let unlock = async {

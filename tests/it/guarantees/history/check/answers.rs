@@ -222,6 +222,8 @@ pub fn log_order_matches_real_time(indexed: &IndexedHistory) -> Vec<String> {
     let changed = |call: &Call| match (&call.ask, &call.answer) {
         (_, Answer::LetThrough { replayed: false, .. })
         | (Ask::Withdraw { .. } | Ask::Revoke { .. }, Answer::Done(_)) => shown(call),
+        // The denial of its twin made the change.
+        (Ask::Decide { .. }, Answer::Done(seen)) if seen.state == State::Cancelled => None,
         // A repeated call may have changed nothing, and shows the earlier change.
         (_, Answer::Done(_)) if asked[&(call.by.as_str(), &call.ask)] == 1 => shown(call),
         _ => None,
