@@ -85,7 +85,7 @@ clippy: linker ## check the code with clippy; warnings are errors
 	cargo clippy --workspace --all-targets --locked -- -D warnings
 
 rustdoc: linker ## build the documentation of the crates; warnings are errors
-	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --lib --no-deps
+	RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --lib --no-deps --keep-going
 
 deploy: ## validate the files in deploy/ against their schemas
 	scripts/check-deploy

@@ -91,7 +91,7 @@ pub type BlockKey = (Namespace, RequestHash);
 pub struct Changes {
     /// The new entries of the logs, in order. The last event of an approval has its new row.
     pub entries: Vec<(Namespace, Entry)>,
-    /// The [budget blocks](budget::block_start) to delete. Apply this before `started_blocks`.
+    /// The budget blocks to delete. Apply this before `started_blocks`.
     pub ended_blocks: BTreeSet<BlockKey>,
     /// The budget blocks to store, unless a later one is stored already.
     pub started_blocks: BTreeMap<BlockKey, Timestamp>,
