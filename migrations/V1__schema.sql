@@ -45,6 +45,7 @@ CREATE TABLE approval_authority.logs (
     floor_revision bigint NOT NULL DEFAULT 0,
     floor_tag      bigint NOT NULL DEFAULT 0,
     floor_time     timestamptz,
+    erasures       bigint NOT NULL DEFAULT 0,
     CONSTRAINT logs_pkey PRIMARY KEY (namespace),
     CONSTRAINT logs_namespace_check CHECK (namespace ~ '^[a-z0-9-]{1,63}$'),
     CONSTRAINT logs_floor_revision_check CHECK (floor_revision >= 0)
@@ -59,6 +60,8 @@ COMMENT ON COLUMN approval_authority.logs.floor_tag IS
     'Tag of the event at floor_revision, to check a cursor that stands there';
 COMMENT ON COLUMN approval_authority.logs.floor_time IS
     'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is complete';
+COMMENT ON COLUMN approval_authority.logs.erasures IS
+    'How often `erase` has changed events of this log. Servers drop their cached events when it changes';
 
 CREATE TABLE approval_authority.log_locks (
     namespace text COLLATE "C" NOT NULL,

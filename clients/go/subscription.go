@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math/rand"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +17,9 @@ import (
 
 // A stream that is silent for this long is dead, because a bookmark arrives every 15 s.
 const idleTimeout = time.Minute
+
+// A restarting server tells all its subscribers the same delay, so each adds a random part of this.
+const maxReconnectJitter = time.Second
 
 // SubscriptionError is the error of a subscription that cannot continue. Subscriptions recover from
 // all other errors.
@@ -148,6 +152,7 @@ func (s *Subscription) interrupted(err error) error {
 		return &SubscriptionError{details.reason, details.message}
 	}
 	slog.Warn("resuming the stream of approvals", "error", err)
-	s.notBefore = time.Now().Add(max(s.backoff.next(), details.retryAfter))
+	jitter := time.Duration(rand.Int63n(int64(maxReconnectJitter)))
+	s.notBefore = time.Now().Add(max(s.backoff.next(), details.retryAfter) + jitter)
 	return nil
 }

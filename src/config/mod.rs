@@ -234,26 +234,38 @@ impl StopConfig {
 pub struct LimitsConfig {
     /// The maximum number of concurrent connections.
     pub connections: usize,
-    /// The maximum number of concurrent calls, including subscriptions and calls that wait for a
-    /// decision.
+    /// The maximum number of concurrent calls, including those that wait for a decision.
     pub calls: usize,
     /// The maximum number of concurrent calls per principal.
     pub calls_per_principal: usize,
+    /// The maximum number of `WatchApprovals` streams.
+    pub streams: usize,
+    /// The maximum number of streams per principal.
+    pub streams_per_principal: usize,
 }
 
 impl Default for LimitsConfig {
     fn default() -> Self {
-        Self { connections: 10_000, calls: 10_000, calls_per_principal: 1_000 }
+        Self {
+            connections: 30_000,
+            calls: 10_000,
+            calls_per_principal: 1_000,
+            streams: 30_000,
+            streams_per_principal: 10_000,
+        }
     }
 }
 
 impl LimitsConfig {
     fn check(&self) -> Result<(), String> {
-        let Self { connections, calls, calls_per_principal } = *self;
+        let Self { connections, calls, calls_per_principal, streams, streams_per_principal } =
+            *self;
         for (key, limit) in [
             ("connections", connections),
             ("calls", calls),
             ("calls_per_principal", calls_per_principal),
+            ("streams", streams),
+            ("streams_per_principal", streams_per_principal),
         ] {
             if limit == 0 {
                 return Err(format!("limits.{key} must be at least 1"));

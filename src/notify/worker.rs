@@ -148,7 +148,7 @@ impl EndpointWorker {
         namespace: &Namespace,
         after: Position,
     ) -> Result<(Position, Vec<LoggedEvent>), Error> {
-        let page = self.store.confirmed_events_after(namespace, after, PAGE_SIZE).await;
+        let page = self.store.events_after(namespace, after, PAGE_SIZE).await;
         let Err(error @ (Error::CursorExpired | Error::HistoryChanged)) = page else {
             return Ok((after, page?));
         };
@@ -160,7 +160,7 @@ impl EndpointWorker {
              the log"
         );
         self.metrics.lost_cursors.inc();
-        let page = self.store.confirmed_events_after(namespace, beginning, PAGE_SIZE).await?;
+        let page = self.store.events_after(namespace, beginning, PAGE_SIZE).await?;
         Ok((beginning, page))
     }
 

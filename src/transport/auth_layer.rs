@@ -19,7 +19,7 @@ use approval_api::{
 use approval_core::error::Error;
 use approval_engine::auth::{
     Access, Caller, Credentials,
-    permissions::{grants_for, refusal},
+    permissions::{Rpc, grants_for, refusal},
 };
 use approval_runtime::listener::Peer;
 use jiff::Timestamp;
@@ -34,7 +34,7 @@ use tonic::{
 
 use super::{
     connect::{Protocol, respond_unauthenticated},
-    limits::{CallLimits, CallSlot},
+    limits::{CallKind, CallLimits, CallSlot},
     timeout_header,
 };
 use crate::{proto::grpc_status::to_status, transport::bodies};
@@ -122,7 +122,9 @@ impl AuthLayer {
         let grants = grants_for(call.uri.path());
         let caller = access.authenticate(credentials, grants, Timestamp::now()).await?;
         let caller = require_role(caller)?;
-        let slot = self.call_limits.take(&caller.principal, &peer.connection)?;
+        let is_stream = call.uri.path() == Rpc::WatchApprovals.path();
+        let kind = if is_stream { CallKind::Stream } else { CallKind::Unary };
+        let slot = self.call_limits.take(kind, &caller.principal, &peer.connection)?;
         Ok(AuthenticatedCall { caller, slot })
     }
 }

@@ -1,7 +1,6 @@
 //! Limits the calls in progress.
 
 use std::{
-    collections::HashMap,
     mem,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError,
@@ -19,6 +18,7 @@ use approval_runtime::{
 
 use super::{
     memory::MemoryBudget,
+    quota::{Quota, StreamConnections},
     write_timeout::{
         UnreadTracker, {self},
     },
@@ -39,13 +39,17 @@ const UNCOUNTED_BURST_CALLS: usize = 64;
 pub struct Limits {
     /// The maximum number of connections.
     pub connections: usize,
-    /// The maximum number of calls, including subscriptions and calls that wait for a decision. It
-    /// never exceeds the connection limit, so that no principal can keep all connections busy.
+    /// The maximum number of calls, including those that wait for a decision. It never exceeds the
+    /// connection limit, so that no principal can keep all connections busy.
     pub calls: usize,
     /// The maximum number of calls of one principal.
     pub calls_per_principal: usize,
-    /// The maximum memory for requests, unread responses and subscriptions, in bytes. 16 KiB for
-    /// each call are not counted.
+    /// The maximum number of `WatchApprovals` streams. They do not count as calls.
+    pub streams: usize,
+    /// The maximum number of streams of one principal.
+    pub streams_per_principal: usize,
+    /// The maximum memory for requests and unread responses, in bytes. Streams get half as much
+    /// again for their unread messages. 16 KiB for each call or stream are not counted.
     pub memory: usize,
     /// The maximum time for a client to read a response, or a message of a stream.
     pub write_timeout: Duration,
@@ -56,24 +60,39 @@ pub struct Limits {
 /// The slots for calls. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct CallLimits {
-    limits: Limits,
-    in_progress: Arc<Mutex<CallCounts>>,
-    memory: Arc<Mutex<MemoryBudget>>,
+    calls: Arc<Pool>,
+    streams: Arc<Pool>,
+    stream_connections: Arc<Mutex<StreamConnections>>,
     unread: UnreadTracker,
 }
 
-#[derive(Debug, Default)]
-struct CallCounts {
-    all: usize,
-    by_principal: HashMap<Principal, usize>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    Unary,
+    Stream,
+}
+
+/// The room for one kind of call. Streams have their own, so that they cannot block a decision.
+#[derive(Debug)]
+struct Pool {
+    slots: Mutex<Quota>,
+    memory: Mutex<MemoryBudget>,
+}
+
+impl Pool {
+    fn new(slots: Quota, bytes: usize) -> Arc<Self> {
+        Arc::new(Self { slots: Mutex::new(slots), memory: Mutex::new(MemoryBudget::new(bytes)) })
+    }
 }
 
 impl CallLimits {
     pub(crate) fn new(limits: Limits) -> Self {
+        let calls = Quota::new(limits.calls, limits.calls_per_principal);
+        let streams = Quota::new(limits.streams, limits.streams_per_principal);
         Self {
-            limits,
-            in_progress: Arc::default(),
-            memory: Arc::new(Mutex::new(MemoryBudget::new(limits.memory))),
+            calls: Pool::new(calls, limits.memory),
+            streams: Pool::new(streams, limits.memory / 2),
+            stream_connections: Arc::new(Mutex::new(StreamConnections::new(limits.connections))),
             unread: UnreadTracker::new(limits.write_timeout),
         }
     }
@@ -81,26 +100,24 @@ impl CallLimits {
     /// Returns a slot for a principal's new call.
     pub(crate) fn take(
         &self,
+        kind: CallKind,
         principal: &Principal,
         connection: &Arc<ConnectionHandle>,
     ) -> Result<Arc<CallSlot>, Error> {
-        let Limits { calls, calls_per_principal, .. } = self.limits;
-        let mut in_progress = locked(&self.in_progress);
-        let own = in_progress.by_principal.get(principal).copied().unwrap_or_default();
-        if own >= calls_per_principal {
-            METRICS.refused_by_principal_limit.inc();
-            return Err(Error::TooManyCalls);
+        let slots = &self.pool(kind).slots;
+        locked(slots).take(principal)?;
+        if kind == CallKind::Stream {
+            let added = locked(&self.stream_connections).add_stream(principal, connection);
+            added.inspect_err(|_| locked(slots).release(principal))?;
         }
-        // However many calls a principal makes, at least as many slots stay free for others. So
-        // calls that wait for a decision cannot lock out the approver.
-        if own >= calls.saturating_sub(in_progress.all) {
-            METRICS.refused_by_server_limit.inc();
-            return Err(Error::Overloaded);
+        Ok(self.slot(kind, Some(principal.clone()), connection, Some(connection.busy()), None))
+    }
+
+    fn pool(&self, kind: CallKind) -> &Pool {
+        match kind {
+            CallKind::Unary => &self.calls,
+            CallKind::Stream => &self.streams,
         }
-        in_progress.all += 1;
-        in_progress.by_principal.insert(principal.clone(), own + 1);
-        drop(in_progress);
-        Ok(self.slot(Some(principal.clone()), connection, Some(connection.busy()), None))
     }
 
     /// Returns a slot for a call without a credential, and counts this much memory until it ends.
@@ -110,13 +127,14 @@ impl CallLimits {
         bytes: usize,
     ) -> Arc<CallSlot> {
         let connection = call.connection().clone();
-        let slot = self.slot(None, &connection, None, Some(call));
+        let slot = self.slot(CallKind::Unary, None, &connection, None, Some(call));
         slot.count(bytes);
         slot
     }
 
     fn slot(
         &self,
+        kind: CallKind,
         principal: Option<Principal>,
         connection: &Arc<ConnectionHandle>,
         busy: Option<BusyGuard>,
@@ -124,6 +142,7 @@ impl CallLimits {
     ) -> Arc<CallSlot> {
         Arc::new(CallSlot {
             call_limits: self.clone(),
+            kind,
             principal,
             connection: connection.clone(),
             released: AtomicBool::new(false),
@@ -137,7 +156,7 @@ impl CallLimits {
     /// The memory for calls that arrive together on a connection.
     pub(crate) fn burst(&self, connection: &Arc<ConnectionHandle>) -> Burst {
         Burst {
-            memory: self.memory.clone(),
+            calls: self.calls.clone(),
             connection: connection.clone(),
             largest: UNCOUNTED_BURST_CALLS,
         }
@@ -156,6 +175,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 #[derive(Debug)]
 pub(crate) struct CallSlot {
     call_limits: CallLimits,
+    kind: CallKind,
     /// `None` for a call without a credential.
     principal: Option<Principal>,
     connection: Arc<ConnectionHandle>,
@@ -173,7 +193,7 @@ impl CallSlot {
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<ReservedMemory, Error> {
         let held = *locked(&self.held);
         let more = self.counted(held + bytes) - self.counted(held);
-        if more > 0 && !locked(&self.call_limits.memory).has_room(&self.principal, more) {
+        if more > 0 && !locked(&self.pool().memory).has_room(&self.principal, more) {
             METRICS.refused_by_principal_limit.inc();
             return Err(Error::TooManyCalls);
         }
@@ -190,7 +210,7 @@ impl CallSlot {
         let mut held = locked(&self.held);
         let more = self.counted(*held + bytes) - self.counted(*held);
         if more > 0 {
-            locked(&self.call_limits.memory).add(&self.principal, &self.connection, more);
+            locked(&self.pool().memory).add(&self.principal, &self.connection, more);
         }
         *held += bytes;
     }
@@ -199,7 +219,7 @@ impl CallSlot {
         let mut held = locked(&self.held);
         let less = self.counted(*held) - self.counted(*held - bytes);
         if less > 0 {
-            locked(&self.call_limits.memory).remove(&self.principal, &self.connection, less);
+            locked(&self.pool().memory).remove(&self.principal, &self.connection, less);
         }
         *held -= bytes;
     }
@@ -212,17 +232,13 @@ impl CallSlot {
     /// Frees the slot before the response has been sent.
     pub(crate) fn release(&self) {
         let Some(principal) = &self.principal else { return };
-        if self.released.swap(true, Ordering::Relaxed) {
-            return;
+        if !self.released.swap(true, Ordering::Relaxed) {
+            locked(&self.pool().slots).release(principal);
         }
-        let mut in_progress = locked(&self.call_limits.in_progress);
-        in_progress.all -= 1;
-        if let Some(own) = in_progress.by_principal.get_mut(principal) {
-            *own -= 1;
-            if *own == 0 {
-                in_progress.by_principal.remove(principal);
-            }
-        }
+    }
+
+    fn pool(&self) -> &Pool {
+        self.call_limits.pool(self.kind)
     }
 
     /// The part of the call's memory that counts.
@@ -238,6 +254,9 @@ impl CallSlot {
 impl Drop for CallSlot {
     fn drop(&mut self) {
         self.release();
+        if self.kind == CallKind::Stream {
+            locked(&self.call_limits.stream_connections).remove_stream(&self.connection);
+        }
         let held = *locked(&self.held);
         self.uncount(held);
     }
@@ -247,7 +266,7 @@ impl Drop for CallSlot {
 /// that of clients without a credential, because no credential has been checked yet.
 #[derive(Debug)]
 pub(crate) struct Burst {
-    memory: Arc<Mutex<MemoryBudget>>,
+    calls: Arc<Pool>,
     connection: Arc<ConnectionHandle>,
     largest: usize,
 }
@@ -257,7 +276,7 @@ impl Burst {
     pub(crate) fn record(&mut self, arrived: usize) {
         if arrived > self.largest {
             let more = (arrived - self.largest) * BYTES_PER_QUEUED_CALL;
-            locked(&self.memory).add(&None, &self.connection, more);
+            locked(&self.calls.memory).add(&None, &self.connection, more);
             self.largest = arrived;
         }
     }
@@ -266,7 +285,7 @@ impl Burst {
 impl Drop for Burst {
     fn drop(&mut self) {
         let bytes = (self.largest - UNCOUNTED_BURST_CALLS) * BYTES_PER_QUEUED_CALL;
-        locked(&self.memory).remove(&None, &self.connection, bytes);
+        locked(&self.calls.memory).remove(&None, &self.connection, bytes);
     }
 }
 
@@ -296,7 +315,11 @@ impl CallSlot {
     pub(crate) fn example() -> Arc<Self> {
         let slot = approval_runtime::connections::Connections::new(1).slot().expect("room");
         tests::call_limits()
-            .take(&approval_core::test_util::example_principal("alice"), slot.connection())
+            .take(
+                CallKind::Unary,
+                &approval_core::test_util::example_principal("alice"),
+                slot.connection(),
+            )
             .expect("a slot")
     }
 }
@@ -308,15 +331,19 @@ pub(super) mod tests {
 
     use super::*;
 
+    const LIMITS: Limits = Limits {
+        connections: 1,
+        calls: 3,
+        calls_per_principal: 2,
+        streams: 2,
+        streams_per_principal: 1,
+        memory: 1_000,
+        write_timeout: Duration::from_secs(60),
+        ping_interval: Duration::from_secs(30),
+    };
+
     pub(crate) fn call_limits() -> CallLimits {
-        CallLimits::new(Limits {
-            connections: 1,
-            calls: 3,
-            calls_per_principal: 2,
-            memory: 1_000,
-            write_timeout: Duration::from_secs(60),
-            ping_interval: Duration::from_secs(30),
-        })
+        CallLimits::new(LIMITS)
     }
 
     fn slot() -> ConnectionSlot {
@@ -328,7 +355,7 @@ pub(super) mod tests {
         let call_limits = call_limits();
         let slot = slot();
         let [alice, bob] = ["alice", "bob"].map(example_principal);
-        let take = |principal| call_limits.take(principal, slot.connection());
+        let take = |principal| call_limits.take(CallKind::Unary, principal, slot.connection());
         let first = take(&alice).expect("a slot");
         let _second = take(&alice).expect("a slot");
         assert_eq!(take(&alice).err(), Some(Error::TooManyCalls));
@@ -336,18 +363,17 @@ pub(super) mod tests {
         assert_eq!(take(&bob).err(), Some(Error::Overloaded));
         drop(first);
         drop(take(&example_principal("carol")).expect("a slot"));
-        assert_eq!(locked(&call_limits.in_progress).all, 2);
     }
 
     #[test]
     fn each_principal_leaves_as_many_slots_as_it_uses() {
-        let limits = Limits { calls: 16, calls_per_principal: 16, ..call_limits().limits };
+        let limits = Limits { calls: 16, calls_per_principal: 16, ..LIMITS };
         let call_limits = CallLimits::new(limits);
         let slot = slot();
         let mut calls = Vec::new();
         for (subject, most) in [("alice", 8), ("bob", 4), ("carol", 2), ("dave", 1), ("eve", 1)] {
             let principal = example_principal(subject);
-            let take = || call_limits.take(&principal, slot.connection());
+            let take = || call_limits.take(CallKind::Unary, &principal, slot.connection());
             calls.extend((0..most).map(|_| take().expect("a slot")));
             assert_eq!(take().err(), Some(Error::Overloaded), "{subject}");
         }
@@ -358,8 +384,9 @@ pub(super) mod tests {
     fn memory_beyond_the_per_call_allowance_is_shared() {
         let call_limits = call_limits();
         let slot = slot();
-        let slot =
-            call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
+        let slot = call_limits
+            .take(CallKind::Unary, &example_principal("alice"), slot.connection())
+            .expect("a slot");
         let own = slot.reserve(UNCOUNTED_BYTES_PER_CALL).expect("each call may");
         let shared = slot.reserve(1_000).expect("room");
         assert_eq!(slot.reserve(1).err(), Some(Error::TooManyCalls));
@@ -370,14 +397,25 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn finished_calls_release_their_slot_and_memory() {
+    fn unread_streams_leave_the_memory_of_calls_alone() {
         let call_limits = call_limits();
         let slot = slot();
-        let slot =
-            call_limits.take(&example_principal("alice"), slot.connection()).expect("a slot");
+        let take = |kind| call_limits.take(kind, &example_principal("alice"), slot.connection());
+        let stream = take(CallKind::Stream).unwrap();
+        let _unread = stream.reserve(UNCOUNTED_BYTES_PER_CALL + 500).unwrap();
+        assert_eq!(stream.reserve(1).err(), Some(Error::TooManyCalls));
+        take(CallKind::Unary).unwrap().reserve(UNCOUNTED_BYTES_PER_CALL + 1_000).unwrap();
+    }
+
+    #[test]
+    fn finished_calls_release_their_memory() {
+        let call_limits = call_limits();
+        let slot = slot();
+        let slot = call_limits
+            .take(CallKind::Unary, &example_principal("alice"), slot.connection())
+            .expect("a slot");
         let _ = slot.charge(UNCOUNTED_BYTES_PER_CALL * 2);
         drop(slot);
-        assert!(locked(&call_limits.in_progress).by_principal.is_empty());
-        assert!(locked(&call_limits.memory).has_room(&None, 1_000));
+        assert!(locked(&call_limits.calls.memory).has_room(&None, 1_000));
     }
 }

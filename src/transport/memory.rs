@@ -110,7 +110,7 @@ impl MemoryBudget {
     }
 }
 
-fn address(connection: &Arc<ConnectionHandle>) -> usize {
+pub(super) fn address(connection: &Arc<ConnectionHandle>) -> usize {
     Arc::as_ptr(connection).addr()
 }
 

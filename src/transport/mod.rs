@@ -12,6 +12,7 @@
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
 //! | 16 calls without a credential on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
+//! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/plain_http/mod.rs` |
 //! | 512 KiB, also decompressed, and 10 s for a request (`bodies`, `connect`) | requests that never end | `calls` |
 //! | a fifth of the process's memory (`memory`) | large requests and lists that nobody reads | `memory` |
@@ -30,6 +31,7 @@ pub(crate) mod health;
 pub mod limits;
 mod memory;
 pub(crate) mod metrics;
+mod quota;
 pub(crate) mod timeout_header;
 pub(crate) mod unauthenticated;
 mod write_timeout;

@@ -46,6 +46,10 @@ use crate::proto::{WatchApprovalsResponse, approval_service_client::ApprovalServ
 /// A stream that is silent for this long is dead, since a bookmark comes every 15 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A restarting server tells all its subscribers the same delay, so each adds a random part of
+/// this.
+const MAX_RECONNECT_JITTER: Duration = Duration::from_secs(1);
+
 /// Why a subscription ended. Subscriptions recover from all other errors.
 #[derive(Debug, thiserror::Error)]
 pub enum SubscriptionError {
@@ -172,8 +176,7 @@ impl Subscription {
             if let Some(error) = terminal_error(&failure) {
                 return Err(error);
             }
-            self.not_before =
-                Some(Instant::now() + self.backoff.next().max(server_retry_delay(&failure)));
+            self.not_before = Some(Instant::now() + reconnect_delay(&mut self.backoff, &failure));
             return Ok(Err(failure));
         }
     }
@@ -225,6 +228,10 @@ async fn open(
     Ok(approvals.watch_approvals(request).await?.into_inner())
 }
 
+fn reconnect_delay(backoff: &mut Backoff, failure: &Status) -> Duration {
+    backoff.next().max(server_retry_delay(failure)) + MAX_RECONNECT_JITTER.mul_f64(fastrand::f64())
+}
+
 fn idle_timeout_error() -> Status {
     Status::deadline_exceeded("the stream timed out")
 }
@@ -240,5 +247,23 @@ fn terminal_error(status: &Status) -> Option<SubscriptionError> {
             Some(SubscriptionError::InvalidRequest(status.clone()))
         }
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tonic_types::{ErrorDetails, StatusExt};
+
+    use super::*;
+
+    #[test]
+    fn subscribers_that_were_told_the_same_delay_reconnect_at_different_times() {
+        let asked = Duration::from_secs(1);
+        let details = ErrorDetails::with_retry_info(Some(asked));
+        let draining = Status::with_error_details(Code::Unavailable, "", details);
+        let mut delays = [(); 100].map(|()| reconnect_delay(&mut Backoff::default(), &draining));
+        delays.sort();
+        assert!(delays[0] >= asked);
+        assert!(delays[99] - delays[0] > MAX_RECONNECT_JITTER / 2);
     }
 }

@@ -13,6 +13,9 @@ import { Backoff } from "./backoff.js";
  */
 const IDLE_TIMEOUT_MS = 60_000;
 
+/** A restarting server tells all its subscribers the same delay, so each adds a random part of this. */
+const MAX_RECONNECT_JITTER_MS = 1_000;
+
 /** The subscription cannot continue. Subscriptions recover from all other errors. */
 export class SubscriptionError extends Error {
   override readonly name = "SubscriptionError";
@@ -88,7 +91,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
         clearTimeout(idleTimer);
         close();
       }
-      await sleep(Math.max(backoff.next(), retryAfter));
+      await sleep(Math.max(backoff.next(), retryAfter) + Math.random() * MAX_RECONNECT_JITTER_MS);
     }
   }
 }

@@ -189,7 +189,10 @@ impl Store {
     /// that they do not delay others.
     pub fn for_reader(&self, principal: &Principal) -> Self {
         let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
-        shares.retain(|_, share| share.strong_count() > 0);
+        // Only before the map grows, because thousands of principals may have streams.
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
         let share = shares.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
             let share = Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER));
             shares.insert(principal.clone(), Arc::downgrade(&share));

@@ -59,15 +59,18 @@ use trace_export::TraceExporter;
 /// The delay between two attempts to reach the database.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Connections get 1/N of the process's memory. Requests, unread responses and subscriptions
-/// together get another 1/N. The rest is for the calls, the database and the allocator.
+/// Connections get 1/N of the process's memory. So do idle streams, and so do requests and unread
+/// responses together. The rest is for the calls, the database and the allocator.
 const MEMORY_SHARE_DIVISOR: usize = 5;
 
-/// The maximum memory for requests, unread responses and subscriptions.
+/// The maximum memory for requests and unread responses.
 const MAX_MEMORY_SHARE_BYTES: usize = 1024 * 1024 * 1024;
 
 /// Memory of a connection and its buffers. With TLS, 52 KiB were measured.
 const CONNECTION_BYTES: usize = 64 * 1024;
+
+/// Memory of an idle stream, rounded up from `benches/feed`.
+const STREAM_BYTES: usize = 32 * 1024;
 
 /// The maximum time for a client to read a message. After it, a subscription is closed and can
 /// resume with its cursor. For a response, the connection is closed.
@@ -249,7 +252,8 @@ async fn open_inbox(inbox: &InboxConfig, config: &Config) -> Result<inbox::Setti
 
 /// The configured limits, or less if the process has too few file descriptors or too little memory.
 fn limits(config: &Config) -> Result<Limits> {
-    let LimitsConfig { connections, calls, calls_per_principal } = config.limits;
+    let LimitsConfig { connections, calls, calls_per_principal, streams, streams_per_principal } =
+        config.limits;
     let share = memory_limit::allowed() / MEMORY_SHARE_DIVISOR;
     let browsers = if config.inbox.is_some() { inbox::MAX_CONNECTIONS } else { 0 };
     let files = open_files(config.database.pool_size + browsers)?;
@@ -258,14 +262,17 @@ fn limits(config: &Config) -> Result<Limits> {
         connections,
         calls: calls.min(connections),
         calls_per_principal,
+        streams: streams.min(share / STREAM_BYTES),
+        streams_per_principal,
         memory: share.min(MAX_MEMORY_SHARE_BYTES),
         write_timeout: WRITE_TIMEOUT,
         ping_interval: KEEPALIVE_INTERVAL,
     };
     tracing::info!(
-        "accepting up to {connections} connections, {} calls, and {} MiB of requests and unread \
-         responses",
+        "accepting up to {connections} connections, {} calls, {} streams, and {} MiB of requests \
+         and unread responses",
         limits.calls,
+        limits.streams,
         limits.memory / (1024 * 1024)
     );
     Ok(limits)

@@ -124,6 +124,8 @@ impl Harness {
             connections: 1,
             calls: 1_000,
             calls_per_principal: 1_000,
+            streams: 30_000,
+            streams_per_principal: 10_000,
             memory: 1024 * 1024,
             write_timeout,
             ping_interval: write_timeout,

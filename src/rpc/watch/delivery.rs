@@ -15,7 +15,7 @@ use tokio::{
         },
         oneshot,
     },
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -26,8 +26,9 @@ use crate::{
     transport::limits::{CallSlot, ReservedMemory},
 };
 
-/// After this time without a read, the server drops the page that it holds for a subscriber.
-const READ_AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
+/// A subscriber that has stalled for this long gets no cached event before the server has looked
+/// for moves and erasures.
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 
 /// Messages that are ready before the client reads, so that both sides work at the same time.
 const CHANNEL_CAPACITY: usize = 16;
@@ -44,6 +45,8 @@ pub(crate) fn stream(
     // A small buffer is enough, because the table has the remaining events.
     let (sender, receiver) = mpsc::channel(CHANNEL_CAPACITY);
     let (end, ended) = oneshot::channel();
+    // Boxed, or the task would reserve space for several copies of it.
+    let watch = Box::new(watch);
     tokio::spawn(async move {
         if let Err(error) = deliver(watch, &sender, &slot, write_timeout, &draining).await {
             // The subscriber has disconnected, so there is nobody to notify.
@@ -60,8 +63,9 @@ pub(crate) fn stream(
     })
 }
 
-/// A message, and its memory until the transport asks for it.
-type QueuedUpdate = (Update, ReservedMemory);
+/// A message, and its memory until the transport asks for it. Boxed, because a channel allocates
+/// 32 slots at once.
+type QueuedUpdate = (Box<Update>, ReservedMemory);
 
 /// The client's side.
 struct UpdateReceiver {
@@ -101,7 +105,7 @@ impl UpdateReceiver {
 
 /// Returns an error for the client when the subscription must end.
 async fn deliver(
-    mut watch: Watch,
+    mut watch: Box<Watch>,
     sender: &mpsc::Sender<QueuedUpdate>,
     slot: &Arc<CallSlot>,
     write_timeout: Duration,
@@ -124,7 +128,7 @@ async fn deliver(
             page = reserve(buffered_bytes)?;
         }
         let held = reserve(update.bytes())?;
-        permit.send((update, held));
+        permit.send((Box::new(update), held));
     }
 }
 
@@ -139,12 +143,11 @@ async fn wait_for_capacity<'a>(
         Err(TrySendError::Closed(())) => return Ok(None),
         Err(TrySendError::Full(())) => {}
     }
-    let permit = match timeout(READ_AHEAD_TIMEOUT.min(write_timeout), sender.reserve()).await {
-        Ok(permit) => permit,
-        Err(_) => {
-            watch.drop_read_ahead();
-            timeout(write_timeout, sender.reserve()).await.map_err(|_| Error::SubscriberTooSlow)?
-        }
-    };
+    let full_since = Instant::now();
+    let permit =
+        timeout(write_timeout, sender.reserve()).await.map_err(|_| Error::SubscriberTooSlow)?;
+    if full_since.elapsed() > STALL_THRESHOLD {
+        watch.subscription.refresh();
+    }
     Ok(permit.ok())
 }

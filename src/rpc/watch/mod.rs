@@ -3,27 +3,24 @@
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use approval_api::{
-    names::{Namespace, Principal, WorkspaceId},
+    names::{Namespace, Principal},
     proto::{
-        EventType, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
+        WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
         event::Subject,
         watch_approvals_response::Message,
         {self},
     },
 };
-use approval_core::{
-    approval::{Approval, Entry, stop::is_everywhere},
-    error::Error,
-};
+use approval_core::{approval::Approval, error::Error};
 use approval_engine::{
-    auth::{Caller, ReadScope, Scope},
+    auth::{Caller, ReadScope},
     feed::{Feed, Subscription, cursor::Cursor},
 };
 use approval_policy::Policy;
 use approval_store::{
     Store,
     approvals::listing::Selection,
-    log::{Log, events::LoggedEvent},
+    log::{Log, Position, events::LoggedEvent},
 };
 use futures_util::Stream;
 use tokio::time::Instant;
@@ -31,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
+use self::filter::EventFilter;
 pub(crate) use self::query::WatchQuery;
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
@@ -46,6 +44,7 @@ use crate::{
 };
 
 mod delivery;
+mod filter;
 mod query;
 
 /// The interval between bookmarks on a quiet stream.
@@ -136,72 +135,6 @@ impl Update {
     }
 }
 
-/// The events that a subscriber gets.
-struct EventFilter {
-    read_scope: ReadScope,
-    workspaces: Vec<WorkspaceId>,
-    include_descendants: bool,
-    types: Vec<EventType>,
-}
-
-impl EventFilter {
-    fn matches(&self, logged: &LoggedEvent) -> bool {
-        let applies_to_all = match &logged.entry {
-            Entry::Stop(event) => is_everywhere(&event.workspace_id),
-            Entry::Approval(_) | Entry::Workspace(_) | Entry::BudgetUsed(_) => false,
-        };
-        let has_type =
-            self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
-        if applies_to_all {
-            return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
-        }
-        let is_visible = |path| self.is_own(logged) || self.is_in_scope(logged, path);
-        // Both must hold on the same side of a move, or a filter could reveal the other side.
-        has_type && logged.paths().any(|path| self.selects(path) && is_visible(path))
-    }
-
-    /// Whether the subscriber has asked for the first workspace of a path.
-    fn selects(&self, path: &[WorkspaceId]) -> bool {
-        let levels = if self.include_descendants { path.len() } else { 1 };
-        self.workspaces.is_empty()
-            || path.iter().take(levels).any(|id| self.workspaces.contains(id))
-    }
-
-    /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
-    /// shown only to subscribers who can see the whole namespace.
-    fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
-        let scope = &self.read_scope.scope;
-        let entry = match &logged.entry {
-            _ if *scope == Scope::All => return logged,
-            Entry::Stop(event) => Entry::Stop(event.redacted()),
-            Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),
-            Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
-        };
-        Arc::new(LoggedEvent { entry, ..(*logged).clone() })
-    }
-
-    /// An escalation also needs the right to its approval, which may have moved away since.
-    fn is_in_scope(&self, logged: &LoggedEvent, path: &[WorkspaceId]) -> bool {
-        let scope = &self.read_scope.scope;
-        scope.covers(path) && (logged.approval_event().is_none() || scope.covers(&logged.origin))
-    }
-
-    /// Whether the subscriber has requested the approval or used the budget. It does not learn
-    /// which other workspaces an approval was escalated to.
-    fn is_own(&self, logged: &LoggedEvent) -> bool {
-        let subscriber = self.read_scope.requested_by.as_ref();
-        match &logged.entry {
-            Entry::Approval(event) => {
-                let operation = &event.approval.request.operation;
-                subscriber == Some(&operation.requested_by)
-                    && event.workspace_id == operation.workspace_id
-            }
-            Entry::BudgetUsed(event) => subscriber == Some(&event.actor),
-            Entry::Workspace(_) | Entry::Stop(_) => false,
-        }
-    }
-}
-
 /// A validated subscription and its starting position.
 pub(crate) struct Watch {
     store: Store,
@@ -213,14 +146,9 @@ pub(crate) struct Watch {
     filter: EventFilter,
     namespace: Namespace,
     epoch: Uuid,
-    /// The position: everything up to here was sent or filtered out.
-    revision: i64,
-    tag: i64,
     /// The time of the next bookmark.
     next_bookmark: Instant,
     rights: RenewedCaller,
-    /// During a shutdown: the last revision to send.
-    last: Option<i64>,
 }
 
 /// Checks the caller's rights and finds the start of the subscription.
@@ -283,15 +211,12 @@ impl Watch {
             store: store.clone(),
             pending: pending.unwrap_or_default().into(),
             first: VecDeque::new(),
-            subscription: feed.subscribe(&cursor.namespace, cursor.position()),
+            subscription: feed.subscribe(&cursor.namespace, cursor.position(), filter.topics()),
             filter,
             namespace: cursor.namespace,
             epoch: cursor.epoch,
-            revision: cursor.revision,
-            tag: cursor.tag,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
             rights,
-            last: None,
         };
         let bookmark = watch.bookmark(pending_complete);
         watch.first.push_back(bookmark);
@@ -301,12 +226,7 @@ impl Watch {
     /// Waits for the next message. An error ends the stream.
     pub(crate) async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
         if self.rights.are_stale() {
-            let read_scope = self.rights.read_scope()?;
-            if read_scope != self.filter.read_scope && !self.first.is_empty() {
-                // The remaining messages were chosen for the old rights.
-                return Err(Error::StoreUnavailable);
-            }
-            self.filter.read_scope = read_scope;
+            self.renew_rights()?;
         }
         if !self.first.is_empty() && draining.is_cancelled() {
             return Err(Error::Draining);
@@ -318,51 +238,50 @@ impl Watch {
             return Ok(first);
         }
         loop {
-            if self.last.is_some_and(|last| self.revision >= last) {
-                return Err(Error::Draining);
-            }
-            // The page has another event, so there is nothing to wait for.
-            let logged = match self.subscription.next_buffered() {
-                Some(logged) => logged,
-                None => tokio::select! {
-                    biased;
-                    // Events up to now are still sent.
-                    () = draining.cancelled(), if self.last.is_none() => {
-                        self.last = Some(Box::pin(self.subscription.head()).await?);
-                        continue;
-                    }
-                    () = self.rights.recheck_due() => {
-                        self.filter.read_scope = self.rights.read_scope()?;
-                        continue;
-                    }
-                    () = tokio::time::sleep_until(self.next_bookmark) => {
-                        self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
-                        return Ok(self.bookmark(false));
-                    }
-                    logged = self.subscription.next() => logged?,
-                },
+            let logged = tokio::select! {
+                biased;
+                () = draining.cancelled(), if !self.subscription.is_draining() => {
+                    self.subscription.drain();
+                    continue;
+                }
+                () = self.rights.recheck_due() => {
+                    self.renew_rights()?;
+                    continue;
+                }
+                () = tokio::time::sleep_until(self.next_bookmark) => {
+                    return Ok(self.bookmark(false));
+                }
+                logged = self.subscription.next() => logged?,
             };
-            if self.epoch == Log::NONE.epoch {
-                // The log was created after the stream started.
-                self.epoch = Box::pin(self.store.log(&self.namespace)).await?.epoch;
+            if self.rights.are_stale() {
+                self.renew_rights()?;
             }
-            (self.revision, self.tag) = (logged.revision, logged.tag);
             if self.filter.matches(&logged) {
-                self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
-                return Ok(self.update(Payload::Event(self.filter.redact(logged))));
+                let position = logged.position();
+                return Ok(self.update(Payload::Event(self.filter.redact(logged)), position));
             }
+            tokio::task::consume_budget().await;
         }
+    }
+
+    fn renew_rights(&mut self) -> Result<(), Error> {
+        let read_scope = self.rights.read_scope()?;
+        if read_scope == self.filter.read_scope {
+            return Ok(());
+        }
+        if !self.first.is_empty() {
+            // The remaining messages were chosen for the old rights.
+            return Err(Error::StoreUnavailable);
+        }
+        self.filter.read_scope = read_scope;
+        self.subscription.set_topics(self.filter.topics());
+        Ok(())
     }
 
     /// The approximate memory used by prefetched messages.
     pub(crate) fn buffered_bytes(&self) -> usize {
         let first: usize = self.first.iter().map(Update::bytes).sum();
-        self.pending.len() * size_of::<Uuid>() + first + self.subscription.buffered_bytes()
-    }
-
-    /// Drops the prefetched messages. They are read again when the client continues.
-    pub(crate) fn drop_read_ahead(&mut self) {
-        self.subscription.drop_read_ahead();
+        self.pending.len() * size_of::<Uuid>() + first
     }
 
     /// Reads more pending approvals, and the bookmark at their end.
@@ -374,7 +293,8 @@ impl Watch {
             self.pending = VecDeque::new();
         }
         let bookmark = self.first.pop_back();
-        let approvals = self.store.approvals_as_of(&self.namespace, &ids, self.revision).await?;
+        let start = self.subscription.position().revision;
+        let approvals = self.store.approvals_as_of(&self.namespace, &ids, start).await?;
         if approvals.len() < ids.len() {
             // Retention has deleted events that are needed to restore these approvals.
             return Err(Error::CursorExpired);
@@ -389,15 +309,19 @@ impl Watch {
     }
 
     /// A bookmark with the current position.
-    fn bookmark(&self, pending_complete: bool) -> Update {
-        let revision = self.revision;
-        self.update(Payload::Bookmark(proto::Bookmark { revision, pending_complete }))
+    fn bookmark(&mut self, pending_complete: bool) -> Update {
+        let position = self.subscription.position();
+        let bookmark = proto::Bookmark { revision: position.revision, pending_complete };
+        self.update(Payload::Bookmark(bookmark), position)
     }
 
-    fn update(&self, payload: Payload) -> Update {
-        let Self { namespace, epoch, revision, tag, .. } = self;
-        let cursor =
-            Cursor { namespace: namespace.clone(), epoch: *epoch, revision: *revision, tag: *tag };
-        Update::new(payload, namespace.clone(), cursor.encode(), self.rights.caller())
+    fn update(&mut self, payload: Payload, Position { revision, tag }: Position) -> Update {
+        self.next_bookmark = Instant::now() + BOOKMARK_INTERVAL;
+        if self.epoch == Log::NONE.epoch && revision > 0 {
+            // The log was created after the stream started.
+            self.epoch = self.subscription.epoch();
+        }
+        let cursor = Cursor { namespace: self.namespace.clone(), epoch: self.epoch, revision, tag };
+        Update::new(payload, self.namespace.clone(), cursor.encode(), self.rights.caller())
     }
 }

@@ -19,7 +19,7 @@ use crate::{
     server::{LIMITS, ServerBuilder},
 };
 
-async fn server(limits: Limits) -> (Database, TestServer) {
+pub(super) async fn server(limits: Limits) -> (Database, TestServer) {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     (database, server)

@@ -15,6 +15,7 @@ mod drain;
 mod frames;
 mod memory;
 mod peer;
+mod streams;
 
 /// Longer than anything here takes, the server's peer timeouts included.
 const TEST_TIMEOUT: Duration = Duration::from_secs(240);

@@ -71,7 +71,7 @@ async fn each_error_reason_has_its_exit_code() {
         )
         .replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"")
         + "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'prod'\"\nreason = \"never\"\n";
-    let limits = "[limits]\ncalls_per_principal = 8\n";
+    let limits = "[limits]\nstreams_per_principal = 8\n";
     let server = ServerBuilder::new(&database.url).policy(&policy).config(limits).spawn().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;

@@ -133,7 +133,7 @@ async fn waiting_call_that_loses_its_permission_is_not_allowed() {
 #[tokio::test]
 async fn streams_are_counted_for_each_principal_and_for_all() {
     let database = Database::new().await;
-    let limits = Limits { calls: 4, calls_per_principal: 2, ..LIMITS };
+    let limits = Limits { streams: 4, streams_per_principal: 2, ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let alice = server.caller("alice").await;
     let bob = server.caller("bob").await;

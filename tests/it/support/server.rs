@@ -53,6 +53,8 @@ pub const LIMITS: Limits = Limits {
     connections: 10_000,
     calls: 10_000,
     calls_per_principal: 10_000,
+    streams: 30_000,
+    streams_per_principal: 10_000,
     memory: 1024 * 1024 * 1024,
     write_timeout: Duration::from_secs(60),
     // Effectively never, so that this timeout cannot hide why a peer was closed.

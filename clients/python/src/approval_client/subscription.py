@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import random
 import time
 from collections.abc import AsyncIterator, Iterator
 from threading import Timer
@@ -17,6 +18,9 @@ log = logging.getLogger(__package__)
 
 IDLE_TIMEOUT_SECONDS = 60.0
 """A stream that is silent for this many seconds is dead, because a bookmark arrives every 15 s."""
+
+MAX_RECONNECT_JITTER_SECONDS = 1.0
+"""A restarting server tells all its subscribers the same delay, so each adds a random part of this."""
 
 Message = proto.Event | proto.Bookmark | proto.Approval
 """An event, a bookmark, or a pending approval."""
@@ -73,8 +77,9 @@ class _Subscription:
         """The delay before the next attempt, in seconds. Raises SubscriptionError if there will be
         none.
         """
+        jitter = random.uniform(0, MAX_RECONNECT_JITTER_SECONDS)
         if error is None:
-            return self._backoff.next()
+            return self._backoff.next() + jitter
         reason, _, retry_after = error_details(error)
         # A missing credential or role is not fatal, because people renew them while subscribers
         # run.
@@ -84,7 +89,7 @@ class _Subscription:
         ):
             raise SubscriptionError(reason, error.details()) from error
         log.warning("resuming the stream of approvals: %s", error.details())
-        return max(self._backoff.next(), retry_after or 0)
+        return max(self._backoff.next(), retry_after or 0) + jitter
 
 
 class Subscription(_Subscription):

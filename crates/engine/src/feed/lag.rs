@@ -32,9 +32,9 @@ impl LagTracker {
         }
     }
 
-    /// Forgets logs without subscribers.
-    pub(super) fn retain(&mut self, followed: impl Fn(&Namespace) -> bool) {
-        self.0.retain(|namespace, _| followed(namespace));
+    /// Keeps only the tails that are still behind the revision that they have to reach.
+    pub(super) fn retain(&mut self, is_behind: impl Fn(&Namespace, i64) -> bool) {
+        self.0.retain(|namespace, (goal, _)| is_behind(namespace, *goal));
     }
 
     /// The longest delay of any tail.
@@ -66,7 +66,7 @@ mod tests {
         lag.observe(log(), Some(at(1)), at(1));
         assert_eq!(since(&lag), None, "the log is another one");
         lag.observe(log(), Some(at(1)), at(2));
-        lag.retain(|_| false);
+        lag.retain(|_, _| false);
         assert_eq!(lag.longest(), Duration::ZERO);
     }
 }

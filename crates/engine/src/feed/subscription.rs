@@ -1,77 +1,89 @@
 //! One subscriber's position in a log.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::sync::Arc;
 
-use approval_api::names::Namespace;
 use approval_core::error::Error;
 use approval_store::{
     Store,
-    log::{Position, events::LoggedEvent},
+    log::{Log, Position, events::LoggedEvent},
 };
-use tokio::sync::broadcast::{
-    error::{RecvError, TryRecvError},
-    {self},
+use tokio::sync::Notify;
+use uuid::Uuid;
+
+use super::{
+    subscribers::{SubscriberId, Topic},
+    tail::{Tail, TailState, Ticket},
+    tailer::{CachedPage, Tailer},
 };
-use tokio_util::task::AbortOnDropHandle;
 
-use super::{FIRST_PAGE_SIZE, MAX_PAGE_SIZE, Tail, TailMessage};
-
-/// The maximum number of bytes of contexts in a page, except that a page has at least one event.
-const MAX_PAGE_BYTES: usize = 1024 * 1024;
-
-/// The smallest read, after large events.
+/// The first read of the table, in events. It doubles with each read, so that little is read for a
+/// client that does not read.
 const MIN_PAGE_SIZE: i64 = 16;
 
-/// Delivers every event after a position once, in order.
+/// The largest read of the table, in events. Each can have the largest context.
+const MAX_PAGE_SIZE: i64 = 128;
+
+/// Reads shrink when a page is larger than this, so that it does not push others out of the cache.
+const TARGET_PAGE_BYTES: usize = 512 * 1024;
+
+/// The most events that a subscriber skips while it holds the lock of its tail.
+const MAX_SKIPPED_EVENTS: usize = 256;
+
+/// Delivers every event of some topics after a position once, in order.
 pub struct Subscription {
     store: Store,
-    namespace: Namespace,
-    /// Keeps the tailer running.
+    tailer: Arc<Tailer>,
     tail: Arc<Tail>,
-    live: broadcast::Receiver<TailMessage>,
-    /// The position of the last delivered event.
+    id: SubscriberId,
+    topics: Vec<Topic>,
+    woken: Arc<Notify>,
+    /// Every event up to here was delivered, or belongs to other topics.
     position: Position,
-    /// Events from the table that are not delivered yet.
-    page: VecDeque<Arc<LoggedEvent>>,
-    /// The approximate size of the page in memory when it was read, in bytes.
-    page_bytes: usize,
-    /// The size of the next read.
+    /// The read of the log that must finish before the next delivery.
+    awaited: Option<Ticket>,
+    end: End,
     page_size: i64,
-    next_events: NextEvents,
 }
 
-/// Where the events after the page come from.
-enum NextEvents {
-    /// From the table. For a fast subscriber with many events to come, the next page is read while
-    /// this one is delivered.
-    Table(Option<ReadAhead>),
-    /// From the tail, which the subscriber has listened to since before it reached the end of the
-    /// table.
-    Tail,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    Never,
+    /// Wherever the awaited read finds the end of the log.
+    AtHead,
+    AtRevision(i64),
 }
 
-/// The next page, while it is being read. Dropping it stops the read.
-type ReadAhead = AbortOnDropHandle<Result<Vec<LoggedEvent>, Error>>;
+/// What follows a subscriber's position.
+enum Next {
+    Event(Arc<LoggedEvent>),
+    /// Only events of other topics so far.
+    Skipped,
+    NotCached,
+    Parked,
+    End,
+}
 
 impl Subscription {
     pub(super) fn new(
         store: Store,
-        namespace: Namespace,
+        tailer: Arc<Tailer>,
         tail: Arc<Tail>,
         after: Position,
+        topics: Vec<Topic>,
     ) -> Self {
-        // The subscriber listens to the tail from here on, and reads earlier events from the table.
-        let live = tail.messages.subscribe();
+        let woken = Arc::new(Notify::new());
+        let id = tail.state().subscribers.add(&topics, woken.clone());
         Self {
+            awaited: Some(tailer.request_read(&tail)),
             store,
-            namespace,
+            tailer,
             tail,
-            live,
+            id,
+            topics,
+            woken,
             position: after,
-            page: VecDeque::new(),
-            page_bytes: 0,
-            page_size: FIRST_PAGE_SIZE,
-            next_events: NextEvents::Table(None),
+            end: End::Never,
+            page_size: MIN_PAGE_SIZE,
         }
     }
 
@@ -81,179 +93,140 @@ impl Subscription {
     ///
     /// [`Error::CursorExpired`] if retention has deleted undelivered events.
     /// [`Error::HistoryChanged`] if the last delivered event is no longer in the log.
+    /// [`Error::Draining`] at the end of a [drained](Self::drain) subscription.
     pub async fn next(&mut self) -> Result<Arc<LoggedEvent>, Error> {
+        if let Some(ticket) = self.awaited {
+            self.tail.until_read(ticket).await?;
+            self.awaited = None;
+        }
+        let tail = self.tail.clone();
         loop {
-            if let Some(logged) = self.next_buffered() {
-                return Ok(logged);
+            let mut next = self.advance(&mut tail.state());
+            if let Next::NotCached = next {
+                // Boxed, to keep waiting subscribers small.
+                next = Box::pin(self.read_table(&tail)).await?;
             }
-            if let NextEvents::Table(_) = self.next_events {
-                // The tail may have the next event already, which saves a read.
-                if let Some(logged) = self.take_from_tail() {
-                    return Ok(self.deliver(logged));
-                }
-                self.read_page().await?;
-                continue;
-            }
-            match self.live.recv().await.map(TailMessage::event) {
-                Ok(Some(logged)) if self.comes_next(&logged) => {
-                    return Ok(self.deliver(logged));
-                }
-                Ok(Some(logged)) if logged.revision <= self.position.revision => {}
-                Ok(_) | Err(RecvError::Lagged(_)) => {
-                    self.next_events = NextEvents::Table(None);
-                }
-                Err(RecvError::Closed) => return Err(Error::StoreUnavailable),
+            match next {
+                Next::Event(logged) => return Ok(logged),
+                Next::Skipped | Next::NotCached => tokio::task::consume_budget().await,
+                Next::Parked => self.woken.notified().await,
+                Next::End => return Err(Error::Draining),
             }
         }
     }
 
-    /// The next event, if it has been read already.
-    pub fn next_buffered(&mut self) -> Option<Arc<LoggedEvent>> {
-        let logged = self.page.pop_front()?;
-        Some(self.deliver(logged))
+    /// The furthest position that does not pass an undelivered event.
+    pub fn position(&mut self) -> Position {
+        let tail = self.tail.clone();
+        self.unpark(&mut tail.state());
+        self.position
     }
 
-    /// The approximate memory used by the undelivered events.
-    pub fn buffered_bytes(&self) -> usize {
-        match (self.page.is_empty(), &self.next_events) {
-            // The next page is being read. It may be as large.
-            (_, NextEvents::Table(Some(_))) => 2 * self.page_bytes,
-            (true, _) => 0,
-            (false, _) => self.page_bytes,
+    /// The epoch of the log, which is nil until its first write.
+    pub fn epoch(&self) -> Uuid {
+        self.tail.state().log.unwrap_or(Log::NONE).epoch
+    }
+
+    /// Changes the topics of all events after the last position that the caller has seen.
+    pub fn set_topics(&mut self, topics: Vec<Topic>) {
+        let subscribers = &mut self.tail.state().subscribers;
+        subscribers.remove(self.id, &self.topics);
+        self.id = subscribers.add(&topics, self.woken.clone());
+        self.topics = topics;
+    }
+
+    /// Makes later events reflect every move and erasure so far, even if its notification was lost.
+    /// A new subscription does this itself.
+    pub fn refresh(&mut self) {
+        self.awaited = Some(self.tailer.request_read(&self.tail));
+    }
+
+    /// Ends the subscription after the events that have been committed so far.
+    pub fn drain(&mut self) {
+        self.refresh();
+        self.end = End::AtHead;
+    }
+
+    pub fn is_draining(&self) -> bool {
+        self.end != End::Never
+    }
+
+    fn unpark(&mut self, state: &mut TailState) {
+        let skipped = state.published().and_then(|end| state.subscribers.unpark(self.id, end));
+        self.position = skipped.unwrap_or(self.position);
+    }
+
+    fn advance(&mut self, state: &mut TailState) -> Next {
+        self.unpark(state);
+        let Some(published) = state.published() else { return Next::NotCached };
+        if self.end == End::AtHead {
+            self.end = End::AtRevision(published.revision);
         }
-    }
-
-    /// Drops the prefetched events. They are read again later.
-    pub fn drop_read_ahead(&mut self) {
-        self.page_size = FIRST_PAGE_SIZE;
-        if let NextEvents::Table(_) = self.next_events {
-            self.page = VecDeque::new();
-            self.next_events = NextEvents::Table(None);
+        if matches!(self.end, End::AtRevision(last) if self.position.revision >= last) {
+            return Next::End;
         }
-    }
-
-    /// The newest revision of the log.
-    pub async fn head(&self) -> Result<i64, Error> {
-        Ok(self.store.log(&self.namespace).await?.head)
-    }
-
-    /// The next event from the tail, if it is still there. Otherwise the table has it.
-    fn take_from_tail(&mut self) -> Option<Arc<LoggedEvent>> {
-        loop {
-            match self.live.try_recv().map(TailMessage::event) {
-                Ok(Some(logged)) if self.comes_next(&logged) => {
-                    self.next_events = NextEvents::Tail;
-                    return Some(logged);
-                }
-                Ok(Some(logged)) if logged.revision <= self.position.revision => {}
-                Err(TryRecvError::Lagged(_)) => {}
-                // The table has these events too.
-                Ok(_) | Err(TryRecvError::Empty | TryRecvError::Closed) => return None,
-            }
+        if self.position == published {
+            state.subscribers.park(self.id);
+            return Next::Parked;
         }
-    }
-
-    /// Reads the next page from the table. At the table's end the next event comes from the tail,
-    /// which this subscriber has listened to since before the read.
-    async fn read_page(&mut self) -> Result<(), Error> {
-        let mut published = self.tail.published.subscribe();
-        if published.wait_for(Option::is_some).await.is_err() {
-            return Err(Error::StoreUnavailable);
+        let mut next = Next::NotCached;
+        for logged in state.cache.after(self.position).take(MAX_SKIPPED_EVENTS) {
+            self.position = logged.position();
+            if self.topics.iter().any(|topic| topic.includes(logged)) {
+                return Next::Event(logged.clone());
+            }
+            next = Next::Skipped;
         }
-        let (page, read_ahead) = match &mut self.next_events {
-            NextEvents::Table(Some(reading)) => {
-                (reading.await.unwrap_or_else(|end| Err(Error::internal(end))), true)
-            }
-            // Boxed, to keep waiting subscribers small.
-            NextEvents::Table(None) | NextEvents::Tail => {
-                (Box::pin(self.read(self.position)).await, false)
-            }
-        };
-        // The read has finished, with or without an error.
-        self.next_events = NextEvents::Table(None);
-        let mut page = page?;
-        // A failover may remove the events that the tailer has not published yet. They come from
-        // the tail.
-        let published = published.borrow().map_or(self.position.revision, |last| last.revision);
-        page.retain(|logged| logged.revision <= published);
-        let texts = page.iter().map(LoggedEvent::text_bytes);
-        let (kept, size) = page_limits(texts, self.page_size);
-        page.truncate(kept);
-        self.page_size = size;
-        self.next_events = match page.last() {
-            // The tail may have started again after events that this subscriber lacks.
-            None if read_ahead => NextEvents::Table(None),
-            None => NextEvents::Tail,
-            Some(last) if page.len() == MAX_PAGE_SIZE as usize && size == MAX_PAGE_SIZE => {
-                let next = self.read(Position { revision: last.revision, tag: last.tag });
-                NextEvents::Table(Some(AbortOnDropHandle::new(tokio::spawn(next))))
-            }
-            Some(_) => NextEvents::Table(None),
-        };
-        self.page_bytes = page.iter().map(LoggedEvent::bytes).sum();
-        self.page = page.into_iter().map(Arc::new).collect();
-        Ok(())
+        next
     }
 
-    fn read(
-        &self,
-        after: Position,
-    ) -> impl Future<Output = Result<Vec<LoggedEvent>, Error>> + Send + use<> {
+    /// Reads a page into the cache, unless another subscriber has done so while this one waited for
+    /// a connection. So any number of subscribers read a page about once for each connection.
+    async fn read_table(&mut self, tail: &Arc<Tail>) -> Result<Next, Error> {
         let store = self.store.clone();
-        let namespace = self.namespace.clone();
-        let size = self.page_size;
-        async move { store.events_after(&namespace, after, size).await }
-    }
+        let reader = store.log_reader().await?;
+        let generation = {
+            let mut state = tail.state();
+            match self.advance(&mut state) {
+                Next::NotCached => state.cache.generation(),
+                next => return Ok(next),
+            }
+        };
+        let mut events =
+            reader.events_after(&tail.namespace, self.position, self.page_size).await?;
+        self.page_size =
+            next_page_size(self.page_size, events.iter().map(LoggedEvent::bytes).sum());
 
-    fn comes_next(&self, logged: &LoggedEvent) -> bool {
-        logged.revision == self.position.revision + 1 && logged.follows == self.position.tag
-    }
-
-    fn deliver(&mut self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
-        self.position = Position { revision: logged.revision, tag: logged.tag };
-        logged
+        let mut state = tail.state();
+        // Newer events come from the tailer, which applies the moves among them to the cache.
+        events.retain(|logged| state.log.is_some_and(|log| logged.revision <= log.head));
+        // Without any, the tailer and this read have seen different databases.
+        let page = CachedPage::of(tail, &events).ok_or(Error::StoreUnavailable)?;
+        state.cache.insert(events, generation);
+        // Under the same lock, so that a read makes progress however quickly pages are evicted.
+        let next = self.advance(&mut state);
+        drop(state);
+        self.tailer.count_cached(page);
+        Ok(next)
     }
 }
 
-/// How many events of a page to keep, and how many to read next, so that their contexts fit into a
-/// subscriber's memory.
-fn page_limits(contexts: impl Iterator<Item = usize>, size: i64) -> (usize, i64) {
-    let mut bytes = 0;
-    let mut kept = 0;
-    for context in contexts {
-        bytes += context;
-        if bytes > MAX_PAGE_BYTES && kept > 0 {
-            return (kept, (size / 2).max(MIN_PAGE_SIZE));
-        }
-        kept += 1;
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.tail.state().subscribers.remove(self.id, &self.topics);
     }
-    (kept, if 4 * bytes > MAX_PAGE_BYTES { size } else { MAX_PAGE_SIZE.min(size * 2) })
+}
+
+fn next_page_size(size: i64, bytes: usize) -> i64 {
+    let size = if bytes > TARGET_PAGE_BYTES { size / 2 } else { size * 2 };
+    size.clamp(MIN_PAGE_SIZE, MAX_PAGE_SIZE)
 }
 
 impl std::fmt::Debug for Subscription {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Subscription")
-            .field("namespace", &self.namespace)
+            .field("namespace", &self.tail.namespace)
             .field("position", &self.position)
-            .field("published", &*self.tail.published.borrow())
             .finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn page_size_adapts_to_event_size() {
-        let of =
-            |count: usize, bytes: usize, size| page_limits([bytes].repeat(count).into_iter(), size);
-        assert_eq!(of(32, 2, 32), (32, 64), "twice as many next");
-        assert_eq!(of(128, 2, 128), (128, 128));
-        assert_eq!(of(0, 0, 32), (0, 64));
-        assert_eq!(of(32, 32 * 1024, 32), (32, 32), "as many as there may be");
-        assert_eq!(of(128, 64 * 1024, 128), (16, 64), "the rest is read again, fewer at once");
-        assert_eq!(of(20, 64 * 1024, 20), (16, 16));
-        assert_eq!(of(2, 2 * MAX_PAGE_BYTES, 16), (1, 16), "one there is, however large");
     }
 }

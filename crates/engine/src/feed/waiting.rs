@@ -10,7 +10,7 @@ use approval_core::approval::{Approval, Event, Operation, OperationKey, State};
 use tokio::sync::watch;
 use uuid::Uuid;
 
-use super::Tail;
+use super::tail::Tail;
 
 /// The waiting calls of one namespace. A denial wakes all calls with the same hash, regardless of
 /// requester. Other events wake only the calls of the same requester. If a call asked again
@@ -99,7 +99,7 @@ fn change(approval: &Approval) -> WakeReason {
 
 /// A waiting call. It holds no connection and runs no queries.
 pub struct Waiter {
-    /// Keeps the tailer running.
+    /// Keeps the tailer reading this log.
     tail: Arc<Tail>,
     operation: OperationKey,
     request_hash: RequestHash,
@@ -126,8 +126,8 @@ impl Waiter {
 
     /// Waits until the tailer has found the log's end. From then on, no event is missed.
     pub async fn ready(&self) {
-        // If the tailer has exited, there is nothing to wait for.
-        let _ = self.tail.published.subscribe().wait_for(Option::is_some).await;
+        // This waiter holds the sender, so the channel never closes.
+        let _ = self.tail.reads.subscribe().wait_for(|reads| reads.completed > 0).await;
     }
 
     /// Whether an approval of the request was withdrawn or revoked since the call began to wait.
@@ -171,18 +171,13 @@ impl Drop for Waiter {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::broadcast;
+    use approval_api::names::Namespace;
 
     use super::*;
 
     #[test]
     fn dropped_waiters_are_unregistered() {
-        let tail = Arc::new(Tail {
-            messages: broadcast::channel(1).0,
-            published: watch::channel(None).0,
-            waiting: Waiters::default(),
-            wake: Arc::default(),
-        });
+        let tail = Arc::new(Tail::new(Namespace::default_namespace()));
         let known = |tail: &Tail| tail.waiting.by_request.lock().expect("unharmed").len();
         let operation = Operation::example();
         let [one, two] = [(); 2].map(|()| Waiter::new(tail.clone(), &operation));

@@ -12,6 +12,7 @@ use crate::{
     evidence::leaves::{
         APPROVALS, EVENTS, USE_EVENT, {self},
     },
+    log::wakeup,
 };
 
 /// Why nothing was erased.
@@ -24,6 +25,9 @@ pub enum NotErased {
     /// It was already erased.
     Already,
 }
+
+const COUNT_ERASURE: &str = "-- count_erasure(): so that servers drop their cached events
+UPDATE approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1";
 
 const LOCK: &str = "-- lock_to_erase(): whether the approval still decides something, and whether it was erased
 SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false), a.erase_time IS NOT NULL
@@ -101,6 +105,9 @@ impl Store {
     ) -> Result<Result<(), NotErased>, StoreError> {
         let tx = self.begin().await?;
         let name = namespace.as_str();
+        // First, because retention also locks the log's row before its approvals.
+        tx.rows(COUNT_ERASURE, &[&name]).await?;
+        wakeup::notify(&tx, &[name]).await?;
         let locked = tx.rows(LOCK, &[&name, &id]).await?;
         let refusal = match locked.first().map(|row| (row.get(0), row.get(1))) {
             None => return erase_use(tx, name, id).await,

@@ -1,6 +1,9 @@
 //! Reads the event log in pages.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
@@ -10,10 +13,7 @@ use approval_core::{
     error::Error,
 };
 use jiff::Timestamp;
-use tokio_postgres::{
-    Row,
-    types::{Json, ToSql},
-};
+use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
 use super::{Log, Position};
@@ -22,9 +22,9 @@ use crate::{
     approvals::columns::{
         approval_with_last_run, {self},
     },
-    client::rows::Columns,
+    client::rows::{Columns, column, ordinal_to_index},
     log,
-    workspaces::paths,
+    workspaces::paths_in_order,
 };
 
 /// An event and its revision.
@@ -47,6 +47,16 @@ pub struct LoggedEvent {
 const EVENT_OVERHEAD_BYTES: usize = 1024;
 
 impl LoggedEvent {
+    /// The position after this event.
+    pub fn position(&self) -> Position {
+        Position { revision: self.revision, tag: self.tag }
+    }
+
+    /// The position before this event.
+    pub fn previous(&self) -> Position {
+        Position { revision: self.revision - 1, tag: self.follows }
+    }
+
     /// The event, if it is about an approval.
     pub fn approval_event(&self) -> Option<&Event> {
         self.entry.of_approval()
@@ -85,26 +95,67 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 /// Begins at the position itself, to check that its event is still the same. Events about
 /// workspaces have no approval.
 const EVENTS_AFTER: &str = concat!(
-    "-- events_after(): a page of the log
-SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
+    "-- events_after(): a page of each of some logs
+SELECT q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
     e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, ",
     columns::request!("a."),
     ", ",
     columns::status_after_event!(),
     "
-FROM approval_authority.events AS e
+FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
+CROSS JOIN LATERAL (
+    SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
+        e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.approval_id,
+        e.state, e.version, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
+        e.cooldown_end, e.result, e.cancellation, e.stale_time
+    FROM approval_authority.events AS e
+    WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size OFFSET 0
+) AS e
 LEFT JOIN LATERAL (
     SELECT ",
     columns::beside_event!(),
     " FROM approval_authority.approvals AS a
-    WHERE a.namespace = $1 AND a.id = e.approval_id OFFSET 0
-) AS a ON true
-WHERE e.namespace = $1 AND e.revision >= $2 ORDER BY e.namespace, e.revision LIMIT $3"
+    WHERE a.namespace = q.namespace AND a.id = e.approval_id AND e.revision > q.revision OFFSET 0
+) AS a ON true"
 );
 
+/// At most `limit` events after a position.
+pub(super) struct PageQuery<'a> {
+    pub(super) namespace: &'a Namespace,
+    pub(super) after: Position,
+    pub(super) limit: i64,
+}
+
+/// Consecutive events, or why their log cannot be read from that position.
+pub type Page = Result<Vec<LoggedEvent>, Error>;
+
+/// A reader's turn at the database. It holds a connection.
+pub struct LogReader<'a> {
+    store: &'a Store,
+    lease: Lease,
+}
+
+impl LogReader<'_> {
+    /// Like [`Store::events_after`], with the same errors.
+    pub async fn events_after(self, namespace: &Namespace, after: Position, limit: i64) -> Page {
+        let mut pages = read_pages(&self.lease, &[PageQuery { namespace, after, limit }]).await?;
+        let page = pages.pop().unwrap_or(Ok(Vec::new()));
+        // A primary that was replaced must not report that a history has ended, either.
+        if !page.as_ref().is_ok_and(Vec::is_empty) {
+            self.store.confirm(self.lease).await?;
+        }
+        page
+    }
+}
+
 impl Store {
-    /// At most `limit` events after a position, in order and without a gap. The next failover may
-    /// remove the newest of them.
+    /// Waits for a connection. Meanwhile another reader may have read what the caller needs.
+    pub async fn log_reader(&self) -> Result<LogReader<'_>, StoreError> {
+        Ok(LogReader { store: self, lease: self.reading_connection().await? })
+    }
+
+    /// At most `limit` events after a position, in order and without a gap. No failover can
+    /// remove them.
     ///
     /// # Errors
     ///
@@ -117,43 +168,7 @@ impl Store {
         position: Position,
         limit: i64,
     ) -> Result<Vec<LoggedEvent>, Error> {
-        self.read_events(namespace, position, limit, false).await
-    }
-
-    /// Like `events_after`, but returns only events that survive a failover.
-    pub async fn confirmed_events_after(
-        &self,
-        namespace: &Namespace,
-        position: Position,
-        limit: i64,
-    ) -> Result<Vec<LoggedEvent>, Error> {
-        self.read_events(namespace, position, limit, true).await
-    }
-
-    async fn read_events(
-        &self,
-        namespace: &Namespace,
-        position: Position,
-        limit: i64,
-        confirmed: bool,
-    ) -> Result<Vec<LoggedEvent>, Error> {
-        let lease = self.reading_connection().await?;
-        // One connection reads the whole page, so that nobody holds a page while it waits for a
-        // connection.
-        let events = match events_after(&lease, namespace, position, limit).await {
-            Ok(events) => with_paths(&lease, namespace, events).await.map_err(Error::from),
-            Err(error) => Err(error),
-        };
-        let must_be_confirmed = match &events {
-            Ok(events) => confirmed && !events.is_empty(),
-            Err(error) => ends_history(error),
-        };
-        if must_be_confirmed {
-            self.confirm(lease).await?;
-        } else {
-            drop(lease);
-        }
-        events
+        self.log_reader().await?.events_after(namespace, position, limit).await
     }
 
     /// Passes the log, and the tag of the event at a revision, to `validate`. Its error is
@@ -177,72 +192,87 @@ impl Store {
     }
 }
 
-async fn with_paths(
+/// One page for each query, in the same order. The caller must confirm them.
+pub(super) async fn read_pages(
     lease: &Lease,
-    namespace: &Namespace,
-    mut events: Vec<LoggedEvent>,
-) -> Result<Vec<LoggedEvent>, StoreError> {
-    let workspaces = events
-        .iter()
-        .map(|logged| &logged.entry)
-        .flat_map(|entry| [entry.workspace_id(), origin(entry)]);
-    let workspaces: BTreeSet<WorkspaceId> = workspaces.cloned().collect();
-    if workspaces.is_empty() {
-        return Ok(events);
+    queries: &[PageQuery<'_>],
+) -> Result<Vec<Page>, StoreError> {
+    if queries.is_empty() {
+        return Ok(Vec::new());
     }
-    let workspaces: Vec<WorkspaceId> = workspaces.into_iter().collect();
-    let paths = paths(lease, namespace, &workspaces).await?;
-    for logged in &mut events {
-        let workspaces = [logged.entry.workspace_id(), origin(&logged.entry)];
-        let [path, origin] = workspaces.map(|end| paths.get(end).cloned());
-        logged.path = path.unwrap_or_else(|| logged.path.clone());
-        logged.origin = origin.unwrap_or_else(|| logged.origin.clone());
+    let parameters: [&(dyn ToSql + Sync); 3] = [
+        &column(queries, |query| query.namespace.as_str()),
+        &column(queries, |query| query.after.revision),
+        &column(queries, |query| query.limit),
+    ];
+    let rows = lease.rows(EVENTS_AFTER, &parameters).await?;
+    // Sorted here, because PostgreSQL would copy every row to sort it.
+    let mut rows_by_query = column(queries, |_| BTreeMap::new());
+    for row in &rows {
+        let mut columns = Columns::of(row);
+        let index = ordinal_to_index(columns.next()?, queries.len())?;
+        rows_by_query[index].insert(columns.next()?, columns);
     }
-    Ok(events)
+    let mut pages = Vec::new();
+    for (query, rows) in queries.iter().zip(rows_by_query) {
+        pages.push(if rows.is_empty() {
+            // Without an event at the position or after it, retention must have cut the log there.
+            log::read(lease, query.namespace).await?.begins_at(query.after).map(|()| Vec::new())
+        } else {
+            decode_page(query.after, rows)
+        });
+    }
+    add_paths(lease, queries, &mut pages).await?;
+    Ok(pages)
 }
 
-async fn events_after(
-    lease: &Lease,
-    namespace: &Namespace,
-    position: Position,
-    limit: i64,
-) -> Result<Vec<LoggedEvent>, Error> {
-    let name = namespace.as_str();
-    let parameters: [&(dyn ToSql + Sync); 3] = [&name, &position.revision, &(limit + 1)];
-    let rows = lease.rows(EVENTS_AFTER, &parameters).await?;
-    let mut events = Vec::with_capacity(rows.len());
-    let mut last = position;
-    for row in &rows {
-        let logged = logged_event(row, last.tag)?;
-        if logged.revision == position.revision {
-            if logged.tag != position.tag {
-                return Err(Error::HistoryChanged);
-            }
+fn decode_page(after: Position, rows_by_revision: BTreeMap<i64, Columns<'_>>) -> Page {
+    let mut events = Vec::with_capacity(rows_by_revision.len());
+    let mut last = after;
+    for (revision, mut columns) in rows_by_revision {
+        let position = Position { revision, tag: log::tag(columns.next()?) };
+        if position == after {
             continue;
         }
-        if logged.revision != last.revision + 1 {
+        if revision == after.revision {
+            return Err(Error::HistoryChanged);
+        }
+        if revision != last.revision + 1 {
             return Err(Error::CursorExpired);
         }
-        last = Position { revision: logged.revision, tag: logged.tag };
-        events.push(logged);
-    }
-    if rows.is_empty() {
-        // No event is at the position, and none after it: it must be where retention has truncated
-        // the log.
-        log::read(lease, namespace).await?.begins_at(position)?;
+        events.push(logged_event(columns, position, last.tag)?);
+        last = position;
     }
     Ok(events)
 }
 
-/// Whether a subscriber has to start over after this error.
-fn ends_history(error: &Error) -> bool {
-    matches!(error, Error::HistoryChanged | Error::CursorExpired)
+async fn add_paths(
+    lease: &Lease,
+    queries: &[PageQuery<'_>],
+    pages: &mut [Page],
+) -> Result<(), StoreError> {
+    let mut places = Vec::new();
+    for (query, page) in queries.iter().zip(pages) {
+        for logged in page.iter_mut().flatten() {
+            places.push(((query.namespace, logged.entry.workspace_id()), &mut logged.path));
+            places.push(((query.namespace, origin(&logged.entry)), &mut logged.origin));
+        }
+    }
+    let workspaces: BTreeSet<_> = places.iter().map(|(workspace, _)| *workspace).collect();
+    let workspaces = Vec::from_iter(workspaces);
+    let paths = paths_in_order(lease, &workspaces).await?.into_iter().map(Arc::from);
+    let paths: BTreeMap<_, Arc<[WorkspaceId]>> = workspaces.into_iter().zip(paths).collect();
+    for (workspace, path) in places {
+        *path = paths[&workspace].clone();
+    }
+    Ok(())
 }
 
-fn logged_event(row: &Row, follows: i64) -> Result<LoggedEvent, StoreError> {
-    let mut columns = Columns::of(row);
-    let revision = columns.next()?;
-    let tag = log::tag(columns.next()?);
+fn logged_event(
+    mut columns: Columns<'_>,
+    Position { revision, tag }: Position,
+    follows: i64,
+) -> Result<LoggedEvent, StoreError> {
     let event_type: &str = columns.next()?;
     let workspace_id = columns.name(WorkspaceId::parse)?;
     let parent_id = columns.optional_name(WorkspaceId::parse)?;

@@ -10,7 +10,10 @@ use uuid::Uuid;
 
 use super::{
     Lease, Store, StoreError,
-    client::{rows::Columns, transaction::Transaction},
+    client::{
+        rows::{Columns, column, ordinal_to_index},
+        transaction::Transaction,
+    },
     schema::check_durability,
 };
 
@@ -18,6 +21,7 @@ pub mod append;
 pub mod changed;
 pub mod events;
 pub mod retention;
+pub mod tails;
 pub mod wakeup;
 
 /// The state of a log.
@@ -35,6 +39,8 @@ pub struct Log {
     pub head: i64,
     /// The tag of that event.
     pub head_tag: i64,
+    /// How often `erase` has changed its events.
+    pub erasures: i64,
 }
 
 /// A position in a log.
@@ -91,29 +97,31 @@ impl Log {
 
     /// The log of a namespace in which nothing was ever written. Its cursors point before the first
     /// event.
-    pub const NONE: Self =
-        Self { epoch: Uuid::nil(), floor: 0, floor_tag: 0, floor_time: None, head: 0, head_tag: 0 };
+    pub const NONE: Self = Self {
+        epoch: Uuid::nil(),
+        floor: 0,
+        floor_tag: 0,
+        floor_time: None,
+        head: 0,
+        head_tag: 0,
+        erasures: 0,
+    };
 }
 
-const LOG: &str = "-- log(): a log's epoch and its two ends
-SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id
-FROM approval_authority.logs AS l
+const LOGS: &str = "-- logs(): the epoch and the two ends of each
+SELECT q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id, l.erasures
+FROM unnest($1::text[]) WITH ORDINALITY AS q (namespace, ordinal)
+CROSS JOIN LATERAL (
+    SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, l.erasures FROM approval_authority.logs AS l
+    WHERE l.namespace = q.namespace OFFSET 0
+) AS l
 LEFT JOIN LATERAL (
     SELECT t.revision, t.batch_id FROM approval_authority.events AS t
-    WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
-) AS e ON true
-WHERE l.namespace = $1";
+    WHERE t.namespace = q.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
+) AS e ON true";
 
 pub(super) const EVENT_AT: &str = "-- event_at(): which transaction wrote a revision
 SELECT e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
-
-const HEADS: &str = "-- heads(): how far each of some logs has come
-SELECT n.namespace, e.revision, e.batch_id
-FROM unnest($1::text[]) AS n (namespace)
-CROSS JOIN LATERAL (
-    SELECT t.revision, t.batch_id FROM approval_authority.events AS t
-    WHERE t.namespace = n.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
-) AS e";
 
 const CREATE_LOGS: &str = "-- create_logs(): at the first use of each namespace
 INSERT INTO approval_authority.logs (namespace, epoch)
@@ -207,7 +215,17 @@ pub(super) async fn head_and_time(
 
 /// A namespace's log, as this connection sees it.
 pub(super) async fn read(on: &Lease, namespace: &Namespace) -> Result<Log, StoreError> {
-    on.rows(LOG, &[&namespace.as_str()]).await?.first().map_or(Ok(Log::NONE), from_row)
+    Ok(read_all(on, &[namespace.as_str()]).await?.pop().unwrap_or(Log::NONE))
+}
+
+async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreError> {
+    let mut logs = vec![Log::NONE; namespaces.len()];
+    for row in &on.rows(LOGS, &[&namespaces]).await? {
+        let mut columns = Columns::of(row);
+        let index = ordinal_to_index(columns.next()?, namespaces.len())?;
+        logs[index] = from_columns(columns)?;
+    }
+    Ok(logs)
 }
 
 const NAMESPACES: &str = "-- namespaces(): all that have a log
@@ -297,27 +315,13 @@ impl Store {
         tx.commit().await
     }
 
-    /// The newest event of each log. Logs without events are omitted.
-    pub async fn heads(
-        &self,
-        namespaces: &[Namespace],
-    ) -> Result<Vec<(Namespace, Position)>, StoreError> {
-        let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
-        let lease = self.reading_connection().await?;
-        let rows = lease.rows(HEADS, &[&names]).await?;
-        rows.iter()
-            .map(|row| {
-                let mut columns = Columns::of(row);
-                let namespace = columns.name(Namespace::parse)?;
-                let revision = columns.next()?;
-                Ok((namespace, Position { revision, tag: tag(columns.next()?) }))
-            })
-            .collect()
+    /// The logs of some namespaces, in the same order.
+    pub async fn logs(&self, namespaces: &[Namespace]) -> Result<Vec<Log>, StoreError> {
+        read_all(&self.reading_connection().await?, &column(namespaces, Namespace::as_str)).await
     }
 }
 
-fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
-    let mut columns = Columns::of(row);
+fn from_columns(mut columns: Columns<'_>) -> Result<Log, StoreError> {
     let epoch = columns.next()?;
     let floor = columns.next()?;
     let floor_tag = columns.next()?;
@@ -331,6 +335,7 @@ fn from_row(row: &tokio_postgres::Row) -> Result<Log, StoreError> {
         floor_time,
         head: head.unwrap_or(floor),
         head_tag: head_batch.map_or(floor_tag, tag),
+        erasures: columns.next()?,
     })
 }
 
@@ -351,6 +356,7 @@ mod tests {
                 floor_time: None,
                 head,
                 head_tag: 1,
+                erasures: 0,
             };
             assert_eq!(log.begins_at(at(4, 44)), Ok(()));
             assert_eq!(log.begins_at(at(3, 33)), Err(Error::CursorExpired));
@@ -365,6 +371,7 @@ mod tests {
             floor_time: None,
             head: 3,
             head_tag: 1,
+            erasures: 0,
         };
         assert_eq!(whole.begins_at(at(0, 0)), Ok(()));
     }

@@ -12,7 +12,7 @@ use tokio::sync::{Notify, broadcast};
 use tokio_postgres::AsyncMessage;
 
 use super::changed::ChangedLogs;
-use crate::{Store, StoreError, schema::new_history};
+use crate::{Lease, Store, StoreError, schema::new_history};
 
 const CHANNEL: &str = "approval_authority_log";
 
@@ -110,9 +110,7 @@ impl Store {
 
     async fn notify(&self, namespaces: &[Namespace]) -> Result<(), StoreError> {
         let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
-        let lease = self.connection().await?;
-        lease.rows(NOTIFY, &[&CHANNEL, &names]).await?;
-        Ok(())
+        notify(&self.connection().await?, &names).await
     }
 
     async fn listen(&self, connected: impl FnOnce()) -> Result<(), StoreError> {
@@ -143,6 +141,11 @@ impl Store {
             }
         }
     }
+}
+
+/// Wakes all servers. In a transaction, this takes effect at the commit.
+pub(crate) async fn notify(on: &Lease, namespaces: &[&str]) -> Result<(), StoreError> {
+    on.rows(NOTIFY, &[&CHANNEL, &namespaces]).await.map(drop)
 }
 
 /// A connection that does not respond in time is treated as no longer listening.

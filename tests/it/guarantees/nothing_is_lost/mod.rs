@@ -11,6 +11,7 @@ mod drain;
 pub mod failover;
 mod namespaces;
 mod retention;
+mod shared_pages;
 mod slow_subscribers;
 mod snapshots;
 mod tail;

@@ -55,7 +55,8 @@ async fn read_to_the_end(
 async fn stalled_subscriber_is_disconnected_and_can_resume() {
     const EVENTS: i64 = 200;
     let database = Database::new().await;
-    let limits = Limits { calls_per_principal: 1, write_timeout: Duration::from_secs(2), ..LIMITS };
+    let limits =
+        Limits { streams_per_principal: 1, write_timeout: Duration::from_secs(2), ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let writing = ServerBuilder::new(&database.url).start().await;
     let backend = writing.caller("backend").await;

@@ -1,4 +1,4 @@
-//! Subscriptions switch between the table and the in-memory tail. The tests poll them manually to
+//! Subscriptions switch between the table and the shared cache. The tests poll them manually to
 //! control the timing.
 
 use std::{ops::Range, sync::Arc, time::Duration};
@@ -8,30 +8,23 @@ use approval_api::{
     names::{Action, Namespace, WorkspaceId},
 };
 use approval_core::approval::gate::{Permission, Require};
-use approval_engine::feed::Subscription;
+use approval_engine::feed::{Subscription, Topic};
 use approval_store::log::Position;
-use futures_util::future::join_all;
+use futures_util::{FutureExt, future::join_all};
 use tokio::time::timeout;
 
 use crate::service::{Service, call, principal};
-
-/// More than the tail keeps.
-const EVENTS_BEYOND_TAIL: i64 = 1_500;
-
-/// The messages before a subscription reads its first full page. It starts with small pages.
-const SMALL_PAGES_TOTAL: i64 = 32 + 64 + 128 + 256;
-
-const PAGE_SIZE: i64 = 512;
 
 /// Much longer than anything here takes.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Creates one request, and so one event, in each of this many workspaces.
-async fn write(service: &Service, revisions: Range<i64>) {
+async fn write(service: &Service, revisions: Range<i64>, context_bytes: usize) {
     let asked = revisions.map(|revision| async move {
         let workspace = WorkspaceId::parse(&*format!("w{revision}")).expect("a name");
         let action = Action::parse("delete_workspace").expect("a name");
-        let context = Context::from_canonical("{}");
+        let context =
+            Context::from_canonical(&format!(r#"{{"a":"{}"}}"#, "x".repeat(context_bytes)));
         let operation = approval_core::approval::Operation::new(
             workspace,
             action,
@@ -47,7 +40,7 @@ async fn write(service: &Service, revisions: Range<i64>) {
 
 fn subscribe(service: &Service) -> Subscription {
     let beginning = Position { revision: 0, tag: 0 };
-    service.feed.subscribe(&Namespace::default_namespace(), beginning)
+    service.feed.subscribe(&Namespace::default_namespace(), beginning, vec![Topic::All])
 }
 
 /// Expects exactly these revisions.
@@ -59,51 +52,64 @@ async fn take(subscription: &mut Subscription, revisions: Range<i64>) {
     }
 }
 
-/// Nobody reads the log as long as this is held.
+/// Nobody can read a page of events as long as this is held.
 async fn lock_log(service: &Service) -> tokio_postgres::Client {
     let client = service.database.connect().await;
-    let lock = "BEGIN; LOCK TABLE approval_authority.events IN ACCESS EXCLUSIVE MODE";
+    let lock = "BEGIN; LOCK TABLE approval_authority.approvals IN ACCESS EXCLUSIVE MODE";
     client.batch_execute(lock).await.expect("locked");
     client
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn a_slow_subscription_reads_the_table_until_it_reaches_the_tail() {
+async fn subscribers_share_the_pages_that_one_of_them_has_read() {
     let service = Service::new().await;
-    let [mut slow, mut quick] = [(); 2].map(|()| subscribe(&service));
-    for first in (1..EVENTS_BEYOND_TAIL).step_by(250) {
-        write(&service, first..first + 250).await;
-        take(&mut quick, first..first + 250).await;
-    }
-    let met = SMALL_PAGES_TOTAL + 1;
-    assert!(met > EVENTS_BEYOND_TAIL - 1_024, "the tail holds what follows");
-    take(&mut slow, 1..met).await;
+    write(&service, 1..200, 0).await;
+    let mut first = subscribe(&service);
+    take(&mut first, 1..200).await;
     let _locked = lock_log(&service).await;
-    take(&mut slow, met..EVENTS_BEYOND_TAIL + 1).await;
+    take(&mut subscribe(&service), 1..200).await;
 }
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn events_read_ahead_are_not_delivered_twice() {
+async fn slow_subscription_reads_evicted_events_from_the_table() {
     let service = Service::new().await;
-    let read = SMALL_PAGES_TOTAL + PAGE_SIZE;
-    for first in (1..read).step_by(248) {
-        write(&service, first..first + 248).await;
+    let [mut slow, mut quick] = [(); 2].map(|()| subscribe(&service));
+    // 12 MB, of which the cache keeps 8.
+    for first in (1..201).step_by(20) {
+        write(&service, first..first + 20, 60_000).await;
+        take(&mut quick, first..first + 20).await;
     }
-    // The tail begins here.
-    let mut quick = subscribe(&service);
-    take(&mut quick, 1..read + 1).await;
-    let mut slow = subscribe(&service);
-    take(&mut slow, 1..read).await;
-    // It reads ahead, and the tail has it all.
-    write(&service, read + 1..read + 201).await;
-    take(&mut quick, read + 1..read + 201).await;
-    take(&mut slow, read..read + 101).await;
-    // It falls behind again, further than the tail reaches.
-    for first in (read + 201..read + 1_801).step_by(400) {
-        write(&service, first..first + 400).await;
-        take(&mut quick, first..first + 400).await;
+    let locked = lock_log(&service).await;
+    let unlock = async {
+        service.database.until_a_lock_is_waited_for().await;
+        drop(locked);
+    };
+    tokio::join!(take(&mut slow, 1..201), unlock);
+}
+
+#[tokio::test]
+async fn position_skips_other_topics_but_no_undelivered_event() {
+    let service = Service::new().await;
+    let mut all = subscribe(&service);
+    let mut narrow = subscribe(&service);
+    let topic = |id| Topic::Subtree(WorkspaceId::parse(id).unwrap());
+    narrow.set_topics(vec![topic("w1"), topic("w3")]);
+    write(&service, 1..2, 0).await;
+    take(&mut all, 1..2).await;
+    take(&mut narrow, 1..2).await;
+    assert!(narrow.next().now_or_never().is_none());
+    for revision in 2..5 {
+        write(&service, revision..revision + 1, 0).await;
     }
-    take(&mut slow, read + 101..read + 1_801).await;
+    take(&mut all, 2..5).await;
+    assert_eq!(narrow.position().revision, 2);
+    take(&mut narrow, 3..4).await;
+
+    // A reload may add a topic just before an event that the subscriber sleeps through.
+    assert!(narrow.next().now_or_never().is_none());
+    write(&service, 5..6, 0).await;
+    take(&mut all, 5..6).await;
+    narrow.set_topics(vec![topic("w5")]);
+    take(&mut narrow, 5..6).await;
 }

@@ -37,10 +37,6 @@ const CONTEXT_BYTES: usize = 4_000;
 /// The memory for each client that does not read: a message, HTTP/2's window and the connection.
 const PER_CLIENT_KIB: i64 = 512;
 
-/// Each subscriber behind the tail also holds a page of 64 events: as rows, as events, and as
-/// memory that the allocator retains.
-const PAGE_KIB: i64 = 3 * 64 * 4;
-
 /// The memory for all other work, such as the tail of the log and other calls.
 const OTHER_KIB: i64 = 64 * 1024;
 
@@ -94,8 +90,7 @@ async fn read_and_resume(
 #[ignore = "slow"]
 async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     let database = Database::new().await;
-    let settings = [("LIMITS__CALLS_PER_PRINCIPAL", "2000")];
-    let process = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
+    let process = ServerBuilder::new(&database.url).spawn().await;
     let backend = process.caller("backend").await;
     write(&backend, 0..EVENTS_BEFORE).await;
     let head = i64::try_from(EVENTS_BEFORE + EVENTS_AFTER).expect("fits");
@@ -128,8 +123,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
          answer; the server held {before} KiB without them, {opened} with them, {after} at the end, {most} at most",
         read.saturating_duration_since(written)
     );
-    let bound = i64::try_from(STALLED_SUBSCRIBERS).expect("fits") * (PER_CLIENT_KIB + PAGE_KIB / 2)
-        + OTHER_KIB;
+    let bound = i64::try_from(STALLED_SUBSCRIBERS).expect("fits") * PER_CLIENT_KIB + OTHER_KIB;
     assert!(most - before < bound, "{} KiB more, and {bound} are allowed", most - before);
 
     // Finally some of them read. The others disconnect without blocking anything.

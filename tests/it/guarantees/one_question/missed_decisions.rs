@@ -8,7 +8,7 @@ use approval_core::approval::{
     Decision,
     gate::{Permission, Require},
 };
-use approval_engine::feed::Feed;
+use approval_engine::feed::{Feed, Topic};
 use approval_store::{Store, StoreConfig};
 use futures_util::poll;
 use tokio::time::{Instant, timeout};
@@ -39,7 +39,8 @@ async fn a_decision_before_the_first_response_ends_the_wait() {
     let service = Service::new().await;
     let id = service.pending().await;
     let log = service.store.log(&Namespace::default_namespace()).await.expect("a log");
-    let mut subscription = service.feed.subscribe(&Namespace::default_namespace(), log.end());
+    let mut subscription =
+        service.feed.subscribe(&Namespace::default_namespace(), log.end(), vec![Topic::All]);
     let mut waits = pin!(wait(&service, &service.feed));
     assert!(poll!(waits.as_mut()).is_pending(), "it has asked");
     // A later call has returned, so this one was processed too, and has not been woken.
@@ -60,6 +61,7 @@ async fn a_decision_before_the_feed_begins_ends_the_wait() {
     let store = Store::new(&config).expect("a store");
     let taken = store.begin_snapshot().await.expect("a connection");
     let feed = Feed::new(store);
+    tokio::spawn(feed.clone().run());
     let mut waits = pin!(wait(&service, &feed));
     assert!(poll!(waits.as_mut()).is_pending(), "it has asked");
     service.pending().await;

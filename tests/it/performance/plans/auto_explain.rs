@@ -13,6 +13,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "check_server",
     "compatibility",
     "confirm",
+    "count_erasure",
     "end_new_history",
     "ends",
     "erase_approval",

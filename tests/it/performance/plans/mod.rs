@@ -326,7 +326,6 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
     use_all(database, &server, of_subtree).await;
     server.drain().await;
     let store = database.store();
-    store.heads(&[Namespace::default_namespace()]).await.expect("the poll's");
     let new = format!("new-{}", uuid::Uuid::new_v4());
     store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
     for namespace in store.logs_to_prune(age).await.expect("some") {

@@ -36,6 +36,7 @@ fn logs() -> impl Strategy<Value = Log> {
             floor,
             floor_tag,
             floor_time: None,
+            erasures: 0,
             head: floor + more,
             head_tag,
         },

@@ -137,6 +137,7 @@ mod tests {
             floor: 4,
             floor_tag: 44,
             floor_time: None,
+            erasures: 0,
             head: 12,
             head_tag: 1,
         }

@@ -12,7 +12,9 @@ use approval_client::proto::{WatchStart, watch_approvals_response::Message};
 use futures_util::{StreamExt, future::join_all, pin_mut};
 use tokio::{sync::Barrier, task::JoinHandle};
 
+#[path = "../bench/mod.rs"]
 mod bench;
+mod platform;
 
 use bench::{Bench, Caller, percentile};
 
@@ -35,10 +37,12 @@ fn main() {
     }));
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
-        let bench = Bench::start().await;
-        if bench::is_selected("memory") {
-            memory(&bench).await;
+        for streams in [2_000, 10_000] {
+            if bench::is_selected(&streams.to_string()) {
+                platform::compare(streams).await;
+            }
         }
+        let bench = Bench::start().await;
         if bench::is_selected("delay") {
             for subscribers in [1, 100, 1_000] {
                 delay(&bench, subscribers).await;
@@ -53,23 +57,6 @@ fn main() {
 /// Connections enough for so many streams.
 async fn connections(bench: &Bench, streams: usize) -> Vec<Caller> {
     join_all((0..streams.div_ceil(STREAMS_PER_CONNECTION)).map(|_| bench.caller("viewer"))).await
-}
-
-async fn memory(bench: &Bench) {
-    const IDLE_SUBSCRIBERS: usize = 2_000;
-    let namespace = "memory";
-    let callers = connections(bench, IDLE_SUBSCRIBERS).await;
-    let before = bench.server_kib();
-    let mut streams = Vec::with_capacity(IDLE_SUBSCRIBERS);
-    for number in 0..IDLE_SUBSCRIBERS {
-        let mut stream = callers[number / STREAMS_PER_CONNECTION]
-            .watch(namespace, WatchStart::Unspecified)
-            .await;
-        stream.message().await.expect("a message").expect("a bookmark");
-        streams.push(stream);
-    }
-    let each = (bench.server_kib() - before) as f64 / IDLE_SUBSCRIBERS as f64;
-    println!("memory of an idle subscriber: {each:.1} KiB ({IDLE_SUBSCRIBERS} of them)");
 }
 
 /// Measures the delay from an event's timestamp, which is read before its commit, to its delivery.

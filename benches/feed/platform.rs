@@ -1,0 +1,240 @@
+//! A platform with a stream for each workspace or tenant. Each event goes to exactly one stream.
+//! Costs are the processor time of the server and PostgreSQL together.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+    time::{Duration, Instant, SystemTime},
+};
+
+use approval_client::proto::{
+    Outcome, WatchApprovalsRequest, WatchApprovalsResponse, watch_approvals_response::Message,
+};
+use futures_util::{StreamExt, future::join_all, stream};
+use tokio::{sync::mpsc, task::JoinSet};
+use tonic::{Code, Streaming};
+
+use crate::{
+    STREAMS_PER_CONNECTION,
+    bench::{Bench, CURRENT_BINARY, Caller, percentile, place::Operation},
+    connections,
+};
+
+const CALLERS: usize = 16;
+
+/// A cycle requests, approves and consumes.
+const EVENTS_PER_CYCLE: usize = 3;
+const MEASURED_CYCLES: usize = 6_000;
+const MISSED_CYCLES: usize = 320;
+
+/// The server counts as idle once it uses less than a tenth of a processor for this long.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Layout {
+    OneStream,
+    StreamPerWorkspace,
+    StreamPerTenant,
+}
+
+pub async fn compare(streams: usize) {
+    let baseline = env::var_os("BASELINE").map(|path| ("baseline", PathBuf::from(path)));
+    for (name, program) in [("this build", CURRENT_BINARY.into())].into_iter().chain(baseline) {
+        println!("{name}, {streams} streams");
+        let mut one_stream = None;
+        for layout in [Layout::OneStream, Layout::StreamPerWorkspace, Layout::StreamPerTenant] {
+            let mut platform = Platform::start(&program, layout, streams).await;
+            let cost = platform.measure_cycles().await;
+            let ratio = cost.div_duration_f64(*one_stream.get_or_insert(cost));
+            println!(
+                "  {layout:?}: a cycle costs {cost:.0?}, {ratio:.2} times that with one stream"
+            );
+            if layout == Layout::StreamPerWorkspace {
+                let none = platform.measure_reconnect(0).await;
+                let missed = platform.measure_reconnect(MISSED_CYCLES).await;
+                println!(
+                    "  reconnecting after missed events / after none: {:.2}",
+                    missed.div_duration_f64(none)
+                );
+            }
+        }
+    }
+}
+
+struct Platform {
+    bench: Bench,
+    layout: Layout,
+    /// The number of workspaces or tenants.
+    places: usize,
+}
+
+/// Open streams, which report each event's delay since its transaction read the time.
+struct Streams {
+    delays: mpsc::UnboundedReceiver<Duration>,
+    _tasks: JoinSet<()>,
+}
+
+impl Streams {
+    async fn receive(&mut self, cycles: usize) -> Vec<Duration> {
+        stream::poll_fn(|cx| self.delays.poll_recv(cx))
+            .take(cycles * EVENTS_PER_CYCLE)
+            .collect()
+            .await
+    }
+}
+
+impl Platform {
+    async fn start(program: &Path, layout: Layout, places: usize) -> Self {
+        let mut platform = Self { bench: Bench::start_build(program).await, layout, places };
+        // Creates the logs. The restart returns the memory that this has used.
+        platform.run_cycles(places).await;
+        platform.bench.restart_server().await;
+        platform.run_cycles(CALLERS).await;
+        platform
+    }
+
+    fn operation(&self, number: usize) -> Operation {
+        let place = number % self.places;
+        let tenant = if self.layout == Layout::StreamPerTenant { place } else { 0 };
+        Operation {
+            namespace: format!("tenant-{tenant}"),
+            workspace: format!("w{place}"),
+            number,
+            context: Default::default(),
+        }
+    }
+
+    fn subscription(&self, number: usize, cursor: &str) -> WatchApprovalsRequest {
+        let Operation { namespace, workspace, .. } = self.operation(number);
+        let is_filtered = self.layout == Layout::StreamPerWorkspace;
+        WatchApprovalsRequest {
+            namespace,
+            workspace_ids: Vec::from_iter(is_filtered.then_some(workspace)),
+            after_cursor: cursor.to_owned(),
+            ..Default::default()
+        }
+    }
+
+    fn cpu(&self) -> Duration {
+        self.bench.server_cpu() + self.bench.database_cpu()
+    }
+
+    async fn run_cycles(&self, cycles: usize) {
+        let backend = self.bench.caller("backend").await;
+        let alice = self.bench.caller("alice").await;
+        let cycle = async |number| {
+            let operation = self.operation(number);
+            alice.approve(&backend.ask_about(&operation).await).await;
+            assert_eq!(backend.ask_about(&operation).await.outcome(), Outcome::Approved);
+        };
+        stream::iter(0..cycles).for_each_concurrent(CALLERS, &cycle).await;
+    }
+
+    /// Opens all streams, `concurrency` of them at a time.
+    async fn subscribe(&self, cursor: &str, concurrency: usize) -> Streams {
+        let count = if self.layout == Layout::OneStream { 1 } else { self.places };
+        let callers = connections(&self.bench, count).await;
+        let (sender, delays) = mpsc::unbounded_channel();
+        let mut tasks = JoinSet::new();
+        for numbers in Vec::from_iter(0..count).chunks(concurrency) {
+            let opening = numbers.iter().map(|number| {
+                open(&callers[number / STREAMS_PER_CONNECTION], self.subscription(*number, cursor))
+            });
+            for (stream, _) in join_all(opening).await {
+                tasks.spawn(report_delays(stream, sender.clone()));
+            }
+        }
+        Streams { delays, _tasks: tasks }
+    }
+
+    /// A stream without events cannot show its client that it has caught up.
+    async fn until_idle(&self) {
+        loop {
+            let before = self.bench.server_cpu();
+            tokio::time::sleep(IDLE_INTERVAL).await;
+            if self.bench.server_cpu() - before < IDLE_INTERVAL / 10 {
+                return;
+            }
+        }
+    }
+
+    async fn measure_cycles(&self) -> Duration {
+        let layout = self.layout;
+        let kib = self.bench.server_kib();
+        let mut streams = self.subscribe("", CALLERS).await;
+        self.until_idle().await;
+        if layout != Layout::OneStream {
+            let each = (self.bench.server_kib() - kib) as f64 / self.places as f64;
+            println!("  {layout:?}: an idle stream takes {each:.1} KiB");
+        }
+        let before = self.cpu();
+        self.run_cycles(MEASURED_CYCLES).await;
+        let mut delays = streams.receive(MEASURED_CYCLES).await;
+        let [p50, p99] = [50, 99].map(|percent| percentile(&mut delays, percent));
+        println!("  {layout:?}: delay p50 {p50:.1?}, p99 {p99:.1?}");
+        (self.cpu() - before) / MEASURED_CYCLES as u32
+    }
+
+    /// All streams reconnect at once to a restarted server. The cost is measured without other
+    /// calls, and their latency in a second round.
+    async fn measure_reconnect(&mut self, missed_cycles: usize) -> Duration {
+        let (_, cursor) = open(&self.bench.caller("viewer").await, self.subscription(0, "")).await;
+        self.run_cycles(missed_cycles).await;
+        self.bench.restart_server().await;
+        let before = self.cpu();
+        let mut streams = self.subscribe(&cursor, self.places).await;
+        streams.receive(missed_cycles).await;
+        self.until_idle().await;
+        let cost = self.cpu() - before;
+
+        self.bench.restart_server().await;
+        let backend = self.bench.caller("backend").await;
+        let (sender, latencies) = std::sync::mpsc::channel();
+        let asking = tokio::spawn(async move {
+            for number in 0.. {
+                let start = Instant::now();
+                backend.require("bystander", &format!("w{missed_cycles}-{number}")).await;
+                let _ = sender.send(start.elapsed());
+            }
+        });
+        let start = Instant::now();
+        self.subscribe(&cursor, self.places).await.receive(missed_cycles).await;
+        asking.abort();
+        println!(
+            "  reconnecting after {} events costs {cost:.2?}, and takes {:.2?} beside RequireApproval with p99 {:.1?}",
+            missed_cycles * EVENTS_PER_CYCLE,
+            start.elapsed(),
+            percentile(&mut Vec::from_iter(latencies.try_iter()), 99),
+        );
+        cost
+    }
+}
+
+/// A stream and its first cursor. Retries after a timeout, as clients do.
+async fn open(
+    caller: &Caller,
+    request: WatchApprovalsRequest,
+) -> (Streaming<WatchApprovalsResponse>, String) {
+    loop {
+        match caller.0.clone().watch_approvals(request.clone()).await {
+            Ok(response) => {
+                let mut stream = response.into_inner();
+                let bookmark = stream.message().await.expect("a message").expect("a bookmark");
+                return (stream, bookmark.cursor);
+            }
+            Err(status) => assert_eq!(status.code(), Code::Unavailable, "{status}"),
+        }
+    }
+}
+
+async fn report_delays(
+    mut stream: Streaming<WatchApprovalsResponse>,
+    delays: mpsc::UnboundedSender<Duration>,
+) {
+    while let Ok(Some(response)) = stream.message().await {
+        if let Some(Message::Event(event)) = response.message {
+            let time = SystemTime::try_from(event.time.expect("a time")).expect("a time");
+            let _ = delays.send(time.elapsed().unwrap_or_default());
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The subscribers of one log, indexed so that an event wakes only those that it may concern.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+};
+
+use approval_api::names::{Principal, WorkspaceId};
+use approval_core::approval::{Entry, stop::is_everywhere};
+use approval_store::log::{Position, events::LoggedEvent};
+use tokio::sync::Notify;
+
+/// The events that may concern a subscriber. A topic grants nothing: the subscriber still checks
+/// its rights to each event. A stop of the whole namespace belongs to every topic.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum Topic {
+    All,
+    /// The events of a workspace and its descendants, and moves into and out of them.
+    Subtree(WorkspaceId),
+    /// The events of a principal's requests and budget uses.
+    Requester(Principal),
+}
+
+impl Topic {
+    pub(super) fn includes(&self, logged: &LoggedEvent) -> bool {
+        let is_addressed = match self {
+            Self::All => true,
+            Self::Subtree(root) => logged.paths().any(|path| path.contains(root)),
+            Self::Requester(principal) => requester(logged) == Some(principal),
+        };
+        is_addressed || concerns_everyone(logged)
+    }
+
+    fn all_of(logged: &LoggedEvent) -> impl Iterator<Item = Self> {
+        let subtrees = logged.paths().flatten().cloned().map(Self::Subtree);
+        subtrees.chain(requester(logged).cloned().map(Self::Requester)).chain([Self::All])
+    }
+}
+
+fn requester(logged: &LoggedEvent) -> Option<&Principal> {
+    match &logged.entry {
+        Entry::Approval(event) => Some(&event.approval.request.operation.requested_by),
+        Entry::BudgetUsed(event) => Some(&event.actor),
+        Entry::Workspace(_) | Entry::Stop(_) => None,
+    }
+}
+
+fn concerns_everyone(logged: &LoggedEvent) -> bool {
+    matches!(&logged.entry, Entry::Stop(event) if is_everywhere(&event.workspace_id))
+}
+
+pub(super) type SubscriberId = u64;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Activity {
+    /// It keeps its own position.
+    Reading,
+    /// It has reached the end of the log, and no event has concerned it since.
+    Parked,
+    /// It was parked, and no event up to this position concerns it.
+    Woken(Position),
+}
+
+struct Subscriber {
+    activity: Activity,
+    woken: Arc<Notify>,
+}
+
+impl Subscriber {
+    fn wake(&mut self, at: Position) {
+        if self.activity == Activity::Parked {
+            self.activity = Activity::Woken(at);
+            self.woken.notify_one();
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Subscribers {
+    last_id: SubscriberId,
+    by_id: HashMap<SubscriberId, Subscriber>,
+    by_topic: HashMap<Topic, BTreeSet<SubscriberId>>,
+}
+
+impl Subscribers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    pub(super) fn add(&mut self, topics: &[Topic], woken: Arc<Notify>) -> SubscriberId {
+        self.last_id += 1;
+        self.by_id.insert(self.last_id, Subscriber { activity: Activity::Reading, woken });
+        for topic in topics {
+            self.by_topic.entry(topic.clone()).or_default().insert(self.last_id);
+        }
+        self.last_id
+    }
+
+    pub(super) fn remove(&mut self, id: SubscriberId, topics: &[Topic]) {
+        self.by_id.remove(&id);
+        for topic in topics {
+            let Some(ids) = self.by_topic.get_mut(topic) else { continue };
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_topic.remove(topic);
+            }
+        }
+    }
+
+    /// The subscriber must be at the published end of the log.
+    pub(super) fn park(&mut self, id: SubscriberId) {
+        if let Some(subscriber) = self.by_id.get_mut(&id) {
+            subscriber.activity = Activity::Parked;
+        }
+    }
+
+    /// The position that a subscriber may skip to. `None` if it was not parked.
+    pub(super) fn unpark(&mut self, id: SubscriberId, published: Position) -> Option<Position> {
+        match std::mem::replace(&mut self.by_id.get_mut(&id)?.activity, Activity::Reading) {
+            Activity::Reading => None,
+            Activity::Parked => Some(published),
+            Activity::Woken(position) => Some(position),
+        }
+    }
+
+    /// Wakes the parked subscribers of a new event's topics.
+    pub(super) fn wake(&mut self, logged: &LoggedEvent) {
+        if concerns_everyone(logged) {
+            return self.wake_all(logged.previous());
+        }
+        for id in Topic::all_of(logged).filter_map(|topic| self.by_topic.get(&topic)).flatten() {
+            if let Some(subscriber) = self.by_id.get_mut(id) {
+                subscriber.wake(logged.previous());
+            }
+        }
+    }
+
+    pub(super) fn wake_all(&mut self, at: Position) {
+        self.by_id.values_mut().for_each(|subscriber| subscriber.wake(at));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::feed::cache::tests::{at, event, workspace};
+
+    #[test]
+    fn parked_subscriber_skips_to_its_first_event_and_others_stay_asleep() {
+        let mut subscribers = Subscribers::default();
+        let [red, green] = ["red", "green"].map(|team| {
+            let woken = Arc::new(Notify::new());
+            let id = subscribers.add(&[Topic::Subtree(workspace(team))], woken.clone());
+            subscribers.park(id);
+            (id, woken)
+        });
+        for (revision, team) in [(1, "blue"), (2, "red"), (3, "red"), (4, "blue")] {
+            subscribers.wake(&event(revision, team));
+        }
+        assert!(red.1.notified().now_or_never().is_some());
+        assert_eq!(subscribers.unpark(red.0, at(4)), Some(at(1)));
+        assert_eq!(subscribers.unpark(red.0, at(4)), None);
+        assert!(green.1.notified().now_or_never().is_none());
+        assert_eq!(subscribers.unpark(green.0, at(4)), Some(at(4)));
+    }
+}

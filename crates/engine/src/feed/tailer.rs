@@ -1,0 +1,161 @@
+//! Reads the new events of all changed logs together, and limits the memory of their caches.
+
+use std::{
+    collections::VecDeque,
+    ops::RangeInclusive,
+    sync::{Arc, Mutex, Weak},
+};
+
+use approval_core::error::Error;
+use approval_runtime::telemetry::outage::report_lost_events;
+use approval_store::{
+    Store,
+    log::{events::LoggedEvent, tails::TailPage},
+};
+use tokio::sync::Notify;
+
+use super::{
+    RETRY_DELAY, locked,
+    tail::{Tail, Ticket},
+};
+use crate::retry::log_retry;
+
+/// The most logs in one read, and the most events. Each event can have the largest context.
+const MAX_READ_SIZE: u8 = 128;
+
+/// The maximum memory for the cached events of all logs, in bytes.
+const MAX_CACHE_BYTES: usize = 8 * 1024 * 1024;
+
+#[derive(Default)]
+pub(super) struct Tailer {
+    /// The logs to read, each at most once. A busy log queues again behind the others.
+    queue: Mutex<VecDeque<Weak<Tail>>>,
+    has_work: Notify,
+    cached: Mutex<CachedPages>,
+}
+
+/// The pages in the caches of all logs, oldest first.
+#[derive(Default)]
+struct CachedPages {
+    pages: VecDeque<CachedPage>,
+    bytes: usize,
+}
+
+pub(super) struct CachedPage {
+    tail: Weak<Tail>,
+    revisions: RangeInclusive<i64>,
+    bytes: usize,
+}
+
+impl CachedPage {
+    /// `None` if there are no events.
+    pub(super) fn of(tail: &Arc<Tail>, events: &[LoggedEvent]) -> Option<Self> {
+        Some(Self {
+            tail: Arc::downgrade(tail),
+            revisions: events.first()?.revision..=events.last()?.revision,
+            bytes: events.iter().map(LoggedEvent::bytes).sum(),
+        })
+    }
+}
+
+impl Tailer {
+    /// Asks for a read of a log that begins after this call. See [`Tail::until_read`].
+    pub(super) fn request_read(&self, tail: &Arc<Tail>) -> Ticket {
+        let mut state = tail.state();
+        state.last_ticket += 1;
+        if !state.is_queued {
+            state.is_queued = true;
+            locked(&self.queue).push_back(Arc::downgrade(tail));
+            self.has_work.notify_one();
+        }
+        state.last_ticket
+    }
+
+    /// Counts a page that was just cached, and evicts the oldest pages to make room for it. The
+    /// caller must not hold the lock of any tail.
+    pub(super) fn count_cached(&self, page: CachedPage) {
+        let mut cached = locked(&self.cached);
+        cached.bytes += page.bytes;
+        while cached.bytes > MAX_CACHE_BYTES
+            && let Some(oldest) = cached.pages.pop_front()
+        {
+            cached.bytes -= oldest.bytes;
+            if let Some(tail) = oldest.tail.upgrade() {
+                tail.state().cache.evict(oldest.revisions);
+            }
+        }
+        cached.pages.push_back(page);
+    }
+
+    pub(super) async fn run(&self, store: &Store) {
+        loop {
+            let tails = self.take_queued();
+            if tails.is_empty() {
+                self.has_work.notified().await;
+            } else {
+                self.read(store, &tails).await;
+            }
+        }
+    }
+
+    fn take_queued(&self) -> Vec<(Arc<Tail>, Ticket)> {
+        let queued = std::iter::from_fn(|| locked(&self.queue).pop_front());
+        let tails: Vec<_> =
+            queued.filter_map(|tail| tail.upgrade()).take(MAX_READ_SIZE.into()).collect();
+        // Only now may they be queued again, or one read could have the same log twice.
+        let with_ticket = |tail: &Arc<Tail>| {
+            let mut state = tail.state();
+            state.is_queued = false;
+            (tail.clone(), state.last_ticket)
+        };
+        tails.iter().map(with_ticket).collect()
+    }
+
+    async fn read(&self, store: &Store, tails: &[(Arc<Tail>, Ticket)]) {
+        let positions: Vec<_> =
+            tails.iter().map(|(tail, _)| (&tail.namespace, tail.state().published())).collect();
+        match store.read_tails(&positions, MAX_READ_SIZE.into()).await {
+            Ok(pages) => {
+                for ((tail, ticket), page) in tails.iter().zip(pages) {
+                    self.publish(tail, *ticket, page);
+                }
+            }
+            Err(failure) => {
+                log_retry(&failure.into(), "cannot read the event logs; retrying");
+                for (tail, ticket) in tails {
+                    tail.reads.send_modify(|reads| reads.failed = *ticket);
+                    self.request_read(tail);
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    fn publish(&self, tail: &Arc<Tail>, ticket: Ticket, TailPage { log, events }: TailPage) {
+        let namespace = &tail.namespace;
+        match events {
+            Ok(events) => {
+                let page = CachedPage::of(tail, &events);
+                tail.publish(log, events);
+                if let Some(page) = page {
+                    self.count_cached(page);
+                }
+            }
+            Err(Error::CursorExpired) => tail.restart(log),
+            Err(Error::HistoryChanged) => {
+                report_lost_events(namespace, tail.state().log.map_or(0, |old| old.head));
+                tail.restart(log);
+            }
+            // The next poll retries this log, so that it does not delay the others.
+            Err(error) => {
+                log_retry(&error, &format!("cannot read the event log; retrying ({namespace})"));
+                return tail.reads.send_modify(|reads| reads.failed = ticket);
+            }
+        }
+        if tail.state().published() == Some(log.end()) {
+            tail.reads.send_modify(|reads| reads.completed = ticket);
+        } else {
+            self.request_read(tail);
+        }
+    }
+}

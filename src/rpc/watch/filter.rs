@@ -1,0 +1,93 @@
+//! Decides which events a subscriber has asked for and may read.
+
+use std::sync::Arc;
+
+use approval_api::{names::WorkspaceId, proto::EventType};
+use approval_core::approval::{Entry, stop::is_everywhere};
+use approval_engine::{
+    auth::{ReadScope, Scope},
+    feed::Topic,
+};
+use approval_store::log::events::LoggedEvent;
+
+use crate::proto::convert;
+
+/// The events that a subscriber gets.
+pub(super) struct EventFilter {
+    pub(super) read_scope: ReadScope,
+    pub(super) workspaces: Vec<WorkspaceId>,
+    pub(super) include_descendants: bool,
+    pub(super) types: Vec<EventType>,
+}
+
+impl EventFilter {
+    /// Topics that include every event that [`matches`](Self::matches).
+    pub(super) fn topics(&self) -> Vec<Topic> {
+        if !self.workspaces.is_empty() {
+            return self.workspaces.iter().cloned().map(Topic::Subtree).collect();
+        }
+        match &self.read_scope.scope {
+            Scope::All => vec![Topic::All],
+            Scope::Subtrees(roots) => {
+                let own = self.read_scope.requested_by.clone().map(Topic::Requester);
+                roots.iter().cloned().map(Topic::Subtree).chain(own).collect()
+            }
+        }
+    }
+
+    pub(super) fn matches(&self, logged: &LoggedEvent) -> bool {
+        let applies_to_all = match &logged.entry {
+            Entry::Stop(event) => is_everywhere(&event.workspace_id),
+            Entry::Approval(_) | Entry::Workspace(_) | Entry::BudgetUsed(_) => false,
+        };
+        let has_type =
+            self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
+        if applies_to_all {
+            return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
+        }
+        let is_visible = |path| self.is_own(logged) || self.is_in_scope(logged, path);
+        // Both must hold on the same side of a move, or a filter could reveal the other side.
+        has_type && logged.paths().any(|path| self.selects(path) && is_visible(path))
+    }
+
+    /// Whether the subscriber has asked for the first workspace of a path.
+    fn selects(&self, path: &[WorkspaceId]) -> bool {
+        let levels = if self.include_descendants { path.len() } else { 1 };
+        self.workspaces.is_empty()
+            || path.iter().take(levels).any(|id| self.workspaces.contains(id))
+    }
+
+    /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
+    /// shown only to subscribers who can see the whole namespace.
+    pub(super) fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
+        let scope = &self.read_scope.scope;
+        let entry = match &logged.entry {
+            _ if *scope == Scope::All => return logged,
+            Entry::Stop(event) => Entry::Stop(event.redacted()),
+            Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),
+            Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
+        };
+        Arc::new(LoggedEvent { entry, ..(*logged).clone() })
+    }
+
+    /// An escalation also needs the right to its approval, which may have moved away since.
+    fn is_in_scope(&self, logged: &LoggedEvent, path: &[WorkspaceId]) -> bool {
+        let scope = &self.read_scope.scope;
+        scope.covers(path) && (logged.approval_event().is_none() || scope.covers(&logged.origin))
+    }
+
+    /// Whether the subscriber has requested the approval or used the budget. It does not learn
+    /// which other workspaces an approval was escalated to.
+    fn is_own(&self, logged: &LoggedEvent) -> bool {
+        let subscriber = self.read_scope.requested_by.as_ref();
+        match &logged.entry {
+            Entry::Approval(event) => {
+                let operation = &event.approval.request.operation;
+                subscriber == Some(&operation.requested_by)
+                    && event.workspace_id == operation.workspace_id
+            }
+            Entry::BudgetUsed(event) => subscriber == Some(&event.actor),
+            Entry::Workspace(_) | Entry::Stop(_) => false,
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Streams never use up the room of other calls.
+
+use approval_authority::transport::limits::Limits;
+use approval_client::proto::{WatchApprovalsRequest, WatchApprovalsResponse};
+use tonic::{Status, Streaming};
+
+use super::calls::server;
+use crate::{
+    harness::{Caller, id, refusal},
+    server::LIMITS,
+    watch,
+};
+
+async fn open(caller: &Caller) -> Result<Streaming<WatchApprovalsResponse>, Status> {
+    let mut stream = caller.watch(WatchApprovalsRequest::default()).await?;
+    watch::next(&mut stream).await;
+    Ok(stream)
+}
+
+#[tokio::test]
+async fn principals_at_their_stream_limit_can_still_ask_and_decide() {
+    let limits = Limits { calls: 4, calls_per_principal: 2, streams_per_principal: 5, ..LIMITS };
+    let (_database, server) = server(limits).await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let mut streams = Vec::new();
+    for caller in [&backend, &alice] {
+        for _ in 0..5 {
+            streams.push(open(caller).await.unwrap());
+        }
+        assert_eq!(refusal(&open(caller).await.unwrap_err()).1, "TOO_MANY_CALLS");
+    }
+    alice.approve(&id(&backend.require("w1", "delete_workspace").await)).await;
+}
+
+#[tokio::test]
+async fn streams_leave_a_quarter_of_the_connections_free() {
+    let (_database, server) = server(Limits { connections: 8, ..LIMITS }).await;
+    let mut streams = Vec::new();
+    for subject in ["viewer", "alice", "bob", "admin", "backend"] {
+        while let Ok(stream) = open(&server.caller(subject).await).await {
+            streams.push(stream);
+        }
+    }
+    assert_eq!(streams.len(), 6);
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn streams_leave_room_for_calls_on_their_own_connection() {
+    let (_database, server) = server(LIMITS).await;
+    let backend = server.caller("backend").await;
+    let mut streams = Vec::new();
+    for _ in 0..1_000 {
+        streams.push(open(&backend).await.unwrap());
+    }
+    assert_eq!(refusal(&open(&backend).await.unwrap_err()).1, "TOO_MANY_CALLS");
+    backend.require("w1", "delete_workspace").await;
+}
