@@ -47,7 +47,7 @@ CREATE TABLE approval_authority.logs (
     floor_time     timestamptz,
     erasures       bigint NOT NULL DEFAULT 0,
     CONSTRAINT logs_pkey PRIMARY KEY (namespace),
-    CONSTRAINT logs_namespace_check CHECK (namespace ~ '^[a-z0-9-]{1,63}$'),
+    CONSTRAINT logs_namespace_check CHECK (namespace ~ '^[A-Za-z0-9_-]{1,63}$'),
     CONSTRAINT logs_floor_revision_check CHECK (floor_revision >= 0)
 );
 COMMENT ON TABLE approval_authority.logs IS 'One event log for each namespace';
@@ -220,6 +220,9 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
+CREATE INDEX approvals_runs_idx ON approval_authority.approvals
+    (request_hash, namespace, consume_time) WHERE consume_time IS NOT NULL;
+COMMENT ON INDEX approval_authority.approvals_runs_idx IS 'Finds the earlier runs of an operation';
 CREATE UNIQUE INDEX approvals_idempotency_key ON approval_authority.approvals
     (namespace, requested_by, consumed_key) WHERE consumed_key IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_idempotency_key IS
@@ -458,6 +461,8 @@ CREATE UNIQUE INDEX budget_uses_idempotency_key ON approval_authority.budget_use
 COMMENT ON INDEX approval_authority.budget_uses_idempotency_key IS 'An idempotency key of a principal counts once';
 CREATE UNIQUE INDEX budget_uses_id_key ON approval_authority.budget_uses (namespace, id);
 COMMENT ON INDEX approval_authority.budget_uses_id_key IS 'Finds a use, and lists uses newest first';
+CREATE INDEX budget_uses_runs_idx ON approval_authority.budget_uses (request_hash, namespace, use_time);
+COMMENT ON INDEX approval_authority.budget_uses_runs_idx IS 'Finds the earlier runs of an operation';
 CREATE INDEX budget_uses_workspace_idx ON approval_authority.budget_uses (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.budget_uses_workspace_idx IS 'Lists a workspace, newest first';
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
@@ -26,6 +25,8 @@ type Config struct {
 	// TokenFile holds the bearer token. It is read for each call: to renew the token, replace the
 	// file.
 	TokenFile string
+	// Token provides the bearer token, if there is no TokenFile.
+	Token TokenSource
 	// TLS verifies the servers and identifies the client. Default: the operating system's root CAs.
 	TLS *tls.Config
 	// AllowPlaintext allows endpoints without TLS on other hosts, for a service mesh that encrypts the
@@ -46,6 +47,8 @@ func (c *Config) check() error {
 	switch {
 	case len(c.Endpoints) == 0:
 		return errors.New("Endpoints: at least one server is required")
+	case c.Token != nil && c.TokenFile != "":
+		return errors.New("set either Token or TokenFile")
 	case c.Deadline < 0 || c.Deadline > time.Hour:
 		return errors.New("Deadline: must be at most an hour")
 	case c.Wait < 0 || c.Wait >= c.Deadline || c.Wait > time.Minute:
@@ -91,19 +94,6 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 			MinConnectTimeout: 2 * time.Second,
 		}),
 	)
-}
-
-func (c *Config) readToken() (string, error) {
-	text, err := os.ReadFile(c.TokenFile)
-	if err != nil {
-		return "", err
-	}
-	token := strings.TrimSpace(string(text))
-	isHidden := func(c rune) bool { return c <= ' ' || c > '~' }
-	if token == "" || strings.ContainsFunc(token, isHidden) {
-		return "", fmt.Errorf("%s does not contain a token", c.TokenFile)
-	}
-	return token, nil
 }
 
 func isLoopback(host string) bool {

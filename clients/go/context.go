@@ -7,12 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
-
-	"google.golang.org/protobuf/types/known/structpb"
 )
 
 const (
@@ -21,17 +20,23 @@ const (
 	maxSafeInteger  = 1<<53 - 1
 )
 
+var (
+	errTooLarge = errors.New("is larger than 64 KiB in canonical form")
+	errTooDeep  = fmt.Errorf("is more than %d levels deep", maxContextDepth)
+)
+
 // Canonical returns the canonical JSON (RFC 8785) of a context, which is hashed and which approvers
 // see.
 //
-// It fails if JSON would change the context, or if it is too long or too deep.
+// Values can be maps, slices, structs and pointers of any type. It fails if JSON would lose a part of
+// one, such as an unexported field, or if the context is too long or too deep.
 func Canonical(context map[string]any) (string, error) {
 	var text strings.Builder
 	if err := write(&text, context, 1); err != nil {
 		return "", err
 	}
 	if text.Len() > maxContextBytes {
-		return "", errors.New("is larger than 64 KiB in canonical form")
+		return "", errTooLarge
 	}
 	return text.String(), nil
 }
@@ -48,28 +53,26 @@ func hash(workspaceID, action, canonical string) string {
 }
 
 func write(text *strings.Builder, value any, level int) error {
-	switch value := value.(type) {
-	case map[string]any:
-		return writeObject(text, value, level)
-	case []any:
-		return writeList(text, value, level)
+	if text.Len() > maxContextBytes {
+		return errTooLarge
 	}
-	// NewValue handles all number types, and rejects values that are not JSON.
-	scalar, err := structpb.NewValue(value)
+	plain, err := toJSON(reflect.ValueOf(value))
 	if err != nil {
 		return err
 	}
-	switch kind := scalar.GetKind().(type) {
-	case *structpb.Value_NullValue:
+	switch plain := plain.(type) {
+	case map[string]any:
+		return writeObject(text, plain, level)
+	case []any:
+		return writeList(text, plain, level)
+	case string:
+		return writeString(text, plain)
+	case float64:
+		return writeNumber(text, plain, value)
+	case bool:
+		fmt.Fprint(text, plain)
+	case nil:
 		text.WriteString("null")
-	case *structpb.Value_BoolValue:
-		fmt.Fprint(text, kind.BoolValue)
-	case *structpb.Value_StringValue:
-		return writeString(text, kind.StringValue)
-	case *structpb.Value_NumberValue:
-		return writeNumber(text, kind.NumberValue, value)
-	default:
-		return fmt.Errorf("contains a %T, which is not JSON", value)
 	}
 	return nil
 }
@@ -97,7 +100,7 @@ func writeList(text *strings.Builder, items []any, level int) error {
 
 func writeItems[T any](text *strings.Builder, brackets string, items []T, level int, write func(T) error) error {
 	if level > maxContextDepth {
-		return fmt.Errorf("is more than %d levels deep", maxContextDepth)
+		return errTooDeep
 	}
 	text.WriteByte(brackets[0])
 	for i, item := range items {

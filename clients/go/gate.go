@@ -144,7 +144,8 @@ func (p *Permit) Run(ctx context.Context, execute func() error) error {
 // Report reports the operation's result. The operation has already run, so just log any error.
 func (p *Permit) Report(ctx context.Context, result OperationResult) error {
 	p.reported.Store(true)
-	if p.Approval == nil {
+	// A test may have built the permit itself.
+	if p.Approval == nil || p.gate == nil {
 		return nil
 	}
 	report := &pb.ReportResultRequest{

@@ -14,7 +14,7 @@ var run struct {
 	Authority string
 	Cases     string
 	Port      string
-	Tokens    struct{ Backend, Approver string }
+	Tokens    struct{ Backend, Approver, Admin string }
 	Endpoints map[string]string
 	Secure    struct {
 		URL, Name, Certificate, Key string

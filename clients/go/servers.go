@@ -7,7 +7,6 @@ import (
 	"math/rand"
 	"regexp"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,30 +25,27 @@ const minAttemptTimeout = 500 * time.Millisecond
 
 var serverFailureCodes = []codes.Code{codes.Internal, codes.Unknown, codes.DataLoss}
 
-var isName = regexp.MustCompile("^[a-z0-9-]*$")
+var isName = regexp.MustCompile("^[A-Za-z0-9_-]*$")
 
 // servers are the servers of one authority.
 type servers struct {
 	config      Config
 	connections []*grpc.ClientConn
 	// preferred is the server that answered last.
-	preferred atomic.Int64
-
-	mutex sync.Mutex
-	token string
+	preferred *atomic.Int64
 }
 
 func newServers(config Config) (*servers, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
-	s := &servers{config: config}
+	s := &servers{config: config, preferred: new(atomic.Int64)}
 	if config.TokenFile != "" {
-		token, err := config.readToken()
+		token, err := fileToken(config.TokenFile)
 		if err != nil {
 			return nil, err
 		}
-		s.token = token
+		s.config.Token = token
 	}
 	for _, endpoint := range config.Endpoints {
 		connection, err := config.connect(endpoint)
@@ -66,19 +62,6 @@ func (s *servers) close() {
 	for _, connection := range s.connections {
 		connection.Close()
 	}
-}
-
-// currentToken reads the file for each call, so that a new token takes effect at once. While the
-// file is being replaced, it returns the last token.
-func (s *servers) currentToken() string {
-	s.mutex.Lock()
-	defer s.mutex.Unlock()
-	if s.config.TokenFile != "" {
-		if token, err := s.config.readToken(); err == nil {
-			s.token = token
-		}
-	}
-	return s.token
 }
 
 // withMetadata adds the token, and the namespace of the request, so that a proxy can route the
@@ -113,22 +96,30 @@ func (s *servers) call(
 	server := int(s.preferred.Load())
 	var retries retryBackoff
 	var outage *Unavailable
+	hasRenewedToken := false
 	for failures := 1; ; {
+		token, err := s.config.Token.current(ctx)
+		if err != nil {
+			return cmp.Or(outage, &Unavailable{message: err.Error()})
+		}
 		waitLeft, left := max(time.Until(waitEnd), 0), max(time.Until(end), 0)
 		// Half of the remaining time, so that a server that never answers leaves time for the next one.
 		timeout := max(waitLeft+(left-waitLeft)/2, minAttemptTimeout)
-		token := s.currentToken()
 		request := message(waitLeft)
 		attempt, cancel := context.WithTimeout(withMetadata(ctx, token, request), timeout)
-		err := s.connections[server].Invoke(attempt, method, request, response)
+		err = s.connections[server].Invoke(attempt, method, request, response)
 		cancel()
 		if err == nil {
 			s.preferred.Store(int64(server))
 			return nil
 		}
 		details := detailsOf(err)
-		if details.code == codes.Unauthenticated && s.currentToken() != token {
-			continue // The token was replaced meanwhile.
+		if details.code == codes.Unauthenticated && !hasRenewedToken {
+			// Only once, because a source may sign a new token every time.
+			hasRenewedToken = true
+			if newer, _ := s.config.Token.current(ctx); newer != token {
+				continue
+			}
 		}
 		if details.code == codes.InvalidArgument {
 			return invalidOperation("the authority refused the call: %s", details.message)

@@ -102,7 +102,11 @@ func (s *Subscription) receive(ctx context.Context) (*pb.WatchApprovalsResponse,
 		if !sleep(ctx, time.Until(s.notBefore)) {
 			return nil, ctx.Err()
 		}
-		if err := s.open(); err != nil {
+		token, err := s.servers.config.Token.current(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if err := s.open(token); err != nil {
 			return nil, err
 		}
 	}
@@ -112,7 +116,7 @@ func (s *Subscription) receive(ctx context.Context) (*pb.WatchApprovalsResponse,
 	return response, s.stream.RecvMsg(response)
 }
 
-func (s *Subscription) open() (err error) {
+func (s *Subscription) open(token string) (err error) {
 	endpoints := s.servers.config.Endpoints
 	s.connection, err = s.servers.config.connect(endpoints[s.attempts%len(endpoints)])
 	if err != nil {
@@ -123,7 +127,7 @@ func (s *Subscription) open() (err error) {
 		s.SnapshotCount++
 	}
 	// The stream outlives the call that opens it.
-	ctx, cancel := context.WithCancel(withMetadata(context.Background(), s.servers.currentToken(), s.request))
+	ctx, cancel := context.WithCancel(withMetadata(context.Background(), token, s.request))
 	s.cancel = cancel
 	method, err := methodOf(s.request, &pb.WatchApprovalsResponse{})
 	if err != nil {

@@ -85,6 +85,10 @@ pub(super) struct DevArgs {
     /// Notify your phone through this ntfy topic, such as https://ntfy.sh/TOPIC
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
+    /// Add the sections in this file to the configuration, such as an issuer of JWTs. Its paths are
+    /// relative to the data directory.
+    #[arg(long, value_name = "FILE")]
+    extra_config: Option<PathBuf>,
 }
 
 pub(super) async fn run(arguments: DevArgs) -> Result<()> {
@@ -127,7 +131,7 @@ pub(super) async fn run(arguments: DevArgs) -> Result<()> {
         has_ntfy: arguments.ntfy.is_some(),
         has_personal_topics: false,
     };
-    let config = write_installation(&dir, &settings, arguments.ntfy.as_deref())?;
+    let config = write_installation(&dir, &settings, &arguments)?;
 
     let data_dir = dir.join(DATA_DIR);
     let mut database = tokio::select! {
@@ -188,7 +192,7 @@ fn closed_terminal() -> Result<impl Future<Output = ()>> {
 }
 
 /// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
-fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> Result<Config> {
+fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> Result<Config> {
     let write = |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
     let is_missing = |name: &str| !dir.join(name).exists();
     let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
@@ -206,10 +210,15 @@ fn write_installation(dir: &Path, settings: &Settings, topic: Option<&str>) -> R
     if is_missing(POLICY_FILE) {
         write(POLICY_FILE, &(templates::policy(&approvers) + &sample_policy()))?;
     }
-    if let Some(topic) = topic {
+    if let Some(topic) = &arguments.ntfy {
         write(NTFY_FILE, topic)?;
     }
-    write(DEV_CONFIG_FILE, &templates::config(settings))?;
+    let mut config = templates::config(settings);
+    if let Some(file) = &arguments.extra_config {
+        config +=
+            &fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    }
+    write(DEV_CONFIG_FILE, &config)?;
     Config::load_without_environment(&dir.join(DEV_CONFIG_FILE)).map_err(Error::msg)
 }
 

@@ -17,8 +17,7 @@ use super::{
     auth::session::CurrentUser,
     pages::stop,
     view::{
-        buttons::Buttons,
-        card::{Card, OperationDetails, summary},
+        card::{Card, OperationDetails, as_of},
         difference::distinguish,
         queue::{
             Queue, {self},
@@ -26,14 +25,14 @@ use super::{
         quorum, text,
     },
 };
-use crate::{proto::links::link, rpc::read::ApprovalQuery};
+use crate::{
+    proto::{convert, links::link},
+    rpc::read::ApprovalQuery,
+};
 
 /// The maximum number of requests in the inbox. The oldest ones expire first, so a page should list
 /// all of them.
 pub(super) const MAX_PENDING: usize = 1_000;
-
-/// How many earlier requests are searched for the requester's previous one.
-const MAX_EARLIER_REQUESTS: usize = 20;
 
 /// The maximum number of other namespaces that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
@@ -98,17 +97,19 @@ impl Inbox {
         pending.sort_by_cached_key(|one| {
             (Reverse(policy.severity(&one.request)), one.status.expire_time)
         });
-        let workspaces = pending.iter().map(|one| one.request.operation.workspace_id.clone());
-        let workspaces: Vec<_> = workspaces.collect();
-        let paths = self.service.store.paths(&user.namespace, &workspaces).await?;
-        let card = |approval: &Approval| {
-            let path = paths.get(&approval.request.operation.workspace_id);
-            let path = path.map_or(&[][..], |path| &path[..]);
-            let buttons = Buttons::of(&user.caller, approval, path, user.now);
-            Card::new(approval, buttons, policy, user.now)
-        };
-        let mut cards: Vec<Card> = pending.iter().map(card).collect();
-        distinguish(&mut cards, policy);
+        self.cards(user, &pending).await
+    }
+
+    /// The cards of a list, in the same order.
+    pub(super) async fn cards(
+        &self,
+        user: &CurrentUser,
+        approvals: &[Approval],
+    ) -> Result<Vec<Card>, Error> {
+        let reader =
+            self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
+        let mut cards: Vec<Card> = approvals.iter().map(|one| Card::new(one, &reader)).collect();
+        distinguish(&mut cards, &user.caller.policy);
         Ok(cards)
     }
 
@@ -133,14 +134,16 @@ impl Inbox {
         let namespace = &user.namespace;
         let caller = user.deciding_on(&[id]);
         let approval = self.service.visible(&caller, namespace, id).await?;
-        let operation = &approval.request.operation;
-        let workspace = operation.workspace_id.clone();
+        let reader = self
+            .service
+            .reader(&caller, namespace, std::slice::from_ref(&approval), user.now)
+            .await?;
         let store = self.service.store.for_reader(&caller.principal);
-        let path = store.path(namespace, &workspace).await?;
+        let path = reader.path(&approval);
         let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
         let can_list = scope.is_some();
         let sees_all = matches!(scope, Some(Scope::All));
-        let visible_workspaces = visible_part(&path, scope);
+        let visible_workspaces = visible_part(path, scope);
         let escalated_to = approval.status.escalated_to.as_ref();
         let verdicts = approval.status.verdicts.iter();
         let mut named = verdicts.flat_map(|verdict| &verdict.path).chain(escalated_to);
@@ -148,15 +151,14 @@ impl Inbox {
             && (sees_all || named.all(|workspace| visible_workspaces.contains(workspace)));
         let mut breadcrumbs = store.display_names(namespace, visible_workspaces).await?;
         breadcrumbs.reverse();
-        let earlier = self.to_compare_with(user, &approval).await?;
-        let now = user.now;
-        let buttons = Buttons::of(&caller, &approval, &path, now);
-        let needs_passkey = user.has_passkey() && buttons != buttons.after_login();
-        let buttons = if needs_passkey { buttons.after_login() } else { buttons };
-        let mut card = Card::new(&approval, buttons, &caller.policy, now);
-        if card.is_pending && card.summary.recent_denials > 0 {
-            card.previous_denial = self.previous_denial(user, &approval).await?;
+        let earlier = self.service.to_compare_with(&caller, &approval).await?;
+        let mut card = Card::new(&approval, &reader);
+        let needs_passkey = user.has_passkey() && card.buttons != card.buttons.after_login();
+        if needs_passkey {
+            card.buttons = card.buttons.after_login();
         }
+        let denied = self.service.previous_denial(&caller, &approval).await?;
+        card.previous_denial = denied.map(|denied| reader.summary(&denied));
         let shown = approval.clone();
         let policy = caller.policy.clone();
         // A requester can make each diff run until its timeout, and the gate shares these threads.
@@ -167,11 +169,16 @@ impl Inbox {
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         if approval.erase_time.is_none() {
-            details.stops = stop_links(&caller, &approval, &path);
+            details.stops = stop_links(&caller, &approval, path);
         }
         if can_list && card.is_pending {
-            details.other_approvers =
-                quorum::other_approvers(&approval, &path, &caller.policy, &caller.principal);
+            details.other_approvers = quorum::other_approvers(
+                &approval,
+                path,
+                visible_workspaces,
+                &caller.policy,
+                &caller.principal,
+            );
         }
         details.needs_passkey = needs_passkey;
         Ok((card, details))
@@ -193,7 +200,7 @@ impl Inbox {
         };
         let now = user.now;
         Ok(approval.filter(is_for_them).map(|approval| {
-            let summary = summary(&approval, &caller.policy, now);
+            let summary = as_of(now, convert::summary(&approval, &caller.policy), &approval);
             let title = caller.policy.title_alone(&approval.request.operation);
             let state = display::state_alone(&summary, now);
             match display::progress(&summary).as_str() {
@@ -201,67 +208,6 @@ impl Inbox {
                 progress => (title, format!("{state}, {progress}")),
             }
         }))
-    }
-
-    /// The requester's previous request for this workspace and action, if it was denied without a
-    /// cooldown. Its parameters may differ, if the approver asked for a change.
-    async fn previous_denial(
-        &self,
-        user: &CurrentUser,
-        approval: &Approval,
-    ) -> Result<Option<approval_api::proto::Approval>, Error> {
-        let operation = &approval.request.operation;
-        let search = ApprovalQuery {
-            workspaces: vec![operation.workspace_id.clone()],
-            actions: vec![operation.action.clone()],
-            ..ApprovalQuery::default()
-        };
-        let earlier = match self.find(user, search, Some(approval.id()), MAX_EARLIER_REQUESTS).await
-        {
-            Ok(page) => page.approvals,
-            Err(Error::RoleMissing) => Vec::new(),
-            Err(error) => return Err(error),
-        };
-        let previous = earlier.iter().find(|one| {
-            let other = &one.request.operation;
-            other.requested_by == operation.requested_by
-                && other.on_behalf_of == operation.on_behalf_of
-        });
-        let previous = previous.map(|one| summary(one, &user.caller.policy, user.now));
-        Ok(previous.filter(display::allows_retry))
-    }
-
-    /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request
-    /// for the same workspace and action that was approved.
-    async fn to_compare_with(
-        &self,
-        user: &CurrentUser,
-        approval: &Approval,
-    ) -> Result<Option<Approval>, Error> {
-        if approval.request.series.is_some() {
-            let id = approval.last_run.as_ref().and_then(|run| run.approval_id);
-            let Some(id) = id else { return Ok(None) };
-            let caller = user.caller.calling(Rpc::GetApproval);
-            return match self.service.visible(&caller, &user.namespace, id).await {
-                Ok(last_run) => Ok(Some(last_run)),
-                // Retention has deleted it, or the person may not see it.
-                Err(Error::ApprovalNotFound) => Ok(None),
-                Err(error) => Err(error),
-            };
-        }
-        let operation = &approval.request.operation;
-        let search = ApprovalQuery {
-            workspaces: vec![operation.workspace_id.clone()],
-            states: vec![State::Approved, State::Consumed],
-            actions: vec![operation.action.clone()],
-            ..ApprovalQuery::default()
-        };
-        match self.find(user, search, Some(approval.id()), 1).await {
-            Ok(found) => Ok(found.approvals.into_iter().next()),
-            // A requester sees only this approval.
-            Err(Error::RoleMissing) => Ok(None),
-            Err(error) => Err(error),
-        }
     }
 
     /// Other namespaces in which something is pending and the person has a role, with links to

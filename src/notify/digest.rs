@@ -281,13 +281,10 @@ impl EndpointWorker {
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
         breadcrumbs.reverse();
-        // The last run of a series already shows whether the operation is repeated.
-        let earlier = match approval.state() == State::Pending && approval.last_run.is_none() {
-            true => self.store.last_approved(&approval.request).await?,
-            false => None,
-        };
+        let hash = approval.request.operation.request_hash;
+        let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
         let notice =
-            Notice::new(event, earlier.as_ref(), &breadcrumbs, &policy, self.public_url.as_ref());
+            Notice::new(event, runs.get(&hash), &breadcrumbs, &policy, self.public_url.as_ref());
         digest.notices.insert(approval.id(), notice);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())

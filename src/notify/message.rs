@@ -15,7 +15,7 @@ use approval_core::approval::{
 use approval_display as display;
 use approval_display::groups;
 use approval_policy::Policy;
-use approval_store::passkeys::PasskeyRecord;
+use approval_store::{approvals::runs::EarlierRuns, passkeys::PasskeyRecord};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
 use uuid::Uuid;
 
@@ -104,17 +104,19 @@ fn summary(approval: &approval::Approval, policy: &Policy) -> Approval {
 }
 
 impl Notice {
-    /// The notice for an event. `earlier` is the last approved request for the same workspace and
-    /// action. `breadcrumbs` has the names of the workspace and its ancestors, from the root.
+    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
+    /// from the root.
     pub(super) fn new(
         event: &Event,
-        earlier: Option<&approval::Approval>,
+        earlier_runs: Option<&EarlierRuns>,
         breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
-        let approval = summary(&event.approval, policy);
+        let mut approval = summary(&event.approval, policy);
+        approval.reader_view.get_or_insert_default().repetition =
+            earlier_runs.map(convert::repetition);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
         // Until it is decided, the requester's reason matters.
         let (by, why) = match approval.state() {
@@ -133,10 +135,7 @@ impl Notice {
             ApprovalState::Pending => display::highlights(&approval),
             _ => String::new(),
         };
-        let mut notices = display::notices::notices(&approval);
-        notices.extend(earlier.and_then(|earlier| {
-            display::notices::repetition(&approval, &convert::summary(earlier, policy))
-        }));
+        let notices = display::notices::notices(&approval);
         let notices = |is_warning| {
             let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
             // One on each line, because a command has no final period.

@@ -23,7 +23,7 @@ use approval_display::{notices::balance, parameters::Highlights};
 use approval_policy::{
     Confirmation, Policy, Rule, UnlistedActions, severity::Severity, title::Title,
 };
-use approval_store::workspaces::Workspace;
+use approval_store::{approvals::runs::EarlierRuns, workspaces::Workspace};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
@@ -38,7 +38,10 @@ pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval,
     with_context(summary(approval, policy), approval)
 }
 
-fn with_context(summary: proto::Approval, approval: &Approval) -> Result<proto::Approval, Error> {
+pub(crate) fn with_context(
+    summary: proto::Approval,
+    approval: &Approval,
+) -> Result<proto::Approval, Error> {
     let context = proto::context::object(&approval.request.operation.context);
     Ok(proto::Approval { context: Some(context.map_err(Error::internal)?), ..summary })
 }
@@ -109,6 +112,7 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
             severity: severity(policy.severity(request)).into(),
             ..Default::default()
         }),
+        reader_view: None,
         previous_denial_reason: name(approval.previous_denial.as_ref()),
         budget_excess: request.excess.as_deref().map(|over| {
             excess(
@@ -157,6 +161,14 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
         approval_id: name(run.approval_id.as_ref()),
         result: run.result.map_or(proto::OperationResult::Unspecified, result).into(),
         same_operation: run.operation == shown_with.request_hash,
+    }
+}
+
+pub(crate) fn repetition(runs: &EarlierRuns) -> proto::Repetition {
+    proto::Repetition {
+        last_run_time: Some(timestamp(runs.last_time)),
+        result: runs.last_result.map_or(proto::OperationResult::Unspecified, result).into(),
+        recent_count: runs.recent_count.cast_signed(),
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) mod decide;
 #[cfg(test)]
 mod fuzz_tests;
 pub(crate) mod read;
+pub(crate) mod reader;
 mod renewed_caller;
 pub(crate) mod require;
 mod scope;

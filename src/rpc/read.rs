@@ -14,17 +14,18 @@ use approval_engine::{
     auth::{Caller, Scope},
     feed::cursor::Cursor,
 };
-use approval_policy::{Binding, Policy};
+use approval_policy::Binding;
 use approval_store::{
     Store,
     approvals::listing::{BudgetUses, Filter, Page, Selection},
     workspaces::is_below,
 };
+use jiff::Timestamp;
 use prost::Message;
 use tonic::Request;
 use uuid::Uuid;
 
-use super::ApprovalService;
+use super::{ApprovalService, reader::Reader};
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens},
     rpc::scope::{is_in_scope, selection},
@@ -66,9 +67,10 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         let approval = self.visible(&caller, &namespace, id).await?;
-        let mut approval = convert::approval(&approval, &caller.policy)?;
-        convert::hide_last_run(&mut approval, &caller.principal);
-        Ok(proto::GetApprovalResponse { approval: Some(approval) })
+        let notices = self.notices_from_history(&caller, &approval).await?;
+        let page = std::slice::from_ref(&approval);
+        let reader = self.reader(&caller, &namespace, page, Timestamp::now()).await?;
+        Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval, &notices)?) })
     }
 
     /// Whether there is such a budget use, and the caller may list it.
@@ -169,7 +171,8 @@ impl ApprovalService {
             budget_uses,
         };
         let found = self.find(&caller, &namespace, search, before, size).await?;
-        let (response, rest) = list_response(&found, &caller.policy)?;
+        let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
+        let (response, rest) = list_response(&found, &reader)?;
         let next_page_token = rest.map(|id| tokens.encode(id.as_bytes())).unwrap_or_default();
         let watch_cursor = match before {
             None => Cursor::at_end(&namespace, &found.log).encode(),
@@ -183,7 +186,7 @@ impl ApprovalService {
 /// list continues.
 pub(crate) fn list_response(
     page: &Page,
-    policy: &Policy,
+    reader: &Reader<'_>,
 ) -> Result<(proto::ListApprovalsResponse, Option<Uuid>), Error> {
     let mut response = proto::ListApprovalsResponse {
         deleted_until_time: page.deleted_until.map(convert::timestamp),
@@ -200,14 +203,14 @@ pub(crate) fn list_response(
         };
         let next_use = uses.peek().map(|event| event.used.id);
         if let Some(approval) = approvals.next_if(|approval| Some(approval.id()) > next_use) {
-            let message = convert::approval(approval, policy)?;
+            let message = reader.message(approval, &[])?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }
             response.approvals.push(message);
             last = Some(approval.id());
         } else if let Some(event) = uses.next() {
-            let message = convert::budget_use(event, policy)?;
+            let message = convert::budget_use(event, &reader.caller.policy)?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }

@@ -15,7 +15,7 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::{auth::Caller, background::stops::StopSubject};
-use approval_policy::Requirement;
+use approval_policy::{Requirement, groups_in};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::Store;
 use prometheus::IntCounter;
@@ -336,5 +336,6 @@ pub(crate) async fn gating(
         Requirement::Nothing => return Ok(Gating::Unlisted),
         Requirement::Exempt => return Ok(Gating::Exempt),
     };
-    Ok(Gating::Gated(Terms { path, ..terms }))
+    let approvers_from = groups_in(&terms.approvers_from, namespace);
+    Ok(Gating::Gated(Terms { path, approvers_from, ..terms }))
 }

@@ -28,6 +28,7 @@ mod observe;
 mod performance;
 mod permissions;
 mod plain_http;
+mod platform;
 mod policy;
 mod production;
 mod reverse_proxy;

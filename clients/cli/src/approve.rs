@@ -187,8 +187,7 @@ impl Verdict {
         let rule = self.authority.rule_of(&approval.action).await?;
         let earlier = self.authority.to_compare_with(approval, &rule).await?;
         let comparison = describe::compare(approval, earlier.as_ref(), &rule)?;
-        let annotated = self.authority.with_previous_denial(approval).await;
-        let text = describe::full(&annotated, &rule, comparison.as_ref(), Unchanged::Folded)?;
+        let text = describe::full(approval, &rule, comparison.as_ref(), Unchanged::Folded)?;
         page::print(&text, io::stderr(), anstream::stderr().lock())?;
         describe::verify_hash(approval)?;
         if approval.state() != ApprovalState::Pending {

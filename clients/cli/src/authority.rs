@@ -31,9 +31,6 @@ use crate::v1alpha::report_service_client::ReportServiceClient;
 
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many earlier requests are searched for the requester's previous one.
-const MAX_EARLIER_REQUESTS: usize = 20;
-
 const AGENT_NEEDS_TOKEN: &str = "--token-file is required: the agent needs its own requester token";
 
 /// The options of all commands that call the authority.
@@ -372,29 +369,6 @@ impl Authority {
             Err(_) if approval.last_run().is_some() => Ok(None),
             found => found,
         }
-    }
-
-    /// Adds the approver's reason to a pending request, if the requester's previous one for this
-    /// workspace and action was denied without a cooldown. Best effort: it is only a note.
-    pub(super) async fn with_previous_denial(&self, approval: &Approval) -> Approval {
-        let mut approval = approval.clone();
-        if approval.state() != ApprovalState::Pending || approval.recent_denials == 0 {
-            return approval;
-        }
-        let request = ListApprovalsRequest {
-            workspace_ids: vec![approval.workspace_id.clone()],
-            actions: vec![approval.action.clone()],
-            before_id: approval.id.clone(),
-            ..Default::default()
-        };
-        let earlier = self.page(&request, MAX_EARLIER_REQUESTS).await.unwrap_or_default();
-        let previous = earlier.approvals.into_iter().find(|one| {
-            one.requested_by == approval.requested_by && one.on_behalf_of == approval.on_behalf_of
-        });
-        if let Some(denied) = previous.filter(approval_display::allows_retry) {
-            approval.previous_denial_reason = denied.close_reason;
-        }
-        approval
     }
 
     /// Returns the newest approvals in these states, or in any state if there are none.

@@ -39,8 +39,7 @@ impl Show {
                 let earlier = authority.to_compare_with(&approval, &rule).await?;
                 let unchanged = if self.full { Unchanged::Shown } else { Unchanged::Folded };
                 let comparison = describe::compare(&approval, earlier.as_ref(), &rule)?;
-                let annotated = authority.with_previous_denial(&approval).await;
-                describe::full(&annotated, &rule, comparison.as_ref(), unchanged)?
+                describe::full(&approval, &rule, comparison.as_ref(), unchanged)?
             }
             Output::Json => String::new(),
         };

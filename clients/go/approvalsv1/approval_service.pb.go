@@ -17,7 +17,8 @@
 // and on_behalf_of. An approval for one operation never authorises another.
 //
 // A namespace is a tenant with its own approvals, workspaces and event log,
-// isolated from all others. Its name is 1 to 63 characters of a-z, 0-9 and '-'.
+// isolated from all others. Its name is 1 to 63 characters of A-Z, a-z, 0-9, '_'
+// and '-', and is case-sensitive.
 // A single-tenant deployment can leave it empty.
 //
 // Clients may repeat a request's namespace in the "x-approval-namespace"

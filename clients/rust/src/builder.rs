@@ -67,7 +67,7 @@ impl Builder {
         self
     }
 
-    /// Uses a token that was read before.
+    /// Uses a token from a string or a function.
     pub fn token(mut self, token: Token) -> Self {
         self.token = Some(token);
         self
@@ -135,7 +135,8 @@ impl Builder {
             }
             None => self.token,
         };
-        Ok(Gate(Arc::new(Servers::new(endpoints, token, self.deadline, self.wait))))
+        let servers = Arc::new(Servers::new(endpoints, token, self.deadline, self.wait));
+        Ok(Gate { servers, fake: None })
     }
 
     fn build_endpoint(&self, url: &str) -> Result<Endpoint, ConfigError> {

@@ -48,10 +48,11 @@ use tonic::{Code, Status, transport::Channel};
 use tonic_types::StatusExt;
 use uuid::Uuid;
 
-use self::{answer::Answer, servers::Servers};
+use self::{answer::Answer, servers::Servers, testing::FakeAuthority};
 pub use self::{
     builder::{Builder, is_loopback},
     operation::{Operation, User, ValidOperation},
+    secret::secret_digest,
     servers::is_temporary,
     token::{Token, TokenError},
 };
@@ -60,6 +61,7 @@ use crate::proto::{
     Decision, Namespaced, PrepareApprovalRequest, PrepareApprovalResponse, ReportResultRequest,
     RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
+    workspace_service_client::WorkspaceServiceClient,
 };
 
 pub mod answer;
@@ -67,13 +69,19 @@ mod builder;
 pub mod layer;
 mod operation;
 pub mod proto;
+mod secret;
 mod servers;
 pub mod subscribe;
+pub mod testing;
 mod token;
 
 /// A connection to the authority. Cheap to clone; clones share their connections.
 #[derive(Clone, Debug)]
-pub struct Gate(Arc<Servers>);
+pub struct Gate {
+    servers: Arc<Servers>,
+    /// Only [`testing::FakeGate`] sets this.
+    fake: Option<Arc<FakeAuthority>>,
+}
 
 /// The authority's answer about an operation. Execute the operation only if it is `Permitted`.
 #[derive(Debug)]
@@ -135,7 +143,7 @@ pub struct ConfigError(String);
 #[derive(Debug)]
 #[must_use = "execute the operation, and report its result"]
 pub struct Permit {
-    servers: Arc<Servers>,
+    gate: Gate,
     operation: Operation,
     approval: Option<Box<Approval>>,
 }
@@ -169,6 +177,13 @@ impl Gate {
         Builder::new(endpoint.into())
     }
 
+    /// A gate that calls with another token, such as that of a signed-in user. It shares this
+    /// gate's connections, so make one for each call.
+    #[must_use]
+    pub fn with_token(&self, token: Token) -> Self {
+        Self { servers: Arc::new(self.servers.with_token(token)), ..self.clone() }
+    }
+
     /// Asks for permission to execute an operation now, and uses its approval.
     ///
     /// Each call is a new attempt with its own idempotency key. If a response is lost, it retries
@@ -192,6 +207,9 @@ impl Gate {
         operation: &Operation,
     ) -> Result<PrepareApprovalResponse, Error> {
         let validated = operation.validate()?;
+        if let Some(fake) = &self.fake {
+            return fake.prepare(&validated);
+        }
         let RequireApprovalRequest {
             namespace,
             workspace_id,
@@ -237,7 +255,7 @@ impl Gate {
     ) -> Outcome {
         match self.answer(&operation, approval_id, is_abandoned).await {
             Ok(Answer::Permitted(approval)) => {
-                Outcome::Permitted(Permit { servers: self.0.clone(), operation, approval })
+                Outcome::Permitted(Permit { gate: self.clone(), operation, approval })
             }
             Ok(Answer::Pending(approval)) => Outcome::Held(Held::Pending(approval)),
             Ok(Answer::Denied(denied)) => Outcome::Held(Held::Denied(denied)),
@@ -309,13 +327,16 @@ impl Gate {
         idempotency_key: &str,
         is_abandoned: impl Fn() -> bool,
     ) -> Result<RequireApprovalResponse, Error> {
+        if let Some(fake) = &self.fake {
+            return fake.require(operation);
+        }
         let message = |wait: Duration| RequireApprovalRequest {
             idempotency_key: idempotency_key.to_owned(),
             // At most a minute, so the conversion cannot fail.
             wait: (!wait.is_zero()).then(|| wait.try_into().unwrap_or_default()),
             ..operation.message.clone()
         };
-        let answer = self.0.call(self.0.wait, message, |mut approvals, request| {
+        let answer = self.servers.call(self.servers.wait, message, |mut approvals, request| {
             let is_abandoned = is_abandoned();
             async move {
                 if is_abandoned {
@@ -342,7 +363,24 @@ impl Gate {
     where
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
-        self.0.call(Duration::ZERO, |_| request.clone(), call).await
+        self.servers.call(Duration::ZERO, |_| request.clone(), call).await
+    }
+
+    /// Like [`Gate::call`], for the tree of workspaces.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Gate::call`].
+    pub async fn call_workspaces<Request: Clone + Namespaced, Response, Responding>(
+        &self,
+        request: Request,
+        call: impl Fn(WorkspaceServiceClient<Channel>, tonic::Request<Request>) -> Responding,
+    ) -> Result<Response, Error>
+    where
+        Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
+    {
+        let call = |channel, request| call(WorkspaceServiceClient::new(channel), request);
+        self.call_service(Duration::ZERO, |_| request.clone(), call).await
     }
 
     /// Like [`Gate::call`] for another service of the authority, such as Envoy's `Check`.
@@ -364,7 +402,7 @@ impl Gate {
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
         let wait = wait.min(builder::MAX_WAIT);
-        self.0.call_channel(wait, self.0.deadline + wait, request, call).await
+        self.servers.call_channel(wait, self.servers.deadline + wait, request, call).await
     }
 
     /// Like [`Gate::call_service`] for a caller that makes thousands of calls a second: without
@@ -386,7 +424,7 @@ impl Gate {
     where
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
-        self.0.call_once(deadline.min(builder::MAX_DEADLINE), request, call).await
+        self.servers.call_once(deadline.min(builder::MAX_DEADLINE), request, call).await
     }
 }
 
@@ -425,6 +463,10 @@ impl Permit {
             OperationResult::Failed => proto::OperationResult::Failed,
             OperationResult::Unknown => proto::OperationResult::Unknown,
         };
+        if let Some(fake) = &self.gate.fake {
+            fake.report(&approval.id, result);
+            return Ok(());
+        }
         let message = |_| ReportResultRequest {
             namespace: approval.namespace.clone(),
             approval_id: approval.id.clone(),
@@ -432,7 +474,7 @@ impl Permit {
             ..Default::default()
         };
         let recorded =
-            self.servers.call(Duration::ZERO, message, |mut approvals, request| async move {
+            self.gate.servers.call(Duration::ZERO, message, |mut approvals, request| async move {
                 approvals.report_result(request).await
             });
         recorded.await.map(|_| ())

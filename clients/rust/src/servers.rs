@@ -3,7 +3,10 @@
 use std::{
     error::Error as _,
     fmt,
-    sync::atomic::{AtomicUsize, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,12 +28,13 @@ use crate::proto::{NAMESPACE_KEY, Namespaced, approval_service_client::ApprovalS
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The servers of one authority.
+#[derive(Clone)]
 pub struct Servers {
-    endpoints: Vec<Endpoint>,
+    endpoints: Arc<[Endpoint]>,
     channels: Vec<Channel>,
     /// The server that answered last.
-    preferred: AtomicUsize,
-    token: Option<Token>,
+    preferred: Arc<AtomicUsize>,
+    token: Option<Arc<Token>>,
     pub(super) deadline: Duration,
     pub(super) wait: Duration,
 }
@@ -43,7 +47,20 @@ impl Servers {
         wait: Duration,
     ) -> Self {
         let channels = endpoints.iter().map(Endpoint::connect_lazy).collect();
-        Self { endpoints, channels, preferred: AtomicUsize::new(0), token, deadline, wait }
+        let token = token.map(Arc::new);
+        Self {
+            endpoints: endpoints.into(),
+            channels,
+            preferred: Arc::default(),
+            token,
+            deadline,
+            wait,
+        }
+    }
+
+    /// The same connections with another token.
+    pub(super) fn with_token(&self, token: Token) -> Self {
+        Self { token: Some(Arc::new(token)), ..self.clone() }
     }
 
     /// Retries a call until it gets a response, hits a permanent error or runs out of time.
@@ -98,7 +115,7 @@ impl Servers {
                 request.set_timeout(attempt_timeout);
                 call(channel.clone(), request)
             };
-            let attempt = async { self.attempt(self.credential().await, send).await };
+            let attempt = async { self.attempt(self.credential().await?, send).await };
             let status = match timeout(attempt_timeout, attempt).await {
                 Ok(Ok(answer)) => {
                     self.preferred.store(server, Ordering::Relaxed);
@@ -145,11 +162,14 @@ impl Servers {
             request.set_timeout(deadline);
             call(self.channels[server].clone(), request)
         };
-        let credential = match &self.token {
-            Some(token) => Some(token.recent().await),
-            None => None,
+        let attempt = async {
+            let credential = match &self.token {
+                Some(token) => Some(token.recent().await?),
+                None => None,
+            };
+            self.attempt(credential, send).await
         };
-        let status = match timeout(deadline, self.attempt(credential, send)).await {
+        let status = match timeout(deadline, attempt).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) if is_refusal(&status) => return Err(Error::Refused(status)),
             Ok(Err(status)) => status,
@@ -170,17 +190,17 @@ impl Servers {
     {
         match send(credential.clone()).await {
             Err(status) if status.code() == Code::Unauthenticated => {
-                let newer = self.credential().await;
+                let newer = self.credential().await?;
                 if newer == credential { Err(status) } else { send(newer).await }
             }
             answer => answer,
         }
     }
 
-    pub(super) async fn credential(&self) -> Option<Credential> {
+    pub(super) async fn credential(&self) -> Result<Option<Credential>, Status> {
         match &self.token {
-            Some(token) => Some(token.current().await),
-            None => None,
+            Some(token) => token.current().await.map(Some),
+            None => Ok(None),
         }
     }
 

@@ -109,7 +109,7 @@ impl Gate {
     /// Streams the requested events on a dedicated connection.
     pub fn subscribe(&self, from: WatchApprovalsRequest) -> Subscription {
         Subscription {
-            servers: self.0.clone(),
+            servers: self.servers.clone(),
             request: from,
             stream: StreamState::Closed,
             last_received: Instant::now(),
@@ -223,7 +223,7 @@ async fn open(
     server: usize,
     request: WatchApprovalsRequest,
 ) -> Result<Streaming<WatchApprovalsResponse>, Status> {
-    let request = servers.request(request, servers.credential().await);
+    let request = servers.request(request, servers.credential().await?);
     let mut approvals = ApprovalServiceClient::new(servers.connection(server));
     Ok(approvals.watch_approvals(request).await?.into_inner())
 }

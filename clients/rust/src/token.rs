@@ -3,11 +3,15 @@
 use std::{
     fmt,
     path::PathBuf,
+    pin::Pin,
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::{
+    Status,
+    metadata::{Ascii, MetadataValue},
+};
 
 /// A bearer token, as a header value.
 pub(super) type Credential = MetadataValue<Ascii>;
@@ -23,9 +27,19 @@ const MAX_TOKEN_BYTES: usize = 16 * 1024;
 #[error("{0}")]
 pub struct TokenError(String);
 
-/// A token, and the file that it is renewed from.
-pub struct Token {
-    file: Option<PathBuf>,
+/// A bearer token, or the file or function that provides it.
+pub struct Token(Source);
+
+enum Source {
+    Fixed(Credential),
+    File(TokenFile),
+    Function(Box<dyn Fn() -> Fetching + Send + Sync>),
+}
+
+type Fetching = Pin<Box<dyn Future<Output = Result<String, String>> + Send>>;
+
+struct TokenFile {
+    path: PathBuf,
     /// The last valid token, and when the file was last read.
     last: Mutex<(Credential, Instant)>,
 }
@@ -38,7 +52,7 @@ impl Token {
     /// If the file cannot be read, or as for [`Token::fixed`].
     pub async fn open(path: PathBuf) -> Result<Self, TokenError> {
         let last = Mutex::new((read(&path).await.map_err(TokenError)?, Instant::now()));
-        Ok(Self { file: Some(path), last })
+        Ok(Self(Source::File(TokenFile { path, last })))
     }
 
     /// A token without a file.
@@ -48,34 +62,58 @@ impl Token {
     /// If the token is empty, longer than 16 KiB, or not valid in a header.
     pub fn fixed(text: &str) -> Result<Self, TokenError> {
         let credential = credential(text).map_err(|why| TokenError(why.to_owned()))?;
-        Ok(Self { file: None, last: Mutex::new((credential, Instant::now())) })
+        Ok(Self(Source::Fixed(credential)))
     }
 
+    /// Calls a function for each attempt. If it fails, nothing is sent, and the attempt fails as in
+    /// an outage.
+    pub fn from_fn<Fetch, E>(fetch: impl Fn() -> Fetch + Send + Sync + 'static) -> Self
+    where
+        Fetch: Future<Output = Result<String, E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        Self(Source::Function(Box::new(move || {
+            let fetching = fetch();
+            Box::pin(async move { fetching.await.map_err(|error| error.to_string()) })
+        })))
+    }
+
+    pub(super) async fn current(&self) -> Result<Credential, Status> {
+        match &self.0 {
+            Source::Fixed(credential) => Ok(credential.clone()),
+            Source::File(file) => Ok(file.current().await),
+            Source::Function(fetch) => fetch()
+                .await
+                .and_then(|text| credential(&text).map_err(|why| format!("its result {why}")))
+                .map_err(|why| Status::unavailable(format!("the token function failed: {why}"))),
+        }
+    }
+
+    /// Like [`current`](Self::current), but reads a file only about once a second.
+    pub(super) async fn recent(&self) -> Result<Credential, Status> {
+        if let Source::File(file) = &self.0
+            && let Some(token) = file.cached()
+        {
+            return Ok(token);
+        }
+        self.current().await
+    }
+}
+
+impl TokenFile {
     /// The file's current token. If the file cannot be read, for example while it is being
     /// replaced, returns the last token.
-    pub(super) async fn current(&self) -> Credential {
-        let read = match &self.file {
-            Some(path) => Some(read(path).await),
-            None => None,
-        };
+    async fn current(&self) -> Credential {
+        let read = read(&self.path).await;
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         match read {
-            Some(Ok(token)) => last.0 = token,
-            Some(Err(error)) => {
+            Ok(token) => last.0 = token,
+            Err(error) => {
                 tracing::warn!(%error, "cannot read the token file; using the last token")
             }
-            None => {}
         }
         last.1 = Instant::now();
         last.0.clone()
-    }
-
-    /// Like [`current`](Self::current), but reads the file only about once a second.
-    pub(super) async fn recent(&self) -> Credential {
-        match self.cached() {
-            Some(token) => token,
-            None => self.current().await,
-        }
     }
 
     /// `None` tells one caller to read the file. The others keep the last token meanwhile, because
@@ -92,7 +130,7 @@ impl Token {
 
 impl fmt::Debug for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Token").field("file", &self.file).finish_non_exhaustive()
+        f.debug_struct("Token").finish_non_exhaustive()
     }
 }
 
@@ -122,7 +160,8 @@ mod tests {
 
     #[test]
     fn only_one_caller_reloads_an_old_token() {
-        let token = Token::fixed("one").expect("a token");
+        let last = Mutex::new((credential("one").unwrap(), Instant::now()));
+        let token = TokenFile { path: PathBuf::new(), last };
         token.last.lock().expect("not poisoned").1 -= MAX_AGE;
         assert!(token.cached().is_none());
         assert!(token.cached().is_some());
@@ -139,13 +178,13 @@ mod tests {
         }
         write("one\n");
         let file = Token::open(path.clone()).await.expect("a token");
-        assert_eq!(file.current().await, "Bearer one");
+        assert_eq!(file.current().await.unwrap(), "Bearer one");
         write("two");
-        assert_eq!(file.current().await, "Bearer two");
+        assert_eq!(file.current().await.unwrap(), "Bearer two");
         write("");
-        assert_eq!(file.current().await, "Bearer two");
+        assert_eq!(file.current().await.unwrap(), "Bearer two");
         std::fs::remove_file(&path).expect("removed");
-        assert_eq!(file.current().await, "Bearer two");
+        assert_eq!(file.current().await.unwrap(), "Bearer two");
         assert!(!format!("{file:?}").contains("two"));
     }
 }

@@ -11,10 +11,12 @@ import {
   type PrepareApprovalResponse,
   OperationResult,
   type WatchApprovalsRequestSchema,
+  type WorkspaceService,
 } from "./proto.js";
 import { type Operation, requestFor } from "./operation.js";
 import { Servers, type GateOptions } from "./servers.js";
 import { Subscription } from "./subscription.js";
+import { checked, fromFile, type Token } from "./token.js";
 
 const RESULTS = { succeeded: OperationResult.SUCCEEDED, failed: OperationResult.FAILED, unknown: OperationResult.UNKNOWN };
 
@@ -70,15 +72,32 @@ export class Permit {
 /** Guards operations. One gate per process is enough. */
 export class Gate {
   readonly #servers: Servers;
+  readonly #token: Token | undefined;
 
   /**
    * A gate to the servers of one authority, which need not be running yet. Throws if a setting is
    * invalid.
    *
-   * The token file is read for each call: to renew the token, replace the file.
+   * The token file is read for each call: to renew the token, replace the file. Or pass the option
+   * `token`.
    */
-  constructor(urls: string | readonly string[], tokenFile?: string, options: GateOptions = {}) {
-    this.#servers = new Servers(urls, tokenFile, options);
+  constructor(urls: string | readonly string[], tokenFile?: string, options?: GateOptions);
+  /** @internal */
+  constructor(servers: Servers, tokenFile?: undefined, options?: GateOptions);
+  constructor(servers: string | readonly string[] | Servers, tokenFile?: string, options: GateOptions = {}) {
+    const { token } = options;
+    if (token !== undefined && tokenFile !== undefined) throw new TypeError("pass either a token or a token file");
+    this.#servers = servers instanceof Servers ? servers : new Servers(servers, options);
+    if (token !== undefined) this.#token = checked(token);
+    if (tokenFile !== undefined) this.#token = fromFile(tokenFile);
+  }
+
+  /**
+   * A gate that calls with another token, such as that of a signed-in user. It shares this gate's
+   * connections, so make one for each call, and don't close it.
+   */
+  withToken(token: Token): Gate {
+    return new Gate(this.#servers, undefined, { token: checked(token) });
   }
 
   /**
@@ -98,8 +117,9 @@ export class Gate {
     const { request, hash } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: randomUUID() });
     const response = await this.#servers.call(
+      this.#token,
       this.#servers.wait,
-      (approvals, options, wait) => approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
+      ({ approvals }, options, wait) => approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
     return new Permit(this, operation, validateResponse({ request, hash }, response));
@@ -129,12 +149,19 @@ export class Gate {
   call<Response>(
     call: (approvals: Client<typeof ApprovalService>, options: CallOptions) => Promise<Response>,
   ): Promise<Response> {
-    return this.#servers.call(0, call);
+    return this.#servers.call(this.#token, 0, ({ approvals }, options) => call(approvals, options));
+  }
+
+  /** Like `call`, for the tree of workspaces. */
+  callWorkspaces<Response>(
+    call: (workspaces: Client<typeof WorkspaceService>, options: CallOptions) => Promise<Response>,
+  ): Promise<Response> {
+    return this.#servers.call(this.#token, 0, ({ workspaces }, options) => call(workspaces, options));
   }
 
   /** Streams the requested events on a dedicated connection. */
   subscribe(request: MessageInitShape<typeof WatchApprovalsRequestSchema>): Subscription {
-    return new Subscription(this.#servers, request);
+    return new Subscription(this.#servers, this.#token, request);
   }
 
   /** Closes the connections. */

@@ -7,3 +7,5 @@ export { Closed, Denied, Held, InvalidOperation, InvalidResponse, messageForMode
 export { NOBODY, type Operation } from "./operation.js";
 export { type GateOptions } from "./servers.js";
 export { Subscription, SubscriptionError, type SubscriptionItem } from "./subscription.js";
+export { type Secret, secretDigest } from "./secret.js";
+export { type Token } from "./token.js";

@@ -1,16 +1,16 @@
 // The servers of one authority: connections, retries and error handling.
 
-import { readFileSync } from "node:fs";
 import { connect as connectPlain, isIP, isIPv4, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { connect as connectSecure, type ConnectionOptions } from "node:tls";
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { ApprovalService } from "./proto.js";
+import { ApprovalService, WorkspaceService } from "./proto.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { Closed, InvalidOperation, Refused, Unavailable } from "./held.js";
 import { Backoff } from "./backoff.js";
+import { credential, type Token } from "./token.js";
 
 /** The connection timeout in milliseconds, including the TLS handshake. */
 const CONNECT_TIMEOUT_MS = 2_000;
@@ -21,6 +21,8 @@ const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
 
 /** The options of a gate. */
 export interface GateOptions {
+  /** The bearer token, if there is no token file. */
+  readonly token?: Token;
   /** How to verify the servers and identify the client: `ca`, `cert`, `key` and `servername`. */
   readonly tls?: ConnectionOptions;
   /** Allows URLs without TLS to other hosts, for a service mesh that encrypts the connection. */
@@ -34,6 +36,7 @@ export interface GateOptions {
 /** A lazy connection to one server. */
 export interface Connection {
   readonly approvals: Client<typeof ApprovalService>;
+  readonly workspaces: Client<typeof WorkspaceService>;
   close(): void;
 }
 
@@ -44,12 +47,10 @@ export class Servers {
   readonly #connections: Connection[];
   readonly #tls: ConnectionOptions;
   readonly #deadline: number;
-  readonly #tokenFile: string | undefined;
-  #token = "";
   /** The server that answered last. */
   #preferred = 0;
 
-  constructor(urls: string | readonly string[], tokenFile: string | undefined, options: GateOptions) {
+  constructor(urls: string | readonly string[], options: GateOptions) {
     const { tls, allowPlaintext = false, deadline = 10, wait = 0 } = options;
     if (!(deadline > 0 && deadline <= 3600)) throw new TypeError("deadline: must be at most an hour");
     if (!(wait >= 0 && wait < deadline && wait <= 60)) {
@@ -60,8 +61,6 @@ export class Servers {
     this.#tls = tls ?? {};
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
-    this.#tokenFile = tokenFile;
-    if (tokenFile !== undefined) this.#token = readToken(tokenFile);
     this.#connections = this.#urls.map((_, server) => this.connect(server));
   }
 
@@ -72,24 +71,17 @@ export class Servers {
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000, pingIdleConnection: true };
     const createConnection = (url: URL) => openSocket(url, this.#tls);
     const sessionManager = new Http2SessionManager(baseUrl, pings, { createConnection });
-    const approvals = createClient(ApprovalService, createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] }));
-    return { approvals, close: () => sessionManager.abort() };
+    const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] });
+    return {
+      approvals: createClient(ApprovalService, transport),
+      workspaces: createClient(WorkspaceService, transport),
+      close: () => sessionManager.abort(),
+    };
   }
 
   /** Closes the connections for calls. */
   close(): void {
     for (const connection of this.#connections) connection.close();
-  }
-
-  /** The credential. The file is read for each call, so that a new token takes effect at once. */
-  headers(): Record<string, string> {
-    if (this.#tokenFile === undefined) return {};
-    try {
-      this.#token = readToken(this.#tokenFile);
-    } catch {
-      // Use the last token while the file is being replaced.
-    }
-    return { authorization: `Bearer ${this.#token}` };
   }
 
   /**
@@ -99,8 +91,9 @@ export class Servers {
    * cancels the call and its retries.
    */
   async call<Response>(
+    token: Token | undefined,
     wait: number,
-    call: (approvals: Client<typeof ApprovalService>, options: CallOptions, wait: number) => Promise<Response>,
+    call: (connection: Connection, options: CallOptions, wait: number) => Promise<Response>,
     signal?: AbortSignal,
   ): Promise<Response> {
     const started = performance.now();
@@ -108,7 +101,13 @@ export class Servers {
     const backoff = new Backoff();
     let server = this.#preferred;
     let unknownOutcome: Unavailable | undefined;
+    let hasRenewedToken = false;
+    const currentHeaders = () =>
+      withTimeout(Math.max(end - performance.now(), 1), credential(token)).catch((cause: unknown) => {
+        throw unknownOutcome ?? new Unavailable("the token function failed", "", { cause });
+      });
     for (let failures = 1; ; ) {
+      const headers = await currentHeaders();
       if (signal?.aborted) throw unknownOutcome ?? new Unavailable("the call was cancelled");
       const now = performance.now();
       const waitLeft = Math.max(started + wait - now, 0);
@@ -116,19 +115,20 @@ export class Servers {
       // Half of the remaining time, so that a server that never answers leaves time for the next
       // one.
       const timeoutMs = Math.ceil(Math.min(Math.max(waitLeft + (left - waitLeft) / 2, MIN_ATTEMPT_TIMEOUT_MS), left));
-      const headers = this.headers();
       let error: ConnectError;
       try {
-        const { approvals } = this.#connections[server]!;
         const options = { headers, timeoutMs, ...(signal && { signal }) };
-        const response = await withTimeout(timeoutMs, call(approvals, options, Math.floor(waitLeft)));
+        const response = await withTimeout(timeoutMs, call(this.#connections[server]!, options, Math.floor(waitLeft)));
         this.#preferred = server;
         return response;
       } catch (cause) {
         error = ConnectError.from(cause);
       }
-      // The token was replaced meanwhile.
-      if (error.code === Code.Unauthenticated && this.headers()["authorization"] !== headers["authorization"]) continue;
+      if (error.code === Code.Unauthenticated && !hasRenewedToken) {
+        // Only once, because a function may sign a new token every time.
+        hasRenewedToken = true;
+        if ((await currentHeaders())["authorization"] !== headers["authorization"]) continue;
+      }
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
@@ -180,10 +180,11 @@ const sendNamespace: Interceptor = (next) => (request) => {
 
 /** The namespace of a request as metadata, so that a proxy can route the call. */
 export function namespaceHeader(request: object): Record<string, string> {
+  if ("workspace" in request && request.workspace) return namespaceHeader(request.workspace);
   const namespace = "namespace" in request ? request.namespace : undefined;
   // Other names may not be valid header values. The authority still rejects the name without the
   // header.
-  if (typeof namespace !== "string" || !/^[a-z0-9-]*$/.test(namespace)) return {};
+  if (typeof namespace !== "string" || !/^[A-Za-z0-9_-]*$/.test(namespace)) return {};
   return { "x-approval-namespace": namespace || "default" };
 }
 
@@ -214,12 +215,6 @@ async function withTimeout<Response>(milliseconds: number, response: Promise<Res
   } finally {
     settled.abort();
   }
-}
-
-function readToken(file: string): string {
-  const token = readFileSync(file, "utf8").trim();
-  if (!/^[!-~]+$/.test(token)) throw new TypeError(`${file} does not contain a token`);
-  return token;
 }
 
 /** A URL for the transport. Throws if it would send the token in the clear. */

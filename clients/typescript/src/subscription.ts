@@ -6,6 +6,7 @@ import { Code, ConnectError } from "@connectrpc/connect";
 import { WatchStart, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./proto.js";
 import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
+import { credential, type Token } from "./token.js";
 
 /**
  * A stream that is silent for this many milliseconds is dead, because a bookmark arrives every 15
@@ -57,11 +58,13 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
    */
   snapshotCount = 0;
   readonly #servers: Servers;
+  readonly #token: Token | undefined;
   readonly #request: WatchApprovalsRequest;
 
   /** @internal */
-  constructor(servers: Servers, request: MessageInitShape<typeof WatchApprovalsRequestSchema>) {
+  constructor(servers: Servers, token: Token | undefined, request: MessageInitShape<typeof WatchApprovalsRequestSchema>) {
     this.#servers = servers;
+    this.#token = token;
     this.#request = create(WatchApprovalsRequestSchema, request);
   }
 
@@ -73,7 +76,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
       const idleTimer = setTimeout(close, IDLE_TIMEOUT_MS);
       let retryAfter = 0;
       try {
-        const headers = { ...this.#servers.headers(), ...namespaceHeader(this.#request) };
+        const headers = { ...(await credential(this.#token)), ...namespaceHeader(this.#request) };
         for await (const { message, cursor } of approvals.watchApprovals(this.#request, { headers })) {
           idleTimer.refresh();
           // An unknown kind of message. The next message moves the cursor past it.

@@ -9,7 +9,7 @@ import { run } from "./run.js";
 const importing = (model) => `// @ts-ignore It has no types.\nimport { ${model} as model } from "../tests/model.js";\n`;
 
 /** The lines above each snippet, in the order of the README. */
-const above = { example: "", express: "", ai: importing("model"), mastra: importing("modelForMastra"), follow: "" };
+const above = { example: "", express: "", ai: importing("model"), mastra: importing("modelForMastra"), follow: "", tenants: "" };
 
 const readme = readFileSync("node_modules/approval-client/README.md", "utf8")
   .replaceAll("https://approvals.example.com:50051", run.authority)

@@ -100,7 +100,7 @@ macro_rules! name {
 }
 
 name!(
-    /// A namespace (a tenant): 1 to 63 characters of a-z, 0-9 and '-'.
+    /// A namespace (a tenant): 1 to 63 characters of A-Z, a-z, 0-9, '_' and '-'. Case matters.
     Namespace,
     check_namespace
 );
@@ -153,6 +153,14 @@ impl Text {
 }
 
 impl Namespace {
+    /// The maximum length.
+    pub const MAX_CHARS: usize = MAX_NAMESPACE_CHARS;
+
+    /// Whether a namespace can contain this character.
+    pub fn allows(c: char) -> bool {
+        c.is_ascii_alphanumeric() || c == '_' || c == '-'
+    }
+
     /// The namespace of single-tenant deployments.
     pub fn default_namespace() -> Self {
         Self("default".into())
@@ -209,8 +217,7 @@ impl Text {
 }
 
 fn check_namespace(text: &str) -> Result<(), NameError> {
-    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    check_alphabet(text, MAX_NAMESPACE_CHARS, "a-z, 0-9 and '-'", allowed)
+    check_alphabet(text, MAX_NAMESPACE_CHARS, "A-Z, a-z, 0-9, '_' and '-'", Namespace::allows)
 }
 
 fn check_backend_name(text: &str) -> Result<(), NameError> {
@@ -300,7 +307,8 @@ mod tests {
         assert!(Namespace::parse("a".repeat(63)).is_ok());
         assert!(Namespace::parse("a".repeat(64)).is_err());
         assert!(Namespace::parse("").is_err());
-        assert!(Namespace::parse("Acme").is_err());
+        assert!(Namespace::parse("org_2NxY7").is_ok());
+        assert!(Namespace::parse("acme/eu").is_err());
         assert!(WorkspaceId::parse("é".repeat(256)).is_ok());
         assert!(WorkspaceId::parse("é".repeat(257)).is_err());
         assert!(WorkspaceId::parse("a\0b").is_err());

@@ -4,7 +4,8 @@ use approval_api::{
     escape::{Sentence, Visible, prose},
     money::Unit,
     proto::{
-        Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Run, SeriesStatus, {self},
+        Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility, NoticeKind, Run,
+        SeriesStatus, {self},
     },
 };
 use jiff::tz::TimeZone;
@@ -13,6 +14,7 @@ use prost_types::Timestamp;
 /// A sentence that contains a time, which each front end formats in its own way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
+    pub kind: NoticeKind,
     /// The words before the time.
     pub before: String,
     pub time: Option<Timestamp>,
@@ -23,6 +25,21 @@ pub struct Notice {
 }
 
 impl Notice {
+    /// A warning without a time.
+    pub fn warning(kind: NoticeKind, sentence: String) -> Self {
+        Self { kind, before: sentence, time: None, after: String::new(), is_warning: true }
+    }
+
+    /// The notice as the API returns it.
+    pub fn to_message(&self) -> proto::Notice {
+        proto::Notice {
+            kind: self.kind.into(),
+            sentence: self.text(TimeZone::UTC),
+            warning: self.is_warning,
+            time: self.time,
+        }
+    }
+
     /// The whole sentence, with a time such as `21:04 UTC on 3 Dec`.
     pub fn text(&self, zone: TimeZone) -> String {
         let time = self.time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok());
@@ -44,21 +61,20 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         let first = if series.first_request_time.is_some() { "first " } else { "" };
         let result = replacing.map_or("", result);
         Notice {
+            kind: NoticeKind::Stale,
             before: format!("{} ran at ", title(replacing)),
             time: replacing.map_or(Some(since), |run| run.time),
             after: format!(", after this was {first}requested.{result}"),
             is_warning: true,
         }
     });
-    let earlier = last_run.filter(|_| replacing.is_none()).map(|run| {
-        if run.same_operation {
-            return already_ran(run.time, run.result());
-        }
+    let earlier = last_run.filter(|run| replacing.is_none() && !run.same_operation).map(|run| {
         let subject = match series.key_fields.as_slice() {
             [] => "workspace".to_owned(),
             fields => Visible(&fields.join(" and ")).to_string(),
         };
         Notice {
+            kind: NoticeKind::LastRun,
             before: format!("Last run for this {subject}: {}, at ", title(Some(run))),
             time: run.time,
             after: format!(".{}", result(run)),
@@ -66,6 +82,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         }
     });
     let restored = series.restore_time.map(|time| Notice {
+        kind: NoticeKind::Restored,
         before: match last_run {
             Some(_) => "A backup was restored since the last known run, at ".to_owned(),
             None => "A backup was restored at ".to_owned(),
@@ -79,7 +96,13 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     let excess =
         approval.budget_excess.iter().filter(|excess| excess.cause() != BudgetExcessCause::Stale);
     let commands = approval.display.iter().flat_map(|hints| &hints.shell_warnings).map(command);
-    commands.chain(stale).chain(restored).chain(excess.map(beyond_budget)).chain(earlier).collect()
+    commands
+        .chain(stale)
+        .chain(restored)
+        .chain(excess.map(beyond_budget))
+        .chain(already_ran(approval))
+        .chain(earlier)
+        .collect()
 }
 
 fn command(warning: &proto::ShellWarning) -> Notice {
@@ -88,33 +111,73 @@ fn command(warning: &proto::ShellWarning) -> Notice {
         count => format!(", and {} more", count - 1),
     };
     let before = format!("{}: {}{others}", Sentence(&warning.sentence), Sentence(&warning.command));
-    Notice { before, time: None, after: String::new(), is_warning: true }
+    Notice::warning(NoticeKind::DangerousCommand, before)
 }
 
-/// Warns that a pending request repeats `earlier`, the last approved request for its workspace and
-/// action. Of several calls that wait for one approval, one runs, and the others ask again. In a
-/// series, [`notices`] has this warning.
-pub fn repetition(approval: &Approval, earlier: &Approval) -> Option<Notice> {
-    let is_repeated = approval.state() == ApprovalState::Pending
-        && approval.last_run().is_none()
-        && earlier.state() == ApprovalState::Consumed
-        && earlier.request_hash == approval.request_hash;
-    is_repeated.then(|| already_ran(earlier.close_time, earlier.result()))
+/// Says that a pending request repeats an operation. That is routine only for a shell command.
+pub fn already_ran(approval: &Approval) -> Option<Notice> {
+    let in_series = approval.last_run().filter(|run| run.same_operation);
+    let (time, result, count) = match (approval.repetition(), in_series) {
+        (Some(runs), _) => (runs.last_run_time, runs.result(), runs.recent_count),
+        (None, Some(run)) => (run.time, run.result(), 0),
+        (None, None) => return None,
+    };
+    let is_command = approval.display.iter().any(|hints| !hints.shell_warnings.is_empty());
+    let before = match count {
+        _ if !is_command => "This operation already ran at ".to_owned(),
+        ..=1 => "This command was last allowed at ".to_owned(),
+        count => format!("Approved {count} times in the last 24 hours, most recently at "),
+    };
+    let after = match result {
+        proto::OperationResult::Unspecified if is_command => ".".to_owned(),
+        result => format!("; result: {}.", super::result(result)),
+    };
+    Some(Notice { kind: NoticeKind::AlreadyRan, before, time, after, is_warning: !is_command })
 }
 
-fn already_ran(time: Option<Timestamp>, result: proto::OperationResult) -> Notice {
-    let before = "This operation already ran at ".to_owned();
-    Notice {
-        before,
-        time,
-        after: format!("; result: {}.", super::result(result)),
-        is_warning: true,
+/// The sentence of one kind among the notices that the server has sent. Empty if there is none.
+pub fn sent(approval: &Approval, kind: NoticeKind) -> String {
+    let mut notices = approval.reader_view.iter().flat_map(|view| &view.notices);
+    let found = notices.find(|notice| notice.kind() == kind);
+    found.map(|notice| Sentence(&notice.sentence).to_string()).unwrap_or_default()
+}
+
+/// Why the reader cannot give a verdict, without a final period. Empty if they can.
+pub fn ineligible(eligibility: Eligibility) -> &'static str {
+    match eligibility {
+        Eligibility::Allowed => "",
+        Eligibility::Unspecified => "You cannot decide this request now",
+        Eligibility::NotPending => "This request is no longer pending",
+        Eligibility::NotAnApprover => "Your role does not allow you to decide this request",
+        Eligibility::LoginRequired => "This action requires a sign-in from the last five minutes",
+        Eligibility::Unidentified => {
+            "You cannot approve, because your sign-in does not identify you as a person"
+        }
+        Eligibility::SelfApproval => "You cannot approve your own request",
+        Eligibility::SamePerson => {
+            "You cannot approve, because you or someone with your name requested this"
+        }
+        Eligibility::RequestedForCaller => {
+            "You cannot approve, because this was requested for you or someone with your name"
+        }
+        Eligibility::AlreadyApproved => "You approved this request",
+        Eligibility::AlreadyCounted => "Someone with your name already approved this request",
+        Eligibility::GroupRequired => {
+            "Your approval would not count, because you are not in a group that must still approve"
+        }
+        Eligibility::Refused => "You cannot approve, because the policy now refuses this operation",
     }
 }
 
 fn erased(time: Timestamp) -> Notice {
     let before = "Its names, reasons and parameters were erased at ".to_owned();
-    Notice { before, time: Some(time), after: ".".to_owned(), is_warning: false }
+    Notice {
+        kind: NoticeKind::Erased,
+        before,
+        time: Some(time),
+        after: ".".to_owned(),
+        is_warning: false,
+    }
 }
 
 fn title(run: Option<&Run>) -> String {
@@ -147,11 +210,9 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
     let [budget, used, max_total] =
         [&excess.budget, &excess.used, &excess.max_total].map(|text| Visible(text));
     let since = if excess.start_time.is_some() { " since " } else { "" };
-    let not_applicable = |why: &str| Notice {
-        before: format!("The budget \"{budget}\" does not apply, because {why}."),
-        time: None,
-        after: String::new(),
-        is_warning: true,
+    let not_applicable = |why: &str| {
+        let sentence = format!("The budget \"{budget}\" does not apply, because {why}.");
+        Notice::warning(NoticeKind::OverBudget, sentence)
     };
     let (why, time) = match excess.cause() {
         BudgetExcessCause::Sum | BudgetExcessCause::Unspecified => {
@@ -172,5 +233,11 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         }
         BudgetExcessCause::Stale => return not_applicable("this request is stale"),
     };
-    Notice { before: format!("Over budget: {why}"), time, after: ".".to_owned(), is_warning: true }
+    Notice {
+        kind: NoticeKind::OverBudget,
+        before: format!("Over budget: {why}"),
+        time,
+        after: ".".to_owned(),
+        is_warning: true,
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use approval_api::names::{Action, Principal, WorkspaceId};
+use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
     Approval,
     people::{Actor, People},
@@ -18,7 +18,7 @@ pub(super) fn named<'a>(
 ) -> Option<Vec<Actor>> {
     let mut named = BTreeSet::new();
     for binding in bindings.into_iter().filter(|binding| binding.role == Role::Approver) {
-        if !binding.groups.is_empty() {
+        if binding.has_groups() {
             return None;
         }
         named.extend(binding.principals.iter().filter(|one| !people.distrusted.contains(one)));
@@ -42,20 +42,36 @@ impl Policy {
         })
     }
 
+    /// The principals and the groups that may decide an action. `path` is its workspace and the
+    /// ancestors.
+    pub fn approvers(
+        &self,
+        namespace: &Namespace,
+        action: &Action,
+        path: &[WorkspaceId],
+    ) -> (BTreeSet<&Principal>, BTreeSet<Principal>) {
+        let mut all_principals = BTreeSet::new();
+        let mut all_groups = BTreeSet::new();
+        for binding in self.bindings() {
+            if binding.role == Role::Approver && binding.actions.selects(action) {
+                let (principals, groups) = binding.holders(namespace, path);
+                all_principals.extend(principals);
+                all_groups.extend(groups);
+            }
+        }
+        (all_principals, all_groups)
+    }
+
     /// The principals and the groups that the policy lets approve a request, excluding its
     /// requester and anyone who has already approved. `path` is its workspace and the ancestors.
     pub fn remaining_approvers(
         &self,
         approval: &Approval,
         path: &[WorkspaceId],
-    ) -> (BTreeSet<&Principal>, BTreeSet<&Principal>) {
+    ) -> (BTreeSet<&Principal>, BTreeSet<Principal>) {
         let request = &approval.request;
-        let bindings = self.bindings().iter().filter(|binding| {
-            binding.role == Role::Approver
-                && binding.namespaces.selects(&request.namespace)
-                && binding.actions.selects(&request.operation.action)
-                && path.iter().any(|workspace| binding.workspaces.selects(workspace))
-        });
+        let (mut principals, groups) =
+            self.approvers(&request.namespace, &request.operation.action, path);
         // The policy does not know the groups of a principal, so assume the best.
         let would_count = |principal: &&Principal| {
             let actor = Actor { principal: (*principal).clone(), alias: None };
@@ -63,8 +79,8 @@ impl Policy {
             verdicts.all(|verdict| verdict.approver != actor.principal)
                 && approval.would_count(&actor, &request.approvers_from, self.people())
         };
-        let principals = bindings.clone().flat_map(|binding| &binding.principals);
-        (principals.filter(would_count).collect(), bindings.flat_map(|one| &one.groups).collect())
+        principals.retain(would_count);
+        (principals, groups)
     }
 
     /// The person that a request was made for, if the policy lets them approve it alone. `None`
@@ -141,10 +157,12 @@ impl Policy {
         };
         self.bindings().iter().any(|binding| {
             binding.role == role
-                && binding.namespaces.selects(&gate.namespace)
-                && workspace.as_ref().is_none_or(|one| binding.workspaces.selects(one))
+                && (binding.captures_namespace() || binding.namespaces.selects(&gate.namespace))
+                && workspace.as_ref().is_none_or(|one| {
+                    binding.captures_workspace() || binding.workspaces.selects(one)
+                })
                 && (role == Role::Requester || binding.actions.selects(&gate.action))
-                && (!binding.groups.is_empty() || binding.principals.iter().any(is_able))
+                && (binding.has_groups() || binding.principals.iter().any(is_able))
         })
     }
 
@@ -161,7 +179,7 @@ impl Policy {
         let mut requesters = self.bindings().iter().filter(|one| one.role == Role::Requester);
         requesters.any(|binding| {
             let mut named = binding.principals.iter();
-            !binding.groups.is_empty()
+            binding.has_groups()
                 || named.any(|principal| {
                     let requester = Actor { principal: principal.clone(), alias: None };
                     self.people().are_same_person(&requester, person)
@@ -250,7 +268,8 @@ mod tests {
         );
         let path = [WorkspaceId::parse("w1").unwrap()];
         let (principals, groups) = policy.remaining_approvers(&request("corp:alice"), &path);
-        let names: Vec<&str> = principals.iter().chain(&groups).map(|one| one.as_str()).collect();
+        let names: Vec<&str> =
+            principals.into_iter().chain(&groups).map(|one| one.as_str()).collect();
         assert_eq!(names, ["corp:bob", "corp:sre"]);
     }
 

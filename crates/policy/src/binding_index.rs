@@ -15,6 +15,8 @@ pub(super) struct BindingIndex {
     /// Indices of bindings.
     by_principal: HashMap<Principal, Vec<usize>>,
     by_group: HashMap<Principal, Vec<usize>>,
+    /// The bindings with placeholders. A policy needs only a few, so these are scanned.
+    with_patterns: Vec<usize>,
     approver_sets: Vec<ApproverSet>,
     /// Indices of approver sets. The key `None` is for those that cover all namespaces.
     approver_sets_by_namespace: HashMap<Option<Namespace>, Vec<usize>>,
@@ -39,8 +41,13 @@ impl BindingIndex {
             for group in &binding.groups {
                 index.by_group.entry(group.clone()).or_default().push(at);
             }
+            if !binding.patterns.is_empty() {
+                index.with_patterns.push(at);
+            }
             if binding.role == Role::Approver {
-                alike.entry((&binding.namespaces, &binding.actions)).or_default().push(at);
+                let namespaces =
+                    if binding.captures_namespace() { &Selector::All } else { &binding.namespaces };
+                alike.entry((namespaces, &binding.actions)).or_default().push(at);
             }
         }
         // In the order of the file, so that all servers count approvers in the same order.
@@ -90,6 +97,16 @@ impl Policy {
         }
         found
     }
+
+    /// The bindings that groups have through placeholders, in addition to [`Self::bindings_of`].
+    /// Each comes from a single group, so two groups never combine their values.
+    pub fn captured_bindings(&self, principal: &Principal, groups: &[Principal]) -> Vec<Binding> {
+        let bindings = self.binding_index.with_patterns.iter().map(|at| &self.bindings[*at]);
+        bindings
+            .filter(|one| one.role != Role::Approver || !self.people.distrusted.contains(principal))
+            .flat_map(|binding| groups.iter().filter_map(|group| binding.captured_by(group)))
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -123,7 +140,15 @@ mod fuzz_tests {
         (role, vec(principal(), 0..3), groups, selector(), selector()).prop_map(
             |(role, principals, groups, namespaces, actions)| {
                 let workspaces = Selector::All;
-                Binding { role, principals, groups, namespaces, workspaces, actions }
+                Binding {
+                    role,
+                    principals,
+                    groups,
+                    patterns: Vec::new(),
+                    namespaces,
+                    workspaces,
+                    actions,
+                }
             },
         )
     }

@@ -13,8 +13,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{
     money::Money,
-    names::{Action, Namespace, Principal, Text, WorkspaceId},
-    selector::Selector,
+    names::{Action, Principal, Text, WorkspaceId},
 };
 use approval_core::{
     approval::{Operation, Terms, people::People, series::Membership},
@@ -24,12 +23,14 @@ use jiff::SignedDuration;
 
 mod approvers;
 pub mod backend;
+mod binding;
 mod binding_index;
 mod case;
 pub mod condition;
 pub mod draft;
 pub mod file;
 pub mod frequent;
+mod group_pattern;
 mod invalid_value;
 pub mod lint;
 mod money;
@@ -50,7 +51,9 @@ use self::{
     severity::Severity, title::Title,
 };
 pub use self::{
+    binding::{Binding, Role},
     case::{Case, CaseBudget, CaseMatch, CaseTerms},
+    group_pattern::{GroupPattern, groups_in},
     invalid_value::InvalidValue,
     refusal::ActionRefusal,
 };
@@ -165,66 +168,6 @@ impl UnlistedActions {
             Self::Allow => "allow",
             Self::Gate => "gate",
             Self::Refuse => "refuse",
-        }
-    }
-}
-
-/// A role. `auth::permissions` says which calls each role allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// Requests approvals, withdraws requests and reports results.
-    Requester,
-    /// Decides, revokes and reads.
-    Approver,
-    /// Reads.
-    Viewer,
-    /// Changes the workspace tree, and reads.
-    Admin,
-}
-
-impl Role {
-    /// The keyword in the policy file.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Requester => "requester",
-            Self::Approver => "approver",
-            Self::Viewer => "viewer",
-            Self::Admin => "admin",
-        }
-    }
-}
-
-/// Gives a role to principals and groups.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Binding {
-    pub role: Role,
-    pub principals: Vec<Principal>,
-    /// The groups, `<authenticator>:<group>`.
-    pub groups: Vec<Principal>,
-    pub namespaces: Selector<Namespace>,
-    /// The workspaces, including their descendants.
-    pub workspaces: Selector<WorkspaceId>,
-    /// For approvers: the actions.
-    pub actions: Selector<Action>,
-}
-
-impl Binding {
-    /// Whether its holders may read the policy's text. That names every tenant and approver, and
-    /// the conditions under which nobody is asked.
-    pub fn may_read_policy(&self) -> bool {
-        let is_global = self.namespaces == Selector::All && self.workspaces == Selector::All;
-        match self.role {
-            Role::Viewer | Role::Admin => is_global,
-            Role::Requester | Role::Approver => false,
-        }
-    }
-
-    /// Whether it is for this action, or for all unlisted ones.
-    fn decides(&self, action: Option<&Action>) -> bool {
-        match action {
-            Some(action) => self.actions.selects(action),
-            None => self.actions == Selector::All,
         }
     }
 }

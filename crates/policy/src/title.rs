@@ -144,6 +144,11 @@ impl Title {
         self.placeholders().filter(|name| *name != REQUEST_FIELD)
     }
 
+    /// Whether it shows anything of the context.
+    pub fn has_values(&self) -> bool {
+        self.placeholders().next().is_some()
+    }
+
     /// Its placeholders, except `{workspace}`.
     fn placeholders(&self) -> impl Iterator<Item = &str> {
         let names = self.0.split('{').skip(1).filter_map(|part| part.split_once('}'));
@@ -154,12 +159,13 @@ impl Title {
     fn render(
         &self,
         operation: &Operation,
+        workspace_name: &str,
         rule: Option<&Rule>,
         name: fn(&str) -> String,
         detail: Detail,
     ) -> String {
         // Most titles need no context, which can be large.
-        let context = match detail != Detail::Workspace && self.placeholders().next().is_some() {
+        let context = match detail != Detail::Workspace && self.has_values() {
             true => context_fields(operation),
             false => serde_json::Map::new(),
         };
@@ -176,7 +182,9 @@ impl Title {
             let formatted =
                 request.map(|request| request.render(name, detail)).or(amount).or(dangerous);
             title += &match (field, formatted, context.get(field)) {
-                (WORKSPACE_PLACEHOLDER, ..) => name(operation.workspace_id.as_str()),
+                (WORKSPACE_PLACEHOLDER, ..) => {
+                    workspace(operation.workspace_id.as_str(), workspace_name, name)
+                }
                 (_, Some(formatted), _) => formatted,
                 (.., None) | (REQUEST_FIELD, _, Some(Value::Object(_))) => "…".to_owned(),
                 (.., Some(Value::String(text))) if text.is_empty() => "\"\"".to_owned(),
@@ -187,6 +195,14 @@ impl Title {
         }
         title
     }
+}
+
+/// `w1 (Payments)`. The id comes first, because anyone who can rename a workspace chooses the name.
+fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
+    if display_name.is_empty() || display_name == id {
+        return name(id);
+    }
+    format!("{} ({})", name(id), abbreviate(display_name, MAX_VALUE_CHARS, name))
 }
 
 /// A line in a title: `terraform destroy, in /srv/infra, and 6 more commands`. `None` if no rule
@@ -238,25 +254,31 @@ impl Policy {
     /// What an operation does, for approvers: "Delete workspace w1". Values are quoted if they
     /// could look like a part of the sentence.
     pub fn title(&self, operation: &Operation) -> String {
-        self.title_with(operation, quoted)
+        self.title_with(operation, "", quoted)
     }
 
-    /// Like `title`, but formats values with `name`.
-    pub fn title_with(&self, operation: &Operation, name: fn(&str) -> String) -> String {
+    /// Like `title`, but adds the workspace's display name unless that is empty, and formats
+    /// values with `name`.
+    pub fn title_with(
+        &self,
+        operation: &Operation,
+        workspace_name: &str,
+        name: fn(&str) -> String,
+    ) -> String {
         let rule = Some(self.rule(&operation.action));
-        self.title_of(&operation.action).render(operation, rule, name, Detail::All)
+        self.title_of(&operation.action).render(operation, workspace_name, rule, name, Detail::All)
     }
 
     /// Like `title`, but without the values in the query of `{request}`. A message leaves the
     /// service, and a query can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
         let rule = Some(self.rule(&operation.action));
-        self.title_of(&operation.action).render(operation, rule, quoted, Detail::QueryNames)
+        self.title_of(&operation.action).render(operation, "", rule, quoted, Detail::QueryNames)
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).render(operation, None, quoted, Detail::Workspace)
+        self.title_of(&operation.action).render(operation, "", None, quoted, Detail::Workspace)
     }
 
     fn title_of(&self, action: &Action) -> Title {
@@ -315,7 +337,7 @@ mod tests {
             ..Operation::example()
         };
         [Detail::All, Detail::Workspace]
-            .map(|detail| title.render(&operation, None, quoted, detail))
+            .map(|detail| title.render(&operation, "", None, quoted, detail))
     }
 
     #[test]
@@ -369,7 +391,7 @@ mod tests {
             let workspace_id = WorkspaceId::parse("w1").expect("short");
             let operation = Operation { workspace_id, context, ..Operation::example() };
             [Detail::All, Detail::QueryNames, Detail::Workspace]
-                .map(|detail| title.render(&operation, None, quoted, detail))
+                .map(|detail| title.render(&operation, "", None, quoted, detail))
         };
         assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
         assert_eq!(

@@ -58,8 +58,11 @@ WITH RECURSIVE below (id) AS (
 SELECT b.id FROM below AS b LIMIT $3";
 
 const NAMES: &str = "-- display_names(): of some workspaces that are in the tree
-SELECT w.id, w.display_name FROM approval_authority.workspaces AS w
-WHERE w.namespace = $1 AND w.id = ANY($2) AND w.display_name <> ''";
+SELECT w.id, w.display_name FROM unnest($2::text[]) AS q (id)
+CROSS JOIN LATERAL (
+    SELECT w.id, w.display_name FROM approval_authority.workspaces AS w
+    WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
+) AS w";
 
 const LIST: &str = "-- list_workspaces(): a page in order of id
 SELECT w.namespace, w.id, w.parent_id, w.display_name FROM approval_authority.workspaces AS w
@@ -88,15 +91,23 @@ impl Store {
         namespace: &Namespace,
         ids: &[WorkspaceId],
     ) -> Result<Vec<String>, StoreError> {
+        let names = self.registered_names(namespace, ids).await?;
+        let name = |id| names.get(id).filter(|name| !name.is_empty()).cloned();
+        Ok(column(ids, |id| name(id).unwrap_or_else(|| id.to_string())))
+    }
+
+    /// The display names of those workspaces that are in the tree. A name can be empty.
+    pub async fn registered_names(
+        &self,
+        namespace: &Namespace,
+        ids: &[WorkspaceId],
+    ) -> Result<HashMap<WorkspaceId, String>, StoreError> {
         let lease = self.reading_connection().await?;
-        let texts: Vec<&str> = ids.iter().map(WorkspaceId::as_str).collect();
-        let rows = lease.rows(NAMES, &[&namespace.as_str(), &texts]).await?;
-        let mut names = HashMap::new();
-        for row in &rows {
-            let mut columns = Columns::of(row);
-            names.insert(columns.next::<&str>()?, columns.next::<String>()?);
-        }
-        Ok(texts.iter().map(|id| names.remove(id).unwrap_or_else(|| (*id).to_owned())).collect())
+        let rows = lease.rows(NAMES, &[&namespace.as_str(), &texts(ids)]).await?;
+        rows.iter()
+            .map(Columns::of)
+            .map(|mut columns| Ok((columns.name(WorkspaceId::parse)?, columns.next()?)))
+            .collect()
     }
 
     /// Returns the workspaces after an id, in order of id. With `roots`, only these and the

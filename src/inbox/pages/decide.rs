@@ -26,13 +26,14 @@ use crate::{
         auth::session::CurrentUser,
         form::{FormFields, PostedForm},
         view::{
-            card::{MAX_REVIEW_REQUESTS, summary},
+            card::{MAX_REVIEW_REQUESTS, as_of},
             change,
             layout::{Layout, Problem, redirect, render},
             queue::{MAX_GROUP_LINES, Queue},
         },
     },
     proto::{
+        convert,
         fields::FieldParser,
         grpc_status,
         links::{link, page_of},
@@ -306,7 +307,11 @@ async fn outcomes(
             Ok(approval) => (Some(approval), String::new()),
             Err(error) => {
                 let approval = inbox.service.visible(caller, namespace, *id).await.ok();
-                (approval.map(|one| summary(&one, &caller.policy, user.now)), refusal(user, &error))
+                (
+                    approval
+                        .map(|one| as_of(user.now, convert::summary(&one, &caller.policy), &one)),
+                    refusal(user, &error),
+                )
             }
         };
         outcomes.push(DecisionOutcome {

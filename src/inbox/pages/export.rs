@@ -83,7 +83,10 @@ impl Export {
         let read = |caller: Caller| async move {
             let found =
                 service.find(&caller, namespace, search.clone(), *before, PAGE_SIZE).await?;
-            list_response(&found, &caller.policy)
+            let reader = service
+                .reader(&caller, namespace, &found.approvals, jiff::Timestamp::now())
+                .await?;
+            list_response(&found, &reader)
         };
         let (page, rest) = service.with_current_rights(service.renewed(caller)?, read).await?;
         self.before = rest;

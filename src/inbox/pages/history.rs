@@ -24,9 +24,7 @@ use crate::{
         search::{matches, matches_use},
         view::{
             budget_use::BudgetUseRow,
-            buttons::Buttons,
             card::Card,
-            difference::distinguish,
             layout::{Layout, Problem, render},
         },
     },
@@ -152,13 +150,10 @@ pub(in crate::inbox) async fn page(
     let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
     let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
     let policy = &user.caller.policy;
-    let now = user.now;
     found.approvals.retain(|approval| matches(approval, policy, words));
     found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();
-    let cards = found.approvals.iter().map(|one| Card::new(one, Buttons::Nothing(""), policy, now));
-    let mut cards: Vec<Card> = cards.collect();
-    distinguish(&mut cards, policy);
+    let cards = inbox.cards(&user, &found.approvals).await.map_err(problem)?;
     for (approval, card) in found.approvals.iter().zip(cards) {
         rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
     }

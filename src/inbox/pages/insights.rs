@@ -185,7 +185,7 @@ async fn frequent(
     let rows = repeated.into_iter().map(|one| {
         let may_offer = one.approved > 0 && denials.rest.is_none();
         FrequentRow {
-            title: text::sentence(&policy.title_with(one.operation, text::name)),
+            title: text::sentence(&policy.title_with(one.operation, "", text::name)),
             requests: one.requests,
             approved: one.approved,
             case: policy.case_for_command(one.operation, &refused).filter(|_| may_offer),

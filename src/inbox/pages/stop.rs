@@ -19,8 +19,6 @@ use crate::{
         auth::session::{CurrentUser, login_again_path},
         form::{FormFields, PostedForm},
         view::{
-            buttons::Buttons,
-            card::Card,
             layout::{Layout, Problem, redirect, render, stop_target},
             queue::{
                 ListRow, {self},
@@ -231,12 +229,12 @@ async fn render_confirmation(
     let mut ending = Vec::new();
     let impact = async {
         let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
-        inbox.service.preview_impact(&caller, stop).await
+        let impact = inbox.service.preview_impact(&caller, stop).await?;
+        ending = inbox.cards(user, &impact.open).await?;
+        Ok::<_, Error>(impact)
     };
     let effect = match impact.await {
         Ok(impact) => {
-            let card = |one| Card::new(one, Buttons::Nothing(""), &caller.policy, user.now);
-            ending = impact.open.iter().map(card).collect();
             // Approved requests come first, because closing them is more surprising.
             ending.sort_by_key(|card| card.is_pending);
             Ok(display::reached(impact.cancelled, impact.warning))

@@ -13,10 +13,10 @@ use approval_display as display;
 use approval_display::{
     Line,
     comparison::Comparison,
-    notices::{Notice, notices},
+    notices::{Notice, already_ran, notices},
     parameters::Parameters,
 };
-use approval_policy::{Policy, severity::Severity, unshown::Unshown};
+use approval_policy::{Policy, severity::Severity, title::Title, unshown::Unshown};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
@@ -27,9 +27,12 @@ use super::{
         Html, sentence, {self},
     },
 };
-use crate::proto::{
-    convert,
-    links::{group_page, page_of},
+use crate::{
+    proto::{
+        convert,
+        links::{group_page, page_of},
+    },
+    rpc::reader::Reader,
 };
 
 /// A request's remaining time is highlighted when it is below this.
@@ -95,15 +98,13 @@ pub(in crate::inbox) struct Card {
 
 impl Card {
     /// The approval as a person sees it.
-    pub(in crate::inbox) fn new(
-        approval: &Approval,
-        buttons: Buttons,
-        policy: &Policy,
-        now: Timestamp,
-    ) -> Self {
+    pub(in crate::inbox) fn new(approval: &Approval, reader: &Reader<'_>) -> Self {
+        let policy = &*reader.caller.policy;
+        let now = reader.now;
         let request = &approval.request;
         let expire_time = approval.status.expire_time;
-        let summary = summary(approval, policy, now);
+        let summary = as_of(now, reader.summary(approval), approval);
+        let buttons = Buttons::of(reader, approval, &summary);
         let rule = policy.actions().get(&request.operation.action);
         let is_pending = summary.state() == ApprovalState::Pending;
         let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
@@ -119,11 +120,17 @@ impl Card {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
             requester: sentence(&requester),
-            title_has_values: summary.title != policy.title_alone(&request.operation),
+            title_has_values: rule
+                .and_then(|rule| rule.title.as_ref())
+                .is_some_and(Title::has_values),
             title_has_workspace: rule
                 .and_then(|rule| rule.title.as_ref())
                 .is_none_or(|title| title.as_str().contains("{workspace}")),
-            heading: text::with_options(&policy.title_with(&request.operation, text::name)),
+            heading: text::with_options(&policy.title_with(
+                &request.operation,
+                reader.workspace_name(approval),
+                text::name,
+            )),
             difference: sentence(""),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),
@@ -198,7 +205,7 @@ impl Card {
 /// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
 fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
-    let is_repeated = summary.last_run().is_some_and(|run| run.same_operation);
+    let is_repeated = already_ran(summary).is_some_and(|notice| notice.is_warning);
     let flags = [
         summary.stale_time().map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
@@ -212,13 +219,12 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     flags.into_iter().flatten().collect()
 }
 
-/// The approval without its context, as it stands now.
-pub(in crate::inbox) fn summary(
-    approval: &Approval,
-    policy: &Policy,
+/// An approval's summary as it stands at a time.
+pub(in crate::inbox) fn as_of(
     now: Timestamp,
+    mut summary: proto::Approval,
+    approval: &Approval,
 ) -> proto::Approval {
-    let mut summary = convert::summary(approval, policy);
     if approval.has_expired(now) {
         // The server records the expiry slightly later.
         summary.set_state(ApprovalState::Expired);

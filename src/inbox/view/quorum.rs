@@ -1,6 +1,9 @@
 //! Sentences about who must still approve a request.
 
-use approval_api::names::{Principal, WorkspaceId};
+use approval_api::{
+    names::{Principal, WorkspaceId},
+    selector::Selector,
+};
 use approval_core::approval::{Approval, quorum::Missing};
 use approval_policy::Policy;
 
@@ -41,6 +44,7 @@ fn describe(needed: usize, missing: &Missing) -> String {
 pub(in crate::inbox) fn other_approvers(
     approval: &Approval,
     path: &[WorkspaceId],
+    visible_path: &[WorkspaceId],
     policy: &Policy,
     reader: &Principal,
 ) -> String {
@@ -48,7 +52,16 @@ pub(in crate::inbox) fn other_approvers(
     if missing.people == missing.of_groups {
         return String::new();
     }
-    let (principals, groups) = policy.remaining_approvers(approval, path);
+    let (principals, mut groups) = policy.remaining_approvers(approval, path);
+    // A group with a placeholder would reveal an ancestor that the reader may not know.
+    let hidden = &path[visible_path.len()..];
+    groups.retain(|group| {
+        let bindings = policy.captured_bindings(reader, std::slice::from_ref(group));
+        !bindings.iter().any(|binding| {
+            binding.workspaces != Selector::All
+                && hidden.iter().any(|id| binding.workspaces.selects(id))
+        })
+    });
     let groups = groups.iter().map(|group| format!("anyone in {}", text::name(group.subject())));
     let principals = principals.iter().filter(|principal| **principal != reader);
     let mut names: Vec<String> =

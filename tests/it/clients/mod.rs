@@ -55,12 +55,13 @@ async fn run(language: &str) {
         ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
     let backend = Token::of("backend");
     let approver = Token::of("alice");
+    let admin = Token::of("admin");
     let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
     let urls: Map<String, Value> =
         urls.map(|(name, url)| (name.to_owned(), url.into())).into_iter().collect();
     let servers_json = json!({
         "authority": format!("http://{}", server.address),
-        "tokens": { "backend": backend.path(), "approver": approver.path() },
+        "tokens": { "backend": backend.path(), "approver": approver.path(), "admin": admin.path() },
         "binary": crate::program::ctl(),
         "port": crate::port::free_port().to_string(),
         "endpoints": urls,

@@ -5,7 +5,7 @@ use tokio::process::Command;
 
 use crate::{
     cli::Terminal,
-    database::{cluster_dir, installation},
+    database::{cluster_dir, connect, installation},
     documents::section,
     port::free_port,
 };
@@ -57,6 +57,9 @@ async fn two_server_deployment_guide_works() {
     let dir = cluster_dir();
     let cluster =
         Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("a cluster");
+    // As on a managed database, whose administrator is not a superuser.
+    let administrator = "CREATE ROLE administrator LOGIN CREATEROLE CREATEDB";
+    connect(&cluster.url("postgres")).await.batch_execute(administrator).await.unwrap();
     let socket = dir.join("socket");
     let work = tempfile::tempdir().expect("a directory");
     let program = crate::program::directory();
@@ -68,7 +71,7 @@ async fn two_server_deployment_guide_works() {
         "PATH",
         format!("{}:{}:{path}", program.display(), std::env::var("PG_BIN").unwrap_or_default()),
     );
-    bash.env("PGHOST", &socket).env("PGPORT", "5432").env("PGUSER", "authority");
+    bash.env("PGHOST", &socket).env("PGPORT", "5432").env("PGUSER", "administrator");
     bash.kill_on_drop(true);
     let mut terminal = Terminal::start(bash);
     terminal.shows("[y/N]").await;

@@ -22,6 +22,7 @@ use crate::{
 mod errors;
 pub mod fake;
 mod http;
+mod platform;
 mod retries;
 mod secured;
 mod subscribing;

@@ -3,6 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use approval_client::proto::ListApprovalsRequest;
 use futures_util::future::join_all;
 use tokio_postgres::Client;
 
@@ -13,7 +14,7 @@ use crate::{
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
-const BACKGROUND_STATEMENTS: [&str; 16] = [
+const BACKGROUND_STATEMENTS: [&str; 15] = [
     "SET",
     "-- check_server()",
     "-- clock()",
@@ -21,8 +22,7 @@ const BACKGROUND_STATEMENTS: [&str; 16] = [
     "-- count_logs()",
     "-- delete_old_request_groups()",
     "-- due()",
-    "-- heads()",
-    "-- log()",
+    "-- logs()",
     "-- logs_with_old_events()",
     "-- notify()",
     "-- count_pending()",
@@ -148,4 +148,11 @@ async fn statements_per_call_do_not_regress() {
         (1..=CONCURRENT_CALLS / 4).contains(&commits),
         "{commits} transactions for {CONCURRENT_CALLS} calls"
     );
+
+    let mut lists = Vec::new();
+    for page_size in [2, 50] {
+        alice.list(ListApprovalsRequest { page_size, ..Default::default() }).await.unwrap();
+        lists.push(statements.since().await);
+    }
+    assert_eq!(lists[0], lists[1], "a list makes no query for each row");
 }

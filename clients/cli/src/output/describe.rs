@@ -8,7 +8,7 @@ use approval_api::{
     names::{Action, WorkspaceId},
 };
 use approval_client::proto::{
-    ActionPolicy, Approval, ApprovalState, {self},
+    ActionPolicy, Approval, ApprovalState, NoticeKind, {self},
 };
 use approval_display as display;
 use approval_display::{Line, comparison::Comparison, requester, short_id};
@@ -72,7 +72,11 @@ pub(crate) fn full(
         lines.add("reason", &prose(reason));
     }
     lines.add("warning", &display::denials(approval));
-    lines.add("note", display::previous_denial(approval).trim_start());
+    lines.add("note", &display::notices::sent(approval, NoticeKind::PreviousDenial));
+    lines.add("warning", &display::notices::sent(approval, NoticeKind::TooFewApprovers));
+    if let (ApprovalState::Pending, Some(view)) = (approval.state(), &approval.reader_view) {
+        lines.add("note", display::notices::ineligible(view.approve()));
+    }
     if approval.erase_time.is_some() {
         lines.add("context", display::ERASED);
     } else {

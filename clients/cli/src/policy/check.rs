@@ -304,9 +304,17 @@ fn binding_row(binding: &Binding) -> [String; 6] {
     [
         binding.role.as_str().to_owned(),
         list(binding.principals.iter().map(name)),
-        list(binding.groups.iter().map(name)),
-        selector(&binding.namespaces),
-        selector(&binding.workspaces),
+        list(binding.groups.iter().map(name).chain(binding.patterns.iter().map(name))),
+        if binding.captures_namespace() {
+            "{namespace}".to_owned()
+        } else {
+            selector(&binding.namespaces)
+        },
+        if binding.captures_workspace() {
+            "{workspace}".to_owned()
+        } else {
+            selector(&binding.workspaces)
+        },
         match binding.role {
             Role::Approver => selector(&binding.actions),
             Role::Requester | Role::Viewer | Role::Admin => EMPTY_CELL.to_owned(),

@@ -4,7 +4,7 @@ use std::{fmt::Write, path::PathBuf, time::SystemTime};
 
 use approval_api::{
     escape::Sentence,
-    names::{Action, OnBehalfOf, Principal, Text, WorkspaceId},
+    names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
     proto::{
         BudgetUses, ListApprovalsRequest, {self},
     },
@@ -12,7 +12,7 @@ use approval_api::{
 use approval_command::files;
 use approval_core::approval::{Operation, budget::Usage};
 use approval_display::{record::Record, short_id};
-use approval_policy::{Case, CaseTerms, Policy, Requirement, file, parse::duration};
+use approval_policy::{Case, CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
@@ -126,6 +126,8 @@ const WITHIN_BUDGET: &str = "within a budget";
 /// What an approval and a budget use both record.
 struct Recorded<'a> {
     title: &'a str,
+    /// `None` for a budget use, which had no approvers to compare with.
+    namespace: Option<Namespace>,
     workspace: &'a str,
     action: &'a str,
     context: Option<&'a proto::Struct>,
@@ -143,6 +145,7 @@ impl<'a> Recorded<'a> {
         match record {
             Record::Approval(approval) => Self {
                 title: &approval.title,
+                namespace: Namespace::parse(&approval.namespace).ok(),
                 workspace: &approval.workspace_id,
                 action: &approval.action,
                 context: approval.context.as_ref(),
@@ -159,6 +162,7 @@ impl<'a> Recorded<'a> {
             },
             Record::BudgetUse(used) => Self {
                 title: &used.title,
+                namespace: None,
                 workspace: &used.workspace_id,
                 action: &used.action,
                 context: used.context.as_ref(),
@@ -188,8 +192,11 @@ impl<'a> Recorded<'a> {
         });
         match required {
             Ok(Requirement::Approval(terms)) => {
-                let from: Vec<String> =
-                    terms.approvers_from.iter().map(ToString::to_string).collect();
+                let from = match &self.namespace {
+                    Some(namespace) => groups_in(&terms.approvers_from, namespace),
+                    None => terms.approvers_from.clone(),
+                };
+                let from: Vec<String> = from.iter().map(ToString::to_string).collect();
                 let approvals = approvals(terms.approvals_required, &from, terms.self_approval);
                 let mut charges = terms.charges.iter();
                 let has_room = charges.any(|charge| charge.excess(&Usage::default()).is_none());

@@ -5,6 +5,7 @@ from .context import request_hash
 from .gate import AsyncGate, AsyncPermit, Gate, OperationResult, Permit
 from .held import Closed, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
 from .operation import NOBODY, Nobody, Operation
+from .secret import secret_digest
 from .servers import Tls
 from .subscription import AsyncSubscription, Message, Subscription, SubscriptionError
 
@@ -32,4 +33,5 @@ __all__ = [
     "Unavailable",
     "proto",
     "request_hash",
+    "secret_digest",
 ]

@@ -1,19 +1,20 @@
 """The gates, for threads and for asyncio."""
 
 import asyncio
+import copy
 import logging
 import time
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal
+from typing import Any, Literal, TypeVar
 
 import grpc
 import grpc.aio
 from google.protobuf.message import Message
 
-from . import proto
+from . import proto, tokens
 from .answer import check_operation, validate_response
 from .held import Held
 from .operation import Operation, approval_request_for, request_for
@@ -30,6 +31,9 @@ RESULTS = {
 }
 
 
+_AnyGate = TypeVar("_AnyGate", bound="_Gate")
+
+
 class _Gate:
     """The base class of both gates."""
 
@@ -38,6 +42,7 @@ class _Gate:
         urls: str | Sequence[str],
         token_file: str | Path | None = None,
         *,
+        token: tokens.Token | None = None,
         tls: Tls | None = None,
         allow_plaintext: bool = False,
         deadline: float = 10.0,
@@ -46,16 +51,30 @@ class _Gate:
         """Creates a gate to the servers of one authority, which need not be running yet. Raises
         ValueError if a setting is invalid.
 
-        `token_file` is read for each call: to renew the token, replace the file.
+        `token_file` is read for each call: to renew the token, replace the file. Or pass `token`,
+        as a string or as a function that returns the current one.
         `allow_plaintext` allows non-TLS URLs to other hosts, for a service mesh that encrypts
         the connection. `deadline` is the maximum duration of a call in seconds, including
         retries. `wait` is how many of those seconds the authority may wait for a decision, at
         most 60.
         """
-        self._servers = Servers(
-            urls, token_file, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait
-        )
+        if token is not None and token_file is not None:
+            raise ValueError("pass either token or token_file")
+        if token is not None:
+            token = tokens.checked(token)
+        elif token_file is not None:
+            token = tokens.TokenFile(token_file)
+        self._servers = Servers(urls, token, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait)
         self._channels: dict[asyncio.AbstractEventLoop | None, dict[int, Any]] = {}
+
+    def with_token(self: _AnyGate, token: tokens.Token) -> _AnyGate:
+        """A gate that calls with another token, such as that of a signed-in user. It shares this
+        gate's connections, so make one for each call, and don't close it.
+        """
+        gate = copy.copy(self)
+        gate._servers = copy.copy(self._servers)
+        gate._servers.token = tokens.checked(token)
+        return gate
 
     def _method(self, api: Any, server: int, request: Message, loop: asyncio.AbstractEventLoop | None = None) -> Any:
         # Channels for asyncio belong to a loop, and some agent frameworks start a loop for each

@@ -6,7 +6,6 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
-from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,7 +14,7 @@ from google.protobuf import message_factory
 from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 
-from . import proto
+from . import proto, tokens
 from .held import Closed, InvalidOperation, Refused, Unavailable
 from .proto import approval_service_pb2, workspaces_pb2
 
@@ -61,13 +60,20 @@ class Tls:
     """The name in the server's certificate. Default: the URL's host."""
 
 
+@dataclass
+class _Preferred:
+    """The server that answered last. Gates that differ only in their token share it."""
+
+    index: int = 0
+
+
 class Servers:
     """The configuration that a gate and its subscriptions share."""
 
     def __init__(
         self,
         urls: str | Sequence[str],
-        token_file: str | Path | None,
+        token: tokens.Token | None,
         *,
         tls: Tls | None,
         allow_plaintext: bool,
@@ -82,11 +88,9 @@ class Servers:
         if not urls:
             raise ValueError("at least one server is required")
         self.addresses = [_address(url, tls, allow_plaintext) for url in urls]
-        self.token_file = None if token_file is None else Path(token_file)
-        self.token = self._read_token()
+        self.token = token
         self.tls, self.deadline, self.wait = tls or Tls(), deadline, wait
-        self.preferred = 0
-        """The server that answered last."""
+        self.preferred = _Preferred()
 
     def channel(self, api: Any, server: int) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
@@ -99,30 +103,9 @@ class Servers:
         return api.secure_channel(address, credentials, [*CHANNEL_OPTIONS, *name])
 
     def metadata(self, request: Message) -> list[tuple[str, str]]:
-        """The namespace and the credential. The token's file is read for each call, so that a new
-        token takes effect at once.
-        """
-        return _namespace(request) + self._credential()
-
-    def _credential(self) -> list[tuple[str, str]]:
-        if self.token_file is None:
-            return []
-        try:
-            self.token = self._read_token()
-        except ValueError:
-            pass  # Use the last token while the file is being replaced.
-        return [("authorization", f"Bearer {self.token}")]
-
-    def _read_token(self) -> str:
-        if self.token_file is None:
-            return ""
-        try:
-            token = self.token_file.read_text().strip()
-        except (OSError, ValueError) as error:
-            raise ValueError(f"{self.token_file}: {error}") from error
-        if not token or not all("!" <= c <= "~" for c in token):
-            raise ValueError(f"{self.token_file} does not contain a token")
-        return token
+        """The namespace and the credential. Raises Unavailable if there is no token."""
+        credential = [] if self.token is None else [("authorization", f"Bearer {tokens.current(self.token)}")]
+        return _namespace(request) + credential
 
 
 class Attempts:
@@ -132,10 +115,11 @@ class Attempts:
 
     def __init__(self, servers: Servers, wait: float) -> None:
         self.servers = servers
-        self.server = servers.preferred
+        self.server = servers.preferred.index
         started = time.monotonic()
         self.wait_end, self.end = started + wait, started + servers.deadline
         self.failures, self.backoff = 0, Backoff()
+        self.has_renewed_token = False
         self.unknown_outcome: Unavailable | None = None
 
     def begin(self, request: Message) -> dict[str, Any]:
@@ -151,17 +135,26 @@ class Attempts:
         # Half of the remaining time, so that a server that never answers leaves time for the next
         # one.
         timeout = min(max(wait + (left - wait) / 2, MIN_ATTEMPT_TIMEOUT_SECONDS), left)
-        self.request, self.metadata = request, self.servers.metadata(request)
+        self.request, self.metadata = request, self._metadata(request)
         return {"timeout": timeout, "metadata": self.metadata}
 
+    def _metadata(self, request: Message) -> list[tuple[str, str]]:
+        try:
+            return self.servers.metadata(request)
+        except Unavailable as error:
+            raise self.unknown_outcome or error
+
     def succeeded(self) -> None:
-        self.servers.preferred = self.server
+        self.servers.preferred.index = self.server
 
     def failed(self, error: grpc.RpcError) -> float:
         """The delay before the next attempt, in seconds. Raises Held if there will be none."""
         code, details, (reason, state, retry_after) = error.code(), error.details(), error_details(error)
-        if code == grpc.StatusCode.UNAUTHENTICATED and self.servers.metadata(self.request) != self.metadata:
-            return 0  # The token was replaced meanwhile.
+        if code == grpc.StatusCode.UNAUTHENTICATED and not self.has_renewed_token:
+            # Only once, because a function may sign a new token every time.
+            self.has_renewed_token = True
+            if self._metadata(self.request) != self.metadata:
+                return 0
         is_temporary = code in TEMPORARY_CODES or (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None)
         if not is_temporary and code not in SERVER_FAILURE_CODES:
             message = f"the authority refused the call: {details}"
@@ -218,7 +211,7 @@ def _namespace(request: Message) -> list[tuple[str, str]]:
         return []
     # gRPC raises an error for other characters. The authority still rejects the name without the
     # metadata.
-    return [("x-approval-namespace", namespace or "default")] if re.fullmatch("[a-z0-9-]*", namespace) else []
+    return [("x-approval-namespace", namespace or "default")] if re.fullmatch("[A-Za-z0-9_-]*", namespace) else []
 
 
 def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, str]:

@@ -12,6 +12,7 @@ import grpc
 import grpc.aio
 
 from . import proto
+from .held import Unavailable
 from .servers import METHODS, Backoff, Servers, error_details
 
 log = logging.getLogger(__package__)
@@ -56,12 +57,13 @@ class _Subscription:
 
     def _open(self, api: Any) -> tuple[Any, Any]:
         """A new connection to the next server, and the stream on it."""
+        metadata = self._servers.metadata(self._request)
         channel = self._servers.channel(api, self._attempts)
         self._attempts += 1
         self.snapshot_count += self._request.start == proto.WATCH_START_PENDING
         path, response = METHODS[self._request.DESCRIPTOR.full_name]
         watch = channel.unary_stream(path, proto.WatchApprovalsRequest.SerializeToString, response.FromString)
-        return channel, watch(self._request, metadata=self._servers.metadata(self._request))
+        return channel, watch(self._request, metadata=metadata)
 
     def _received(self, response: proto.WatchApprovalsResponse) -> Iterator[tuple[Message, str]]:
         kind = response.WhichOneof("message")
@@ -101,7 +103,12 @@ class Subscription(_Subscription):
 
     def __iter__(self) -> Iterator[tuple[Message, str]]:
         while True:
-            channel, stream = self._open(grpc)
+            try:
+                channel, stream = self._open(grpc)
+            except Unavailable as no_token:
+                log.warning("resuming the stream of approvals: %s", no_token)
+                time.sleep(self._interrupted(None))
+                continue
             with channel:
                 try:
                     while response := self._next(stream):
@@ -130,7 +137,12 @@ class AsyncSubscription(_Subscription):
 
     async def __aiter__(self) -> AsyncIterator[tuple[Message, str]]:
         while True:
-            channel, stream = self._open(grpc.aio)
+            try:
+                channel, stream = self._open(grpc.aio)
+            except Unavailable as no_token:
+                log.warning("resuming the stream of approvals: %s", no_token)
+                await asyncio.sleep(self._interrupted(None))
+                continue
             async with channel:
                 try:
                     while response := await asyncio.wait_for(stream.read(), IDLE_TIMEOUT_SECONDS):

@@ -2,7 +2,7 @@
 
 use prost_types::Timestamp;
 
-use super::{Approval, Event, Run, Severity, event::Subject};
+use super::{Approval, Event, Repetition, Run, Severity, event::Subject};
 
 impl Approval {
     /// When it became stale. `None` if it is not stale.
@@ -13,6 +13,11 @@ impl Approval {
     /// The last operation that ran in its series, if there is one that the caller may see.
     pub fn last_run(&self) -> Option<&Run> {
         self.series.as_ref()?.last_run.as_ref()
+    }
+
+    /// The earlier runs of exactly this operation, if the caller may see any.
+    pub fn repetition(&self) -> Option<&Repetition> {
+        self.reader_view.as_ref()?.repetition.as_ref()
     }
 
     /// When a backup was restored, if no operation of its series has run since.

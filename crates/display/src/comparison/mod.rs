@@ -4,7 +4,7 @@
 use approval_api::{
     digest::Context,
     escape::Sentence,
-    proto::{ActionPolicy, Approval, ApprovalState},
+    proto::{ActionPolicy, Approval, ApprovalState, NoticeKind},
 };
 use prost_types::Timestamp;
 
@@ -13,9 +13,7 @@ use super::{
     diff::{
         Diff, {self},
     },
-    notices::{
-        Notice, {self},
-    },
+    notices::Notice,
     parameters::with_money,
     tree::{
         Node, {self},
@@ -33,7 +31,7 @@ pub struct Comparison {
     /// The size of the diff, or why there is none. Escaped.
     pub summary: String,
     pub changes: Option<Block>,
-    /// A warning about a pending request, based on the earlier one. Show it with the [`notices`].
+    /// A warning about a pending request, based on the earlier one. Show it with the notices.
     pub warning: Option<Notice>,
 }
 
@@ -81,8 +79,7 @@ impl Comparison {
         }
         if context == earlier_context {
             let summary = "No differences".to_owned();
-            let warning = notices::repetition(approval, earlier);
-            return Some(Self { heading, time, summary, changes: None, warning });
+            return Some(Self { heading, time, summary, changes: None, warning: None });
         }
         // The lines of another operation would seem to be removed by this one. But a `diff` can
         // fold lines on the requester's word, so it is always compared.
@@ -114,17 +111,15 @@ fn changes(contexts: [&Context; 2], rule: &ActionPolicy) -> Block {
 }
 
 /// Warns if a request claims to start from another state than the one that was last approved.
-fn unconfirmed_claim([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<Notice> {
+pub fn unconfirmed_claim([earlier, context]: [&Context; 2], rule: &ActionPolicy) -> Option<Notice> {
     let [before, after] = rule.diff.as_slice() else { return None };
     let claimed = tree::take(&mut tree::parse(context), before)?;
-    (Some(claimed) != tree::take(&mut tree::parse(earlier), after)).then(|| Notice {
-        before: format!(
+    (Some(claimed) != tree::take(&mut tree::parse(earlier), after)).then(|| {
+        let sentence = format!(
             "\"{before}\" differs from the last approved \"{after}\", so lines that look unchanged \
              may be new."
-        ),
-        time: None,
-        after: String::new(),
-        is_warning: true,
+        );
+        Notice::warning(NoticeKind::UnconfirmedBase, sentence)
     })
 }
 

@@ -205,6 +205,7 @@ impl Access {
         let policy = self.policy.clone();
         let commits = self.commits.clone();
         Caller {
+            captured_bindings: policy.captured_bindings(&principal, &groups),
             bindings: policy.bindings_of(&principal, &groups),
             principal,
             groups,
@@ -259,6 +260,8 @@ pub struct Caller {
     pub call: CallState,
     /// Its bindings in that policy, looked up once for the call.
     bindings: Vec<usize>,
+    /// Those that its groups have through placeholders.
+    captured_bindings: Vec<Binding>,
 }
 
 impl Caller {
@@ -468,7 +471,8 @@ impl Caller {
 
     /// The caller's bindings. A distrusted principal loses its approver role.
     pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
-        self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index))
+        let listed = self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index));
+        listed.chain(&self.captured_bindings)
     }
 }
 

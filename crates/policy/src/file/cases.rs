@@ -7,7 +7,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    Case, CaseTerms,
+    Case, CaseTerms, GroupPattern,
     condition::{Condition, FieldTypes},
     parse::document::FileErrors,
     severity::Severity,
@@ -116,6 +116,15 @@ pub(super) fn check_groups(
 ) {
     if groups.iter().collect::<BTreeSet<_>>().len() < groups.len() {
         errors.add(span, "approvers_from lists a group twice");
+    }
+    for group in groups {
+        match GroupPattern::parse(group) {
+            Ok(Some(pattern)) if pattern.has_workspace() => {
+                errors.add(span, "approvers_from can use {namespace}, but not {workspace}");
+            }
+            Ok(_) => {}
+            Err(why) => errors.add(span, why.to_string()),
+        }
     }
     if groups.len() > required as usize {
         errors.add(span, "approvers_from must not have more groups than approvals_required");

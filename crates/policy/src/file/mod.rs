@@ -4,8 +4,7 @@ use std::{collections::BTreeMap, io, ops::Range};
 
 use approval_api::{
     digest::{canonical, sha256_hex},
-    names::{Action, BackendName, Namespace, Principal, WorkspaceId},
-    selector::Selector,
+    names::{Action, BackendName, Principal},
 };
 use approval_core::approval::{
     case_fold::fold,
@@ -16,7 +15,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
-    Binding, Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
+    Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
     refusal::RefusalTable, routes::Source, severity::Severity, title::Title,
 };
 use crate::parse::{
@@ -27,6 +26,7 @@ use crate::parse::{
 };
 
 mod backends;
+mod bindings;
 mod budgets;
 mod cases;
 mod descriptors;
@@ -68,7 +68,7 @@ struct PolicyFile {
     defaults: RuleTable,
     actions: Option<ActionTables>,
     #[serde(default)]
-    bindings: Vec<Spanned<BindingTable>>,
+    bindings: Vec<Spanned<bindings::BindingTable>>,
     #[serde(default)]
     people: Vec<Spanned<Person>>,
     #[serde(default)]
@@ -109,19 +109,6 @@ struct RuleTable {
     money: BTreeMap<Spanned<String>, presentation::MoneyTable>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BindingTable {
-    role: Role,
-    #[serde(default)]
-    principals: Vec<Principal>,
-    #[serde(default)]
-    groups: Vec<Principal>,
-    namespaces: Option<Selector<Namespace>>,
-    workspaces: Selector<WorkspaceId>,
-    actions: Option<Selector<Action>>,
-}
-
 /// Parses a policy that names no other files. See [`parse_with`].
 ///
 /// # Errors
@@ -143,8 +130,7 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let mut errors = FileErrors::of(text);
 
     let people = People::new(listed(file.people, &mut errors), file.distrusted);
-    let bindings: Vec<Binding> =
-        file.bindings.into_iter().map(|table| binding(table, &mut errors)).collect();
+    let bindings = bindings::read(file.bindings, &mut errors);
     let approvers_are_known = errors.is_empty();
     let defaults = file.defaults.rule(&Rule::default(), &mut errors);
     if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
@@ -392,33 +378,6 @@ fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
         errors.add(&host.span(), "link_hosts must list host names, such as \"git.example.com\"");
     }
     host.into_inner()
-}
-
-fn binding(table: Spanned<BindingTable>, errors: &mut FileErrors) -> Binding {
-    let span = table.span();
-    let BindingTable { role, principals, groups, namespaces, workspaces, actions } =
-        table.into_inner();
-    if principals.is_empty() && groups.is_empty() {
-        errors.add(&span, "a binding needs principals or groups");
-    }
-    match (role, &actions) {
-        (Role::Approver, None) => {
-            errors.add(&span, "an approver binding needs actions; use [\"*\"] for all");
-        }
-        (Role::Requester | Role::Viewer | Role::Admin, Some(_)) => {
-            errors.add(&span, "only an approver binding can have actions");
-        }
-        _ => {}
-    }
-    let default_namespace = || Selector::Some(vec![Namespace::default_namespace()]);
-    Binding {
-        role,
-        principals,
-        groups,
-        namespaces: namespaces.unwrap_or_else(default_namespace),
-        workspaces,
-        actions: actions.unwrap_or(Selector::All),
-    }
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@ use toml::Spanned;
 
 use super::{PolicyFile, RuleTable, WHOLE_FILE};
 use crate::{
-    Policy, lint,
+    GroupPattern, Policy, lint,
     parse::document::{
         FileError, FileErrors, {self},
     },
@@ -29,9 +29,10 @@ pub fn warnings(
             warnings.add(&line, format!("{name}, case {}: {warning}", index + 1));
         }
     }
+    let is_literal = |group: &Principal| matches!(GroupPattern::parse(group), Ok(None));
     let written = |table: &RuleTable| table.approvers_from.clone();
     for groups in [&file.defaults].into_iter().chain(actions.values()).filter_map(written) {
-        for group in groups.get_ref().iter().filter(|group| is_empty(group)) {
+        for group in groups.get_ref().iter().filter(|group| is_literal(group) && is_empty(group)) {
             let message =
                 format!("no token has the group {group}, so nobody can approve as that group");
             warnings.add(&Spanned::span(&groups), message);

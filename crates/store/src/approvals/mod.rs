@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind, Request};
+use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind};
 use serde_json::{Value, json};
 use tokio_postgres::{
     Row, Statement,
@@ -24,6 +24,7 @@ pub mod erase;
 pub mod listing;
 pub(super) mod newest;
 pub(super) mod pending;
+pub mod runs;
 pub mod stats;
 pub mod uses;
 
@@ -118,15 +119,6 @@ CROSS JOIN LATERAL (
 ) AS a
 ORDER BY o.approval_id";
 
-/// The limit bounds the time for each notification in a busy workspace.
-const LAST_APPROVED: &str = "-- last_approved(): among the requests of a workspace just before one
-SELECT a.id FROM (
-    SELECT a.id, a.action, a.state FROM approval_authority.approvals AS a
-    WHERE a.namespace = $1 AND a.workspace_id = $2 AND a.id < $3
-    ORDER BY a.namespace DESC, a.workspace_id DESC, a.id DESC LIMIT 1000
-) AS a
-WHERE a.action = $4 AND a.state IN ('APPROVED', 'CONSUMED') ORDER BY a.id DESC LIMIT 1";
-
 impl Store {
     pub async fn approval(
         &self,
@@ -135,20 +127,6 @@ impl Store {
     ) -> Result<Option<Approval>, StoreError> {
         let lease = self.lookup_connection().await?;
         Ok(find(&lease, &[(namespace.clone(), id)]).await?.into_values().next())
-    }
-
-    /// The newest earlier request for the same workspace and action that was approved, among the
-    /// workspace's last 1,000.
-    pub async fn last_approved(&self, before: &Request) -> Result<Option<Approval>, StoreError> {
-        let Request { namespace, id, operation, .. } = before;
-        let workspace = operation.workspace_id.as_str();
-        let action = operation.action.as_str();
-        let lease = self.reading_connection().await?;
-        let rows =
-            lease.rows(LAST_APPROVED, &[&namespace.as_str(), &workspace, id, &action]).await?;
-        let Some(row) = rows.first() else { return Ok(None) };
-        let key = (namespace.clone(), Columns::of(row).next()?);
-        Ok(find(&lease, &[key]).await?.into_values().next())
     }
 
     /// The unused approvals of all namespaces that one of these principals has approved.

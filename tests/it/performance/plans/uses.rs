@@ -58,10 +58,6 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
-    let store = database.store();
-    let namespace = approval_api::names::Namespace::default_namespace();
-    let used = store.approval(&namespace, held.parse().expect("an id")).await.expect("read");
-    store.last_approved(&used.expect("it exists").request).await.expect("searched");
     alice.deny(&id(&backend.require("w8", "delete_workspace").await)).await;
     let approval_id = id(&backend.require("w9", "delete_workspace").await);
     let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };

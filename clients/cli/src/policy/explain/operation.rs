@@ -8,15 +8,12 @@ use approval_api::{
     escape::Sentence,
     json,
     names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
-    selector::Selector,
 };
 use approval_core::{
     approval::{Operation, Terms},
     error::Error,
 };
-use approval_policy::{
-    Case, CaseMatch, CaseTerms, Policy, Requirement, Role, routes::REQUEST_FIELD,
-};
+use approval_policy::{Case, CaseMatch, CaseTerms, Policy, Requirement, routes::REQUEST_FIELD};
 use serde_json::Value;
 
 use super::budgets;
@@ -202,23 +199,10 @@ fn approvers(
     action: &Action,
     path: &[WorkspaceId],
 ) -> String {
-    let able = policy.bindings().iter().filter(|binding| {
-        binding.role == Role::Approver
-            && binding.namespaces.selects(namespace)
-            && binding.actions.selects(action)
-            && match &binding.workspaces {
-                Selector::All => true,
-                Selector::Some(roots) => roots.iter().any(|root| path.contains(root)),
-            }
-    });
-    let mut names: Vec<String> = able
-        .flat_map(|binding| {
-            let groups = binding.groups.iter().map(|group| format!("the group {group}"));
-            groups.chain(binding.principals.iter().map(ToString::to_string))
-        })
-        .collect();
+    let (principals, groups) = policy.approvers(namespace, action, path);
+    let groups = groups.iter().map(|group| format!("the group {group}"));
+    let mut names: Vec<String> = groups.chain(principals.iter().map(ToString::to_string)).collect();
     names.sort();
-    names.dedup();
     match names.as_slice() {
         [] => "approvers: none, so it waits until it expires".to_owned(),
         names => format!("approvers: {}", names.join(", ")),

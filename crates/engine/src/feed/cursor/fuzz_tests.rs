@@ -20,7 +20,7 @@ fn epochs() -> impl Strategy<Value = Uuid> {
 }
 
 fn cursors() -> impl Strategy<Value = Cursor> {
-    ("[a-z0-9-]{1,63}", epochs(), revisions(), 0..3i64).prop_map(
+    ("[A-Za-z0-9_-]{1,63}", epochs(), revisions(), 0..3i64).prop_map(
         |(namespace, epoch, revision, tag)| {
             let namespace = Namespace::parse(namespace).unwrap();
             Cursor { namespace, epoch, revision, tag }

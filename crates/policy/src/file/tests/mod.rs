@@ -180,6 +180,7 @@ fn every_rule_key_is_parsed() {
 #[test]
 fn every_binding_key_is_parsed() {
     let expected = Binding {
+        patterns: Vec::new(),
         role: Role::Approver,
         principals: ["corp:alice", "corp:bob"].map(|p| Principal::parse(p).unwrap()).into(),
         groups: vec![Principal::parse("corp:admins").unwrap()],

@@ -1,0 +1,57 @@
+"""The sources of a bearer token."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from .held import Unavailable
+
+Token = str | Callable[[], str]
+"""A token, or a function that returns the current one. It is called for each attempt, and must not
+block an event loop.
+"""
+
+
+class TokenFile:
+    """Reads a file for each call, so that a new token takes effect at once."""
+
+    def __init__(self, path: str | Path) -> None:
+        self._path = Path(path)
+        self._last = self._read()
+
+    def __call__(self) -> str:
+        try:
+            self._last = self._read()
+        except ValueError:
+            pass  # Use the last token while the file is being replaced.
+        return self._last
+
+    def _read(self) -> str:
+        try:
+            token = self._path.read_text().strip()
+        except (OSError, ValueError) as error:
+            raise ValueError(f"{self._path}: {error}") from error
+        if not _is_valid(token):
+            raise ValueError(f"{self._path} does not contain a token")
+        return token
+
+
+def checked(token: Token) -> Token:
+    """Raises ValueError unless it is a valid token or a function."""
+    if not callable(token) and not _is_valid(token):
+        raise ValueError("token: must be a function, or a string of visible ASCII characters")
+    return token
+
+
+def current(token: Token) -> str:
+    """Raises Unavailable if the function fails, so that no call goes out under another identity."""
+    try:
+        text = token() if callable(token) else token
+    except Exception as error:
+        raise Unavailable("the token function failed") from error
+    if not _is_valid(text):
+        raise Unavailable("the token function did not return a token")
+    return text
+
+
+def _is_valid(token: object) -> bool:
+    return isinstance(token, str) and token != "" and all("!" <= c <= "~" for c in token)

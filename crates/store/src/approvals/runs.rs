@@ -1,0 +1,67 @@
+//! Finds the earlier runs of operations, so that nobody approves a second payment unawares.
+
+use std::collections::HashMap;
+
+use approval_api::{digest::RequestHash, names::Namespace};
+use approval_core::approval::OperationResult;
+use jiff::Timestamp;
+
+use crate::{
+    Store, StoreError,
+    client::rows::{Columns, column, ordinal_to_index},
+};
+
+const EARLIER_RUNS: &str = "-- earlier_runs(): of each operation, with an approval or on a budget
+SELECT q.ordinal, r.run_time, r.result, (
+        SELECT count(*)::integer FROM (
+            SELECT a.id FROM approval_authority.approvals AS a
+            WHERE a.request_hash = q.request_hash AND a.namespace = $1
+                AND a.consume_time > (SELECT approval_authority.clock() - interval '24 hours')
+            ORDER BY a.consume_time DESC LIMIT 100
+        ) AS recent)
+FROM unnest($2::bytea[]) WITH ORDINALITY AS q (request_hash, ordinal)
+CROSS JOIN LATERAL (
+    (SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
+        WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
+        ORDER BY a.consume_time DESC LIMIT 1)
+    UNION ALL
+    (SELECT u.use_time, NULL FROM approval_authority.budget_uses AS u
+        WHERE u.request_hash = q.request_hash AND u.namespace = $1 ORDER BY u.use_time DESC LIMIT 1)
+    ORDER BY run_time DESC LIMIT 1
+) AS r";
+
+/// The runs of one operation, by any requester.
+#[derive(Clone, Copy, Debug)]
+pub struct EarlierRuns {
+    pub last_time: Timestamp,
+    pub last_result: Option<OperationResult>,
+    /// The approvals that it consumed in the last 24 hours, counted up to 100.
+    pub recent_count: u32,
+}
+
+impl Store {
+    /// The runs of those operations that have any, except erased ones.
+    pub async fn earlier_runs(
+        &self,
+        namespace: &Namespace,
+        operations: &[RequestHash],
+    ) -> Result<HashMap<RequestHash, EarlierRuns>, StoreError> {
+        let mut found = HashMap::new();
+        if operations.is_empty() {
+            return Ok(found);
+        }
+        let hashes = column(operations, |hash| &hash.as_bytes()[..]);
+        let lease = self.reading_connection().await?;
+        for row in &lease.rows(EARLIER_RUNS, &[&namespace.as_str(), &hashes]).await? {
+            let mut columns = Columns::of(row);
+            let operation = operations[ordinal_to_index(columns.next()?, operations.len())?];
+            let runs = EarlierRuns {
+                last_time: columns.next()?,
+                last_result: columns.optional_name(str::parse)?,
+                recent_count: columns.count()?,
+            };
+            found.insert(operation, runs);
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,72 @@
+//! Whether a caller may decide a request. This applies the rules of `Decide`, only in advance.
+
+use approval_api::{names::Text, proto::Eligibility};
+use approval_core::{
+    approval::{Approval, Decision, State, transition::apply},
+    error::Error,
+};
+use approval_engine::auth::permissions::Rpc;
+use jiff::Timestamp;
+
+use super::Reader;
+
+impl Reader<'_> {
+    /// Whether the caller's roles permit a call about an approval.
+    pub(crate) fn may_call(&self, rpc: Rpc, approval: &Approval) -> bool {
+        let request = &approval.request;
+        let scope = self.caller.scope_about(rpc.grants(), &request.namespace, &request.operation);
+        scope.is_some_and(|scope| scope.covers(self.path(approval)))
+    }
+
+    pub(crate) fn must_log_in(&self, approval: &Approval) -> bool {
+        // Login times use this server's clock.
+        self.caller.confirm(&approval.request.operation.action, Timestamp::now()).is_err()
+    }
+
+    pub(super) fn may_deny(&self, approval: &Approval) -> Eligibility {
+        if approval.state() != State::Pending || approval.has_expired(self.now) {
+            Eligibility::NotPending
+        } else if !self.may_call(Rpc::Decide, approval) {
+            Eligibility::NotAnApprover
+        } else if self.must_log_in(approval) {
+            Eligibility::LoginRequired
+        } else {
+            Eligibility::Allowed
+        }
+    }
+
+    /// A login is asked for last, so that nobody signs in only to be refused.
+    pub(super) fn may_approve(&self, approval: &Approval) -> Eligibility {
+        let caller = self.caller;
+        let may_deny = self.may_deny(approval);
+        if !matches!(may_deny, Eligibility::Allowed | Eligibility::LoginRequired) {
+            return may_deny;
+        }
+        if !caller.may_approve {
+            return Eligibility::Unidentified;
+        }
+        let operation = &approval.request.operation;
+        let path = self.names.contains_key(&operation.workspace_id).then(|| self.path(approval));
+        if caller.policy.has_refusals() && caller.policy.refusal(operation, path).is_some() {
+            return Eligibility::Refused;
+        }
+        let people = caller.policy.people();
+        let last_run = approval.last_run.as_ref().map(|run| run.time);
+        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false, None);
+        let effect = apply(approval, &command, &[], people, self.now);
+        match effect.answer {
+            Err(Error::SelfApproval) => Eligibility::SelfApproval,
+            Err(Error::SamePerson) => Eligibility::SamePerson,
+            Err(Error::RequestedForCaller) => Eligibility::RequestedForCaller,
+            Err(Error::AlreadyCounted { .. }) => Eligibility::AlreadyCounted,
+            // The caller has the role, so their principal and their alias are two people's.
+            Err(Error::NotAnApprover) => Eligibility::Unidentified,
+            Err(_) => Eligibility::NotPending,
+            Ok(_) if effect.events.is_empty() => Eligibility::AlreadyApproved,
+            Ok(_) if !approval.would_count(&caller.actor(), &caller.groups, people) => {
+                Eligibility::GroupRequired
+            }
+            Ok(_) => may_deny,
+        }
+    }
+}

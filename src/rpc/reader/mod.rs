@@ -1,0 +1,142 @@
+//! What approvals mean for the caller who reads them. The API and the page both show this.
+
+use std::collections::{BTreeSet, HashMap};
+
+use approval_api::{
+    digest::RequestHash,
+    escape::quoted,
+    names::{Namespace, WorkspaceId},
+    proto::{self, NoticeKind},
+};
+use approval_core::{
+    approval::{Approval, State},
+    error::Error,
+};
+use approval_display::{self as display, notices::Notice};
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
+use approval_policy::unshown::Unshown;
+use approval_store::{approvals::runs::EarlierRuns, workspaces::Paths};
+use jiff::Timestamp;
+
+use super::ApprovalService;
+use crate::proto::convert;
+
+mod earlier;
+mod eligibility;
+
+/// A caller, and the facts about a page of approvals that they may see.
+pub(crate) struct Reader<'a> {
+    pub(crate) caller: &'a Caller,
+    pub(crate) now: Timestamp,
+    /// Where the caller may list approvals and workspaces.
+    scope: Option<Scope>,
+    paths: Paths,
+    /// Has an entry for each workspace that is in the tree.
+    names: HashMap<WorkspaceId, String>,
+    runs: HashMap<RequestHash, EarlierRuns>,
+}
+
+impl ApprovalService {
+    /// Reads the facts about any number of approvals with three statements.
+    pub(crate) async fn reader<'a>(
+        &self,
+        caller: &'a Caller,
+        namespace: &Namespace,
+        approvals: &[Approval],
+        now: Timestamp,
+    ) -> Result<Reader<'a>, Error> {
+        let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
+        let workspaces = Vec::from_iter(workspaces.collect::<BTreeSet<_>>());
+        let pending = approvals.iter().filter(|one| one.state() == State::Pending);
+        let pending: Vec<_> = pending.map(|one| one.request.operation.request_hash).collect();
+        let store = self.store.for_reader(&caller.principal);
+        let reader = Reader {
+            caller,
+            now,
+            scope: caller.calling(Rpc::ListApprovals).scope(namespace),
+            paths: store.paths(namespace, &workspaces).await?,
+            names: store.registered_names(namespace, &workspaces).await?,
+            runs: store.earlier_runs(namespace, &pending).await?,
+        };
+        caller.check_again()?;
+        Ok(reader)
+    }
+}
+
+impl Reader<'_> {
+    /// An approval's workspace and its ancestors.
+    pub(crate) fn path(&self, approval: &Approval) -> &[WorkspaceId] {
+        self.paths.get(&approval.request.operation.workspace_id).map_or(&[], |path| path)
+    }
+
+    /// False for a requester that sees only its own approvals there.
+    fn may_list(&self, approval: &Approval) -> bool {
+        self.scope.as_ref().is_some_and(|scope| scope.covers(self.path(approval)))
+    }
+
+    /// Empty if the workspace has no name, or the caller may not know it.
+    pub(crate) fn workspace_name(&self, approval: &Approval) -> &str {
+        let name = self.names.get(&approval.request.operation.workspace_id);
+        name.filter(|_| self.may_list(approval)).map_or("", String::as_str)
+    }
+
+    /// An approval with its `reader_view`, but without its context.
+    pub(crate) fn summary(&self, approval: &Approval) -> proto::Approval {
+        let policy = &self.caller.policy;
+        let operation = &approval.request.operation;
+        let mut summary = convert::summary(approval, policy);
+        if !self.may_list(approval) {
+            convert::hide_last_run(&mut summary, &self.caller.principal);
+        }
+        let name = self.workspace_name(approval);
+        if !name.is_empty() {
+            summary.title = policy.title_with(operation, name, quoted);
+        }
+        let runs = self.runs.get(&operation.request_hash);
+        let runs = runs.filter(|_| approval.state() == State::Pending && self.may_list(approval));
+        summary.reader_view = Some(proto::ReaderView {
+            approve: self.may_approve(approval).into(),
+            deny: self.may_deny(approval).into(),
+            workspace_display_name: name.to_owned(),
+            notices: Vec::new(),
+            repetition: runs.map(convert::repetition),
+        });
+        summary
+    }
+
+    /// An approval as the API returns it. `more` follows the notices that need no other approval.
+    pub(crate) fn message(
+        &self,
+        approval: &Approval,
+        more: &[Notice],
+    ) -> Result<proto::Approval, Error> {
+        let mut summary = self.summary(approval);
+        let notices = self.notices(approval, &summary);
+        summary.reader_view.get_or_insert_default().notices =
+            notices.iter().chain(more).map(Notice::to_message).collect();
+        convert::with_context(summary, approval)
+    }
+
+    fn notices(&self, approval: &Approval, summary: &proto::Approval) -> Vec<Notice> {
+        let mut notices = display::notices::notices(summary);
+        if approval.state() != State::Pending {
+            return notices;
+        }
+        let mut warn = |kind, text: &str| {
+            if !text.is_empty() {
+                notices.push(Notice::warning(kind, format!("{}.", text.trim_end_matches('.'))));
+            }
+        };
+        warn(NoticeKind::Highlights, &display::highlights(summary));
+        if let Some(why) = self.caller.policy.obstacle(approval) {
+            warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
+        }
+        if self.may_list(approval) {
+            warn(NoticeKind::RecentDenials, &display::denials(summary));
+        }
+        if let Some(unshown) = Unshown::of(&approval.request.operation.context) {
+            warn(NoticeKind::NotShown, unshown.warning());
+        }
+        notices
+    }
+}
