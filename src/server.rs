@@ -19,9 +19,7 @@ use jiff::SignedDuration;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 use tonic::service::Routes;
-use tonic_health::pb::health_server::{
-    HealthServer, {self},
-};
+use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
 
 use crate::{
@@ -47,9 +45,7 @@ use crate::{
         health::Health,
         limits::{CallLimits, Limits},
         metrics::MetricsService,
-        unauthenticated::{
-            UnauthenticatedService, {self},
-        },
+        unauthenticated::{self, UnauthenticatedService},
     },
 };
 

@@ -35,7 +35,9 @@ func TestTokenForOneCallNeverFallsBackToTheGatesOwn(t *testing.T) {
 	}
 	defer gate.Close()
 	status := &pb.GetStatusResponse{}
-	call := func(gate *approvals.Gate) error { return gate.Call(context.Background(), &pb.GetStatusRequest{}, status) }
+	call := func(gate *approvals.Gate) error {
+		return gate.Call(context.Background(), &pb.GetStatusRequest{}, status)
+	}
 	if err := call(gate.WithToken(approvals.StaticToken(tokenIn(run.Tokens.Approver)))); status.Principal != "tokens:alice" {
 		t.Error(status, err)
 	}

@@ -1,12 +1,8 @@
 //! `dev`: `init` and `serve` in one step, with sample data, to try the service on this machine.
 
 use std::{
-    fs::{
-        File, OpenOptions, {self},
-    },
-    io::{
-        IsTerminal, {self},
-    },
+    fs::{self, File, OpenOptions},
+    io::{self, IsTerminal},
     net::{IpAddr, Ipv4Addr, SocketAddr},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -31,8 +27,8 @@ use super::{
     init::{
         names::{Approver, passkey_url},
         templates::{
-            CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
-            POLICY_FILE, Settings, TOKENS_FILE, {self},
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
+            POLICY_FILE, Settings, TOKENS_FILE,
         },
     },
     open_store::OwnerStore,
@@ -40,12 +36,10 @@ use super::{
     serve::{serve, start_database, with_database},
 };
 use crate::{
-    config::{
-        Config, PublicUrl, default_data_dir, {self},
-    },
+    config::{self, Config, PublicUrl, default_data_dir},
     inbox::{
+        self,
         auth::login::{LoginMethod, OneTimeLink},
-        {self},
     },
 };
 

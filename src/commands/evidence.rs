@@ -2,9 +2,7 @@
 
 use std::{
     fs,
-    io::{
-        IsTerminal, {self},
-    },
+    io::{self, IsTerminal},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -14,9 +12,7 @@ use approval_api::{
     escape::Sentence,
     names::{Action, Namespace},
 };
-use approval_command::files::{
-    write_private, {self},
-};
+use approval_command::files::{self, write_private};
 use approval_core::evidence::{
     VerifyError,
     checkpoint::Checkpoint,

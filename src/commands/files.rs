@@ -19,9 +19,7 @@ use approval_engine::auth::{
 };
 use approval_policy::{
     Policy, UnlistedActions,
-    file::{
-        BUILT_IN, {self},
-    },
+    file::{self, BUILT_IN},
 };
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;

@@ -3,9 +3,7 @@
 
 use std::{
     ffi::OsString,
-    io::{
-        Write, {self},
-    },
+    io::{self, Write},
     path::PathBuf,
     process::ExitCode,
 };
@@ -17,9 +15,7 @@ use approval_command::{
     generate::{Completions, Man},
     help, hook,
 };
-use approval_runtime::logs::{
-    LogFormat, {self},
-};
+use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tokio::runtime::Runtime;
 use uuid::Uuid;

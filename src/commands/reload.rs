@@ -22,9 +22,7 @@ use reqwest::{StatusCode, Url};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{
-    files::{
-        ReloadRequest, {self},
-    },
+    files::{self, ReloadRequest},
     health::reachable,
     init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
 };

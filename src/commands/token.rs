@@ -1,8 +1,6 @@
 //! `token new`: creates a token and prints it once.
 
-use std::io::{
-    IsTerminal, {self},
-};
+use std::io::{self, IsTerminal};
 
 use anyhow::{Result, anyhow, bail};
 use approval_engine::auth::tokens;

@@ -14,12 +14,8 @@ use super::{
     AuthorizationService,
     observe::{CountOnDrop, gate_outcome},
     other_headers::other_headers,
-    response::{
-        Hints, Pass, Rejection, {self},
-    },
-    wait::{
-        Waiting, {self},
-    },
+    response::{self, Hints, Pass, Rejection},
+    wait::{self, Waiting},
 };
 use crate::{rpc::require::ParsedRequire, transport::limits::CallSlot};
 

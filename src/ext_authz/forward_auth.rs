@@ -24,11 +24,7 @@ use crate::{
     config::PendingStatus,
     proto::{
         DESCRIPTORS,
-        envoy::{
-            AttributeContext, CheckResponse,
-            check_response::HttpResponse,
-            {self},
-        },
+        envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
         grpc_status::to_status,
     },
     transport::{auth_layer::AuthLayer, metrics::MetricsService},

@@ -44,16 +44,13 @@ use crate::{
     config::{PendingStatus, ProxyConfig, UserSource},
     proto::{
         envoy::{
-            AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
-            {self},
+            self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
         },
         grpc_status::to_status,
     },
     rpc::{ApprovalService, require::ParsedRequire},
     transport::{
-        auth_layer::{
-            AuthenticatedCall, {self},
-        },
+        auth_layer::{self, AuthenticatedCall},
         limits::Limits,
         timeout_header,
     },

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use approval_api::{
     names::WorkspaceId,
-    proto::{
-        RequireApprovalResponse, {self},
-    },
+    proto::{self, RequireApprovalResponse},
 };
 use approval_core::{
     approval::{State, gate::Consumes, stop::Stop},
@@ -22,9 +20,7 @@ use approval_policy::{backend::Backend, routes::Treatment};
 
 use super::{
     AuthorizationService,
-    response::{
-        Pass, Rejection, {self},
-    },
+    response::{self, Pass, Rejection},
 };
 use crate::rpc::require::{Gating, ParsedRequire, gating};
 

@@ -18,9 +18,7 @@ use tokio::{
     time::Instant,
 };
 
-use super::response::{
-    Rejection, {self},
-};
+use super::response::{self, Rejection};
 use crate::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::limits::{CallSlot, Limits},

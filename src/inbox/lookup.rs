@@ -19,9 +19,7 @@ use super::{
     view::{
         card::{Card, OperationDetails, as_of},
         difference::distinguish,
-        queue::{
-            Queue, {self},
-        },
+        queue::{self, Queue},
         quorum, text,
     },
 };

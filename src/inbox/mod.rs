@@ -15,9 +15,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_runtime::http_server::{
-    HttpLimits, {self},
-};
+use approval_runtime::http_server::{self, HttpLimits};
 use approval_store::Store;
 use axum::{
     Router,

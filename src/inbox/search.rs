@@ -5,7 +5,7 @@ use approval_core::approval::{Approval, Operation, budget::BudgetUseEvent};
 use approval_display::groups::fields;
 use approval_policy::{Policy, routes::without_hidden_values};
 
-use crate::proto::convert;
+use crate::proto::policy::presentation;
 
 /// Whether each word occurs, ignoring case, in the title, the workspace, the requester, the reasons
 /// or the parameters. Hidden values never match.
@@ -26,7 +26,7 @@ fn operation_matches<'a>(
     policy: &Policy,
     words: &str,
 ) -> bool {
-    let rule = convert::presentation(policy.rule(&operation.action));
+    let rule = presentation(policy.rule(&operation.action));
     let mut texts = vec![
         policy.title(operation),
         operation.workspace_id.to_string(),

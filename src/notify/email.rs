@@ -11,10 +11,7 @@ use lettre::{
         Mailbox,
         header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0},
     },
-    transport::smtp::{
-        extension::ClientId,
-        {self},
-    },
+    transport::smtp::{self, extension::ClientId},
 };
 use reqwest::Url;
 use tokio::time::timeout;

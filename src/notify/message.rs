@@ -7,11 +7,7 @@ use approval_api::{
     names::{Namespace, Principal, Text},
     proto::{Approval, ApprovalState},
 };
-use approval_core::approval::{
-    Event, EventKind,
-    stop::StopEvent,
-    {self},
-};
+use approval_core::approval::{self, Event, EventKind, stop::StopEvent};
 use approval_display as display;
 use approval_display::groups;
 use approval_policy::Policy;

@@ -16,9 +16,7 @@ use super::{
     message::Message,
     worker::EndpointWorker,
 };
-use crate::proto::{
-    convert, {self},
-};
+use crate::proto::{self, convert};
 
 const PASSKEY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

@@ -8,9 +8,7 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::{
-    delivery::{
-        ReceiverUrl, SendError, {self},
-    },
+    delivery::{self, ReceiverUrl, SendError},
     escape::escape_and_truncate,
     message::{Message, Style},
 };

@@ -4,9 +4,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    delivery::{
-        ReceiverUrl, SendError, {self},
-    },
+    delivery::{self, ReceiverUrl, SendError},
     escape::escape_and_truncate,
     message::{Message, Style},
 };

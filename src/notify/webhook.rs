@@ -6,9 +6,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use jiff::Timestamp;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 
-use super::delivery::{
-    ReceiverUrl, SendError, {self},
-};
+use super::delivery::{self, ReceiverUrl, SendError};
 
 const KEY_PREFIX: &str = "whsec_";
 

@@ -17,9 +17,7 @@ use super::{
     webhook::Webhook,
     worker::{EndpointWorker, POLL_INTERVAL},
 };
-use crate::proto::{
-    convert, {self},
-};
+use crate::proto::{self, convert};
 
 /// How often the cursor is saved while events are sent. After a crash, the events of one interval
 /// are sent again, with the same ids.

@@ -2,11 +2,8 @@
 
 use approval_api::{
     money::Unit,
-    names::{Action, Namespace, Principal},
-    proto::{
-        event::Subject,
-        {self},
-    },
+    names::{Namespace, Principal},
+    proto::{self, event::Subject},
 };
 use approval_core::{
     approval::{
@@ -20,14 +17,15 @@ use approval_core::{
     error::Error,
 };
 use approval_display::{notices::balance, parameters::Highlights};
-use approval_policy::{
-    Confirmation, Policy, Rule, UnlistedActions, severity::Severity, title::Title,
-};
+use approval_policy::{Policy, severity::Severity};
 use approval_store::{approvals::runs::EarlierRuns, workspaces::Workspace};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
-use crate::{config::PublicUrl, proto::links::page_of};
+use crate::{
+    config::PublicUrl,
+    proto::{links::page_of, policy::presentation},
+};
 
 /// Converts an approval.
 ///
@@ -344,20 +342,6 @@ pub fn excess(excess: &Excess, unit: Option<&Unit>) -> proto::BudgetExcess {
     }
 }
 
-pub fn policy(policy: &Policy) -> proto::GetPolicyResponse {
-    let unlisted_actions = match policy.unlisted_actions() {
-        UnlistedActions::Allow => proto::UnlistedActions::Allow,
-        UnlistedActions::Gate => proto::UnlistedActions::Gate,
-        UnlistedActions::Refuse => proto::UnlistedActions::Refuse,
-    };
-    proto::GetPolicyResponse {
-        digest: policy.digest().to_owned(),
-        actions: policy.actions().iter().map(|(name, rule)| action(name, rule)).collect(),
-        unlisted_actions: unlisted_actions.into(),
-        text: String::new(),
-    }
-}
-
 pub fn workspace(workspace: &Workspace) -> proto::Workspace {
     proto::Workspace {
         namespace: workspace.namespace.to_string(),
@@ -447,41 +431,6 @@ fn verdict(verdict: &Verdict) -> proto::Verdict {
         time: Some(timestamp(verdict.time)),
         groups: names(&verdict.groups),
         signed_with_passkey: verdict.signature.is_some(),
-    }
-}
-
-fn action(name: &Action, rule: &Rule) -> proto::ActionPolicy {
-    let title = rule.title.clone().unwrap_or_else(|| Title::of(name));
-    let confirm = match rule.confirm {
-        None => proto::Confirmation::Unspecified,
-        Some(Confirmation::Login) => proto::Confirmation::Login,
-    };
-    proto::ActionPolicy {
-        action: name.to_string(),
-        title: title.as_str().to_owned(),
-        description: rule.description.clone(),
-        require_reason: rule.require_reason,
-        series: self::name(rule.series_key.as_ref().and(rule.series.as_ref().or(Some(name)))),
-        require_known_person: rule.require_known_person,
-        confirm: confirm.into(),
-        ..presentation(rule)
-    }
-}
-
-/// The part of a rule that says how to show a context.
-pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
-    let money = rule.money.iter().map(|(name, money)| {
-        let decimals = money.decimals.clone().into_iter().collect();
-        (name.clone(), proto::MoneyField { currency: money.currency.clone(), decimals })
-    });
-    let fields = rule.fields.iter().map(|(name, kind)| (name.clone(), kind.as_str().to_owned()));
-    proto::ActionPolicy {
-        required_context: rule.required_context.clone(),
-        diff: rule.diff.iter().flatten().cloned().collect(),
-        highlight: rule.highlight.clone(),
-        money: money.collect(),
-        fields: fields.collect(),
-        ..Default::default()
     }
 }
 

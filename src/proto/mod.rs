@@ -10,9 +10,7 @@ use std::{
 use approval_api::{
     digest::Context,
     json,
-    proto::{
-        Struct, {self},
-    },
+    proto::{self, Struct},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use prost::{Message, Name};
@@ -28,6 +26,7 @@ pub mod fields;
 pub mod grpc_status;
 pub(crate) mod links;
 pub mod page_token;
+pub mod policy;
 
 /// The API's descriptors, for reflection and for JSON.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/approvals.bin"));

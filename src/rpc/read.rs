@@ -27,11 +27,9 @@ use uuid::Uuid;
 
 use super::{ApprovalService, reader::Reader};
 use crate::{
-    proto::{convert, fields::FieldParser, page_token::PageTokens},
+    proto::{convert, fields::FieldParser, page_token::PageTokens, policy::describe_policy},
     rpc::scope::{is_in_scope, selection},
-    transport::auth_layer::{
-        AuthenticatedCall, {self},
-    },
+    transport::auth_layer::{self, AuthenticatedCall},
 };
 
 /// The maximum number of actions in a filter. Each is looked up in up to a thousand workspaces.
@@ -47,7 +45,7 @@ pub(super) fn get_policy(
 ) -> Result<proto::GetPolicyResponse, Error> {
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     slot.complete();
-    let mut response = convert::policy(&caller.policy);
+    let mut response = describe_policy(&caller.policy);
     if caller.bindings().any(Binding::may_read_policy) {
         response.text = caller.policy.text().to_owned();
     }

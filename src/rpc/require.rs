@@ -28,12 +28,8 @@ use super::{ApprovalService, wait::WaitingCall};
 use crate::{
     proto::{convert, fields::FieldParser},
     transport::{
-        auth_layer::{
-            AuthenticatedCall, {self},
-        },
-        deadline::{
-            OnTimeout, with_deadline, {self},
-        },
+        auth_layer::{self, AuthenticatedCall},
+        deadline::{self, OnTimeout, with_deadline},
         limits::CallSlot,
         timeout_header,
     },

@@ -9,9 +9,7 @@ use approval_api::{
 use approval_core::{
     approval::period::Period,
     error::Error,
-    stats::{
-        Stats, Tally, {self},
-    },
+    stats::{self, Stats, Tally},
 };
 use approval_display::stats::hints;
 use approval_engine::auth::Caller;

@@ -12,9 +12,7 @@ use approval_engine::auth::Caller;
 use approval_policy::{
     Policy,
     backend::{Backend, Mode},
-    observe::{
-        ActionCount, Advice, Report, {self},
-    },
+    observe::{self, ActionCount, Advice, Report},
 };
 use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;

@@ -24,9 +24,7 @@ use tokio::{
 use tonic::{Request, Response, Status};
 
 use super::{
-    auth_layer::{
-        AuthenticatedCall, {self},
-    },
+    auth_layer::{self, AuthenticatedCall},
     limits::CallSlot,
     timeout_header,
 };

@@ -19,9 +19,7 @@ use approval_runtime::{
 use super::{
     memory::MemoryBudget,
     quota::{Quota, StreamConnections},
-    write_timeout::{
-        UnreadTracker, {self},
-    },
+    write_timeout::{self, UnreadTracker},
 };
 
 /// Memory that each call of a principal may use before it is counted.

@@ -9,10 +9,9 @@ use approval_authority::proto::{
     },
 };
 use approval_client::proto::{
-    ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
+    self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
     workspace_service_client::WorkspaceServiceClient,
-    {self},
 };
 use tonic::{
     Code, Request, Status,

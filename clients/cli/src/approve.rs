@@ -11,9 +11,7 @@ use clap::Args;
 use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
-    ask::{
-        Reason, {self},
-    },
+    ask::{self, Reason},
     authority::{Authority, CommonArgs, expect_approval},
     exit::{CommandFailure, Exit},
     find::{ApprovalRef, for_each_approval},

@@ -2,9 +2,7 @@
 
 use approval_api::{
     ext_authz::{APPROVAL_ID_HEADER, NAMESPACE_FIELD},
-    proto::{
-        NAMESPACE_KEY, ReportResultRequest, {self},
-    },
+    proto::{self, NAMESPACE_KEY, ReportResultRequest},
 };
 use approval_client::{
     Error,

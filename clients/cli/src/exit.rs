@@ -2,18 +2,12 @@
 
 use std::{
     fmt::Display,
-    io::{
-        Write, {self},
-    },
+    io::{self, Write},
     process::ExitCode,
 };
 
 use approval_api::escape::{Sentence, Visible};
-use approval_client::{
-    Error,
-    proto::ErrorReason,
-    {self},
-};
+use approval_client::{self, Error, proto::ErrorReason};
 use approval_command::files::FileErrors;
 use tonic::{Code, Status};
 

@@ -10,9 +10,7 @@ use approval_command::{
     generate::{Completions, Man},
     help,
 };
-use approval_runtime::logs::{
-    LogFormat, {self},
-};
+use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 
 use self::{

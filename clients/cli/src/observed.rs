@@ -10,11 +10,7 @@ use clap::Args;
 use super::{
     authority::CommonArgs,
     exit::{CommandFailure, Exit},
-    output::{
-        Output,
-        describe::after,
-        times, {self},
-    },
+    output::{self, Output, describe::after, times},
 };
 
 /// Maximum number of unmatched routes to print.

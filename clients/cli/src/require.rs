@@ -5,9 +5,7 @@ use std::{fs, mem, time::Duration};
 use approval_api::{escape::Visible, json};
 use approval_client::{
     Error, Operation, User, ValidOperation,
-    answer::{
-        Answer, {self},
-    },
+    answer::{self, Answer},
     proto::{Approval, Outcome, RequireApprovalResponse},
 };
 use approval_display as display;

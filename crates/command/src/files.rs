@@ -2,12 +2,8 @@
 
 use std::{
     fmt::Display,
-    fs::{
-        OpenOptions, {self},
-    },
-    io::{
-        Write, {self},
-    },
+    fs::{self, OpenOptions},
+    io::{self, Write},
     os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
 };

@@ -1,8 +1,6 @@
 //! How a hook refuses a coding agent's call.
 
-use std::io::{
-    IsTerminal, Write, {self},
-};
+use std::io::{self, IsTerminal, Write};
 
 use serde_json::json;
 

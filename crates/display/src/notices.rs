@@ -4,8 +4,8 @@ use approval_api::{
     escape::{Sentence, Visible, prose},
     money::Unit,
     proto::{
-        Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility, NoticeKind, Run,
-        SeriesStatus, {self},
+        self, Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility, NoticeKind,
+        Run, SeriesStatus,
     },
 };
 use jiff::tz::TimeZone;

@@ -5,9 +5,7 @@ use std::cmp::Reverse;
 use approval_api::{
     digest::ContextError,
     escape::Sentence,
-    proto::{
-        Approval, BudgetUse, ListApprovalsResponse, Struct, {self},
-    },
+    proto::{self, Approval, BudgetUse, ListApprovalsResponse, Struct},
 };
 use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use prost_types::Timestamp as ProtoTimestamp;

@@ -12,9 +12,7 @@ use axum::{
 };
 use tokio::{net::TcpListener, sync::watch};
 
-use super::http_server::{
-    HttpLimits, {self},
-};
+use super::http_server::{self, HttpLimits};
 use crate::telemetry::metrics::METRICS;
 
 /// Each request takes milliseconds, and has its own connection.

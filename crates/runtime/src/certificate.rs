@@ -3,9 +3,7 @@
 use jiff::Timestamp;
 use x509_cert::{
     Certificate as X509,
-    der::{
-        Decode, {self},
-    },
+    der::{self, Decode},
     ext::pkix::{SubjectAltName, name::GeneralName},
 };
 

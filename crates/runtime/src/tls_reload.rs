@@ -18,9 +18,7 @@ use crate::{
     listener::Tls,
     pem::certificates,
     telemetry::outage::failing,
-    tls::{
-        TlsConfig, {self},
-    },
+    tls::{self, TlsConfig},
 };
 
 /// The interval between two checks of the files.

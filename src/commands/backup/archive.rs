@@ -1,12 +1,8 @@
 //! The file of a backup: a `.tar.gz` with the dump and the installation's files.
 
 use std::{
-    fs::{
-        File, {self},
-    },
-    io::{
-        Read, Seek, Write, {self},
-    },
+    fs::{self, File},
+    io::{self, Read, Seek, Write},
     os::unix::fs::PermissionsExt,
     path::{Component, Path, PathBuf},
 };

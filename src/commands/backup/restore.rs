@@ -20,9 +20,7 @@ use crate::{
         migrate::{begin_histories, explain_denied, refuse_pooler},
         open_store::OwnerStore,
     },
-    config::{
-        Config, {self},
-    },
+    config::{self, Config},
 };
 
 /// Arguments of `restore`.

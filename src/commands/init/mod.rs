@@ -1,12 +1,8 @@
 //! `init`: writes a working installation into the current directory.
 
 use std::{
-    fs::{
-        File, OpenOptions, {self},
-    },
-    io::{
-        Write, {self},
-    },
+    fs::{self, File, OpenOptions},
+    io::{self, Write},
     net::{Ipv4Addr, SocketAddr, TcpListener},
     os::unix::fs::OpenOptionsExt,
     path::Path,
@@ -15,9 +11,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use approval_store::{
     StoreConfig,
-    postgres::{
-        Installation, postgres_search_paths, {self},
-    },
+    postgres::{self, Installation, postgres_search_paths},
     schema::role::create_service_login,
 };
 use nix::unistd::{User, geteuid};

@@ -3,12 +3,8 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    fs::{
-        File, Metadata, {self},
-    },
-    io::{
-        Write, {self},
-    },
+    fs::{self, File, Metadata},
+    io::{self, Write},
     os::unix::fs::{MetadataExt, fchown},
     path::{Path, PathBuf},
     sync::Arc,
@@ -17,9 +13,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::names::{OnBehalfOf, Principal};
 use approval_command::files::{named_by, path_beside};
-use approval_engine::auth::tokens::{
-    AUTHENTICATOR, Tokens, {self},
-};
+use approval_engine::auth::tokens::{self, AUTHENTICATOR, Tokens};
 use approval_policy::Policy;
 use approval_store::postgres::PrivateDatabase;
 use reqwest::Url;
@@ -30,15 +24,11 @@ use super::{
     init::{
         names::{Approver, random_topic},
         print_setup,
-        templates::{
-            CONFIG_FILE, {self},
-        },
+        templates::{self, CONFIG_FILE},
     },
     open_store::open_as_owner,
     passkeys::{is_usable, print_invitation, remove_records},
-    reload::{
-        ReloadArgs, {self},
-    },
+    reload::{self, ReloadArgs},
 };
 use crate::{config::Config, notify::EndpointGroup};
 

@@ -8,9 +8,7 @@ use approval_core::approval::people::{Actor, Person};
 use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
 use approval_policy::{Policy, Role, file};
 
-use super::edit::{
-    string, strings, {self},
-};
+use super::edit::{self, string, strings};
 use crate::commands::init::{names::Approver, templates};
 
 /// Reads a file that the policy names.

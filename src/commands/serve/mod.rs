@@ -9,9 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_runtime::{
-    admin::{
-        Readiness, {self},
-    },
+    admin::{self, Readiness},
     logs,
     process::{open_files, stop_signal},
     telemetry::{metrics::METRICS, outage::failing},
@@ -30,9 +28,7 @@ use tokio::{net::TcpListener, sync::mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    files::{
-        ReloadRequest, {self},
-    },
+    files::{self, ReloadRequest},
     reload,
 };
 use crate::{
@@ -40,8 +36,8 @@ use crate::{
     config::{Config, InboxConfig, LimitsConfig, route_settings, warn_of_ignored_variables},
     ext_authz::Proxy,
     inbox::{
+        self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
-        {self},
     },
     notify::EndpointGroup,
     server::Server,
@@ -59,8 +55,8 @@ use trace_export::TraceExporter;
 /// The delay between two attempts to reach the database.
 const DATABASE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// Connections get 1/N of the process's memory. So do idle streams, and so do requests and unread
-/// responses together. The rest is for the calls, the database and the allocator.
+/// Connections get 1/N of the process's memory, and so do idle streams. Requests and unread
+/// responses get half as much. The rest is for the calls, the database and the allocator.
 const MEMORY_SHARE_DIVISOR: usize = 5;
 
 /// The maximum memory for requests and unread responses.
@@ -264,7 +260,7 @@ fn limits(config: &Config) -> Result<Limits> {
         calls_per_principal,
         streams: streams.min(share / STREAM_BYTES),
         streams_per_principal,
-        memory: share.min(MAX_MEMORY_SHARE_BYTES),
+        memory: (share / 2).min(MAX_MEMORY_SHARE_BYTES),
         write_timeout: WRITE_TIMEOUT,
         ping_interval: KEEPALIVE_INTERVAL,
     };

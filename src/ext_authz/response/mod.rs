@@ -11,9 +11,7 @@ use approval_api::{
         APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, error_body,
         tool_error,
     },
-    proto::{
-        Outcome, RequireApprovalResponse, {self},
-    },
+    proto::{self, Outcome, RequireApprovalResponse},
 };
 use approval_core::{
     approval::{Approval, OperationResult},
@@ -33,9 +31,7 @@ use crate::{
             OkHttpResponse, Status, check_response::HttpResponse,
             header_value_option::HeaderAppendAction,
         },
-        grpc_status::{
-            DOMAIN, {self},
-        },
+        grpc_status::{self, DOMAIN},
     },
 };
 

@@ -4,9 +4,7 @@
 //! decide a request that arrived later. It names no last run, so it cannot approve a stale one.
 
 use approval_api::{escape::exact, proto::ActionPolicy};
-use approval_display::groups::{
-    Fields, {self},
-};
+use approval_display::groups::{self, Fields};
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
 
@@ -22,7 +20,7 @@ use crate::{
             text::Html,
         },
     },
-    proto::convert,
+    proto::policy::presentation,
 };
 
 /// The maximum number of characters of parameters on one line, and in the list of common ones. A
@@ -92,7 +90,7 @@ pub(super) fn render_page(
     let in_title: Vec<&str> =
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
-    let rule = action.map(|(_, rule)| convert::presentation(rule)).unwrap_or_default();
+    let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
     let all: Vec<Fields> = cards.iter().map(|card| groups::fields(&card.context, &rule)).collect();
     let mut common = groups::common_fields(&all);
     if length(&common) > MAX_COMMON_CHARS {

@@ -7,15 +7,10 @@ use approval_api::{
     proto::v1alpha::{DayStats, GetStatsResponse},
 };
 use approval_core::{
-    approval::{
-        period::Period,
-        {self},
-    },
+    approval::{self, period::Period},
     error::Error,
 };
-use approval_display::stats::{
-    ACTION_HEADINGS, duration, share, {self},
-};
+use approval_display::stats::{self, ACTION_HEADINGS, duration, share};
 use approval_engine::auth::permissions::Rpc;
 use approval_policy::frequent::frequent_requests;
 use askama::Template;
@@ -30,9 +25,7 @@ use crate::{
         view::{
             chart::{Chart, OUTCOMES, Shape, outcomes},
             layout::{Layout, Problem, render},
-            text::{
-                Html, {self},
-            },
+            text::{self, Html},
         },
     },
     proto::{fields::FieldParser, links::link},

@@ -13,9 +13,7 @@ use axum::{extract::State, http::StatusCode, response::Response};
 
 use super::{
     group,
-    history::{
-        Filters, {self},
-    },
+    history::{self, Filters},
 };
 use crate::{
     inbox::{
@@ -26,9 +24,7 @@ use crate::{
         search,
         view::{
             layout::{Layout, Problem, redirect, render},
-            queue::{
-                ListRow, {self},
-            },
+            queue::{self, ListRow},
         },
     },
     proto::links::{ON_BEHALF_OF, REQUESTER, link},

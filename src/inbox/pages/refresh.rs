@@ -15,9 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     inbox::{Inbox, auth::session::CurrentUser, form::FormFields},
-    rpc::watch::{
-        Watch, WatchQuery, {self},
-    },
+    rpc::watch::{self, Watch, WatchQuery},
 };
 
 /// Hidden pages don't hold a stream.

@@ -20,9 +20,7 @@ use crate::{
         form::{FormFields, PostedForm},
         view::{
             layout::{Layout, Problem, redirect, render, stop_target},
-            queue::{
-                ListRow, {self},
-            },
+            queue::{self, ListRow},
             text,
         },
     },

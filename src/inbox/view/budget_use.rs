@@ -5,9 +5,7 @@ use approval_core::{approval::budget::BudgetUseEvent, error::Error};
 use approval_display::{ERASED, Line, record};
 use approval_policy::Policy;
 
-use super::text::{
-    Html, {self},
-};
+use super::text::{self, Html};
 use crate::proto::{convert, links::link};
 
 pub(in crate::inbox) struct BudgetUseRow {

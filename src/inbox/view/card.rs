@@ -4,9 +4,7 @@ use approval_api::{
     digest::Context,
     escape::{exact, prose},
     names::WorkspaceId,
-    proto::{
-        ApprovalState, BudgetExcessCause, {self},
-    },
+    proto::{self, ApprovalState, BudgetExcessCause},
 };
 use approval_core::approval::Approval;
 use approval_display as display;
@@ -23,14 +21,13 @@ use prost_types::Timestamp as ProtoTimestamp;
 use super::{
     buttons::Buttons,
     parameters, quorum,
-    text::{
-        Html, sentence, {self},
-    },
+    text::{self, Html, sentence},
 };
 use crate::{
     proto::{
         convert,
         links::{group_page, page_of},
+        policy::presentation,
     },
     rpc::reader::Reader,
 };
@@ -275,7 +272,7 @@ impl OperationDetails {
         policy: &Policy,
     ) -> Self {
         let operation = &approval.request.operation;
-        let rule = convert::presentation(policy.rule(&operation.action));
+        let rule = presentation(policy.rule(&operation.action));
         let summary = convert::summary(approval, policy);
         let earlier =
             earlier.map(|one| (convert::summary(one, policy), &one.request.operation.context));

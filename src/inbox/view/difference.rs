@@ -7,13 +7,13 @@ use super::{
     card::Card,
     text::{isolated, sentence},
 };
-use crate::proto::convert;
+use crate::proto::policy::presentation;
 
 /// Sets the `difference` of the cards that share their title with another.
 pub(in crate::inbox) fn distinguish(cards: &mut [Card], policy: &Policy) {
     let fields = |card: &Card| {
         let action = policy.actions().iter().find(|(name, _)| name.as_str() == card.summary.action);
-        let rule = action.map(|(_, rule)| convert::presentation(rule)).unwrap_or_default();
+        let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
         groups::fields(&card.context, &rule)
     };
     let texts = differences(&*cards, |card| &card.summary, fields, isolated);

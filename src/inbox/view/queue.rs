@@ -5,9 +5,7 @@ use askama::filters::HtmlSafeOutput;
 
 use super::{
     card::Card,
-    text::{
-        Html, sentence, {self},
-    },
+    text::{self, Html, sentence},
 };
 
 /// The maximum number of requests that the row of a group names.

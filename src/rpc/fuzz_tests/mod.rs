@@ -12,9 +12,7 @@ use approval_engine::{
     auth::{
         Access,
         jwt::Issuers,
-        tokens::{
-            Tokens, {self},
-        },
+        tokens::{self, Tokens},
     },
     background::{stops::Stops, traffic::Traffic},
     executor::Executor,

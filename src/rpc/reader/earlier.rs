@@ -9,7 +9,7 @@ use approval_display::{comparison::unconfirmed_claim, notices::Notice};
 use approval_engine::auth::{Caller, permissions::Rpc};
 
 use crate::{
-    proto::convert,
+    proto::policy::presentation,
     rpc::{ApprovalService, read::ApprovalQuery},
 };
 
@@ -33,7 +33,7 @@ impl ApprovalService {
             && earlier.request.operation.context != operation.context
         {
             let contexts = [&earlier.request.operation.context, &operation.context];
-            notices.extend(unconfirmed_claim(contexts, &convert::presentation(rule)));
+            notices.extend(unconfirmed_claim(contexts, &presentation(rule)));
         }
         let denial = self.previous_denial(caller, approval).await?;
         if let Some(reason) = denial.and_then(|denied| denied.closing()?.reason) {

@@ -8,11 +8,7 @@ use approval_core::error::Error;
 use futures_util::{Stream, stream};
 use tokio::{
     sync::{
-        mpsc::{
-            Permit,
-            error::TrySendError,
-            {self},
-        },
+        mpsc::{self, Permit, error::TrySendError},
         oneshot,
     },
     time::{Instant, timeout},

@@ -5,10 +5,8 @@ use std::{collections::VecDeque, sync::Arc, time::Duration};
 use approval_api::{
     names::{Namespace, Principal},
     proto::{
-        WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
-        event::Subject,
+        self, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart, event::Subject,
         watch_approvals_response::Message,
-        {self},
     },
 };
 use approval_core::{approval::Approval, error::Error};
@@ -35,9 +33,7 @@ use crate::{
     proto::convert,
     rpc::scope::selection,
     transport::{
-        auth_layer::{
-            AuthenticatedCall, {self},
-        },
+        auth_layer::{self, AuthenticatedCall},
         deadline::{OnTimeout, with_deadline},
         timeout_header,
     },

@@ -35,15 +35,10 @@ use tonic::{
 use tonic_types::pb;
 
 use super::{
-    bodies::{
-        MAX_REQUEST_BYTES, PREFIX_BYTES, {self},
-    },
+    bodies::{self, MAX_REQUEST_BYTES, PREFIX_BYTES},
     limits::{CallLimits, CallSlot},
 };
-use crate::proto::{
-    grpc_status::to_status,
-    {self},
-};
+use crate::proto::{self, grpc_status::to_status};
 
 /// A parsed message takes at most this many times the memory of its JSON.
 const JSON_MEMORY_FACTOR: usize = 80;

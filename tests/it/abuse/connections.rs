@@ -14,7 +14,7 @@ use tonic::transport::Endpoint;
 
 use super::{
     TEST_TIMEOUT, assert_others_are_served, check_health,
-    peer::{HEADERS, PING, Peer, SETTINGS},
+    peer::{HEADERS, INITIAL_WINDOW_SIZE, PING, Peer, SETTINGS},
     until,
 };
 use crate::{
@@ -120,10 +120,11 @@ async fn a_new_connection_is_refused_if_all_others_are_in_use() {
     let (_database, server) = server(MAX_CONNECTIONS).await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let mut callers = Vec::new();
-    for number in 0..MAX_CONNECTIONS {
-        let mut peer = Peer::new(server.address, &[]).await;
-        peer.call(1, "WatchApprovals", "viewer").await;
-        peer.read_to(HEADERS).await.unwrap_or_else(|| panic!("stream {number}"));
+    // Streams alone cannot fill the server, so these are calls whose responses nobody reads.
+    for _ in 0..MAX_CONNECTIONS {
+        let mut peer = Peer::new(server.address, &[(INITIAL_WINDOW_SIZE, 0)]).await;
+        peer.call(1, "GetPolicy", "viewer").await;
+        peer.read_to(HEADERS).await.unwrap();
         callers.push(peer);
     }
     let mut one_more = connect(server.address).await;

@@ -1,9 +1,7 @@
 //! `hook install` and `hook uninstall`. `make agent-test` runs their settings in the real agents.
 
 use std::{
-    fs::{
-        Permissions, {self},
-    },
+    fs::{self, Permissions},
     os::unix::fs::{PermissionsExt, symlink},
     path::PathBuf,
 };

@@ -2,9 +2,7 @@
 
 use std::{fs, path::PathBuf, process::Stdio};
 
-use approval_client::proto::{
-    Approval, ApprovalState, WithdrawApprovalRequest, {self},
-};
+use approval_client::proto::{self, Approval, ApprovalState, WithdrawApprovalRequest};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;

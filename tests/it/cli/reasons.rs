@@ -2,9 +2,7 @@
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
-use approval_client::proto::{
-    ErrorReason, RequireApprovalRequest, WatchStart, {self},
-};
+use approval_client::proto::{self, ErrorReason, RequireApprovalRequest, WatchStart};
 
 use super::Person;
 use crate::{

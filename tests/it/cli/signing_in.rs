@@ -12,8 +12,8 @@ use super::{bare, run};
 use crate::{
     database::Database,
     inbox::{
+        self,
         provider::{Provider, SECRET},
-        {self},
     },
     issuer::encoded,
     server::{Process, ServerBuilder, policy_text},

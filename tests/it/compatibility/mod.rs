@@ -17,9 +17,7 @@ use tokio::{
 
 use self::fixture::{Fixture, assert_success, run_in};
 use crate::{
-    cli::{
-        bare, run, {self},
-    },
+    cli::{self, bare, run},
     database::{Database, installation},
     gate::Token,
     program,

@@ -25,9 +25,7 @@ use tonic::{
 
 use crate::{
     certificates::{Authority, Certified},
-    credentials::database_tls::{
-        TlsDatabase, {self},
-    },
+    credentials::database_tls::{self, TlsDatabase},
     database::Database,
     harness::{Caller, context, id, request},
     issuer::{Key, published},

@@ -1,8 +1,6 @@
 //! The response to each outcome, and the requests that reach the backend.
 
-use approval_client::proto::{
-    ReportResultRequest, {self},
-};
+use approval_client::proto::{self, ReportResultRequest};
 use serde_json::json;
 
 use super::{Backend, Envoy, Front, HELD, Scene, policy, with_each_front};

@@ -5,11 +5,7 @@ use std::{convert::Infallible, future::ready, net::SocketAddr, sync::Arc, time::
 use approval_client::{
     Gate, Operation, User,
     layer::{GateLayer, Gating, RequestPermit},
-    proto::{
-        EventType,
-        watch_approvals_response::Message,
-        {self},
-    },
+    proto::{self, EventType, watch_approvals_response::Message},
 };
 use axum::{
     Router,

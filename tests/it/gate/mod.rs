@@ -5,9 +5,7 @@ use std::{net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, time::Du
 
 use approval_client::{
     Builder, Error, Gate, Held, Operation, OperationResult, Outcome, Permit, User,
-    proto::{
-        Decision, {self},
-    },
+    proto::{self, Decision},
 };
 use tempfile::TempDir;
 

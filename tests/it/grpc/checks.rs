@@ -5,9 +5,7 @@ use std::fs;
 use approval_api::ext_authz::Flag;
 use approval_client::proto::{
     ApprovalState, GetPolicyRequest, ListApprovalsRequest,
-    envoy::{
-        AttributeContext, CheckRequest, CheckResponse, {self},
-    },
+    envoy::{self, AttributeContext, CheckRequest, CheckResponse},
 };
 use nix::sys::signal::Signal;
 

@@ -217,6 +217,8 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
     let (status, page) = alice.send(alice.client.post(site.url("/decide")).body(refused)).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE);
     check(&page, &["Your decision may have been recorded"], &["Something went wrong"]);
+    let show = "ALTER TABLE approval_authority.workspaces RENAME COLUMN hidden TO display_name";
+    database.batch_execute(show).await.unwrap();
     for id in &ids {
         assert_eq!(site.backend.get(id).await.expect("there").state(), ApprovalState::Approved);
     }

@@ -5,12 +5,10 @@ use std::collections::BTreeSet;
 
 use approval_api::proto::v1alpha::{CheckToolCallRequest, ToolCallOutcome};
 use approval_authority::proto::envoy::{
-    AttributeContext, CheckRequest, HeaderValueOption,
-    check_response::HttpResponse,
-    {self},
+    self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
 };
 use approval_client::proto::{
-    ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest, {self},
+    self, ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest,
 };
 use serde_json::{Value, json};
 

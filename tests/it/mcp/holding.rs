@@ -1,8 +1,6 @@
 //! Held calls, and how they meet the other rules of the gate.
 
-use approval_client::proto::{
-    ApprovalState, GetApprovalRequest, WithdrawApprovalRequest, {self},
-};
+use approval_client::proto::{self, ApprovalState, GetApprovalRequest, WithdrawApprovalRequest};
 use serde_json::{Value, json};
 
 use super::{Peer, Scene, call, eventually, policy, text, wrapper};

@@ -2,9 +2,7 @@
 
 use std::{process::Stdio, time::Duration};
 
-use approval_client::proto::{
-    Approval, ApprovalState, {self},
-};
+use approval_client::proto::{self, Approval, ApprovalState};
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},

@@ -2,9 +2,7 @@
 
 use std::{fs, path::Path};
 
-use approval_client::proto::{
-    ApprovalState, {self},
-};
+use approval_client::proto::{self, ApprovalState};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::Command;

@@ -4,9 +4,8 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{digest::Context, names::Namespace};
 use approval_client::proto::{
-    ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
+    self, ApprovalState, ListApprovalsRequest, ListWorkspacesRequest, WatchStart,
     watch_approvals_response::Message,
-    {self},
 };
 use approval_core::approval::{Approval, Operation, State, gate::Permission};
 use approval_store::approvals::listing::{Filter, Selection};

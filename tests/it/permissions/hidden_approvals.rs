@@ -302,7 +302,9 @@ async fn only_its_requester_withdraws_a_request() {
     let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
     let refused = stranger.approvals.report_result(report).await.expect_err("another's");
     assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
-    assert_eq!(stranger.get(&pending.id).await.expect("seen"), pending);
+    let mut seen = stranger.get(&pending.id).await.unwrap();
+    seen.reader_view = None;
+    assert_eq!(seen, pending);
 }
 
 #[tokio::test]

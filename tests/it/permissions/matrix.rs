@@ -5,17 +5,13 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::proto::v1alpha;
 use approval_authority::proto::envoy::{
-    AttributeContext, CheckRequest, HttpRequest,
-    check_response::HttpResponse,
-    {self},
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
 };
 use approval_client::proto::{
-    DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
+    self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
     ListStopsRequest, ListWorkspacesRequest, PrepareApprovalRequest, ReportResultRequest,
     RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
-    watch_approvals_response::Message,
-    {self},
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use approval_engine::auth::tokens;
 use approval_policy::file::BUILT_IN;

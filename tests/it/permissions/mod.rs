@@ -1,9 +1,7 @@
 //! Which roles may make which calls.
 
 use approval_authority::proto::DESCRIPTORS;
-use approval_client::proto::{
-    Decision, GetPolicyRequest, ListApprovalsRequest, {self},
-};
+use approval_client::proto::{self, Decision, GetPolicyRequest, ListApprovalsRequest};
 use approval_engine::auth::{
     permissions::{GrantedFor, Rpc},
     tokens,

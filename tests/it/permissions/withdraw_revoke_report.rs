@@ -1,8 +1,8 @@
 //! WithdrawApproval, RevokeApproval and ReportResult: the callers and states that they accept.
 
 use approval_client::proto::{
-    ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
-    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, {self},
+    self, ApprovalState, EventType, Outcome, ReportResultRequest, RevokeApprovalRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
 };
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -77,7 +77,9 @@ async fn requester_gives_back_an_approval_until_it_is_consumed() {
     let withdrawn = withdraw(&backend, &unused).await.expect("its own");
     assert_eq!(withdrawn.state(), ApprovalState::Withdrawn);
     assert_eq!((&*withdrawn.closed_by, withdrawn.verdicts.len()), ("tokens:backend", 1));
-    assert_eq!(alice.get(&unused).await.expect("stored"), withdrawn);
+    let mut stored = alice.get(&unused).await.unwrap();
+    stored.reader_view = None;
+    assert_eq!(stored, withdrawn);
 
     let again = backend.require("w1", "secret_write").await;
     assert_eq!(again.outcome(), Outcome::Pending);

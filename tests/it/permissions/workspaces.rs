@@ -1,11 +1,9 @@
 //! The tree of workspaces.
 
 use approval_client::proto::{
-    Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
-    WatchApprovalsRequest, WatchStart, Workspace,
-    event::Subject,
+    self, Decision, DeleteWorkspaceRequest, EventType, ListWorkspacesRequest, PutWorkspaceRequest,
+    WatchApprovalsRequest, WatchStart, Workspace, event::Subject,
     watch_approvals_response::Message,
-    {self},
 };
 use tonic::Code;
 

@@ -93,13 +93,7 @@ fn attempt(rpc: Rpc, id: &str) -> (Value, &'static str) {
             let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"drop"}}"#;
             (json!({"backend": "files", "message": call, "onBehalfOf": "sam"}), "REFUSED")
         }
-        Rpc::Check => {
-            let http = json!({"method": "DELETE", "path": "/w1"});
-            (
-                json!({"attributes": {"request": {"http": http}, "contextExtensions": {"backend": "api"}}}),
-                "deniedResponse",
-            )
-        }
+        Rpc::Check => unreachable!("it has no JSON form"),
     }
 }
 
@@ -118,7 +112,7 @@ async fn every_role_in_one_tenant_gives_no_call_in_another() {
     let platform = Platform::start(&policy).await;
     let held = platform.ask(ACME, "w1", "delete_workspace").await;
     let client = reqwest::Client::builder().no_proxy().build().unwrap();
-    for rpc in Rpc::ALL.iter().filter(|rpc| **rpc != Rpc::WatchApprovals) {
+    for rpc in Rpc::ALL.iter().filter(|rpc| ![Rpc::WatchApprovals, Rpc::Check].contains(rpc)) {
         let (body, expected) = attempt(*rpc, &held.id);
         let request = client
             .post(format!("http://{}{}", platform.server.address, rpc.path()))
@@ -131,6 +125,15 @@ async fn every_role_in_one_tenant_gives_no_call_in_another() {
             assert!(!response.contains(private), "{rpc:?}: {response}");
         }
     }
+    let mut check = proto::envoy::CheckRequest::default();
+    let attributes = check.attributes.get_or_insert_default();
+    attributes.context_extensions.insert("backend".into(), "api".into());
+    let http = attributes.request.get_or_insert_default().http.get_or_insert_default();
+    http.method = "DELETE".into();
+    http.path = "/w1".into();
+    let checked = platform.user("mallory", &[GLOBEX]).await.authorization.check(check).await;
+    assert!(format!("{:?}", checked.unwrap()).contains("DeniedResponse"));
+
     let events = WatchApprovalsRequest { namespace: ACME.into(), ..Default::default() };
     let refused = platform.user("mallory", &[GLOBEX]).await.watch(events).await.unwrap_err();
     assert_eq!(refusal(&refused).1, "ROLE_MISSING");

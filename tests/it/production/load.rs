@@ -27,9 +27,7 @@ use crate::{
             check::check,
             client::{failure_answer, make, seen},
             outcome::read,
-            record::{
-                Answer, Ask, Call, History, Row, Seen, Terms, {self},
-            },
+            record::{self, Answer, Ask, Call, History, Row, Seen, Terms},
         },
         nothing_is_lost::check::{EventCoverage, check_log, check_stream, log},
     },

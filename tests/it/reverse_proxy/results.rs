@@ -2,9 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_client::proto::{
-    ApprovalState, {self},
-};
+use approval_client::proto::{self, ApprovalState};
 use approval_runtime::tls;
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};

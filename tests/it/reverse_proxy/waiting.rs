@@ -2,9 +2,7 @@
 
 use std::net::SocketAddr;
 
-use approval_client::proto::{
-    Approval, ApprovalState, {self},
-};
+use approval_client::proto::{self, Approval, ApprovalState};
 use nix::sys::signal::Signal;
 use tokio::{io::AsyncWriteExt, task::JoinHandle};
 

@@ -1,9 +1,7 @@
 //! A shell into which a test pastes commands, as a reader does. Background jobs keep running.
 
 use std::{
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     path::{Path, PathBuf},
     process::Stdio,
     time::{Duration, Instant},

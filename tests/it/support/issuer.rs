@@ -9,9 +9,7 @@ use approval_engine::auth::{
 use aws_lc_rs::{
     rand::SystemRandom,
     rsa::KeySize,
-    signature::{
-        EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair, {self},
-    },
+    signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair},
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::SignedDuration;

@@ -12,8 +12,8 @@ use approval_authority::{
     config::PublicUrl,
     ext_authz::Proxy,
     inbox::{
+        self,
         auth::login::{LoginMethod, OneTimeLink},
-        {self},
     },
     server::{Drained, Server},
     transport::limits::Limits,
@@ -21,13 +21,9 @@ use approval_authority::{
 use approval_engine::auth::{
     Access,
     jwt::Issuers,
-    tokens::{
-        Tokens, {self},
-    },
+    tokens::{self, Tokens},
 };
-use approval_policy::file::{
-    BUILT_IN, {self},
-};
+use approval_policy::file::{self, BUILT_IN};
 use approval_runtime::admin::Readiness;
 use jiff::SignedDuration;
 use tempfile::TempDir;

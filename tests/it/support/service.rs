@@ -16,9 +16,7 @@ use approval_core::{
 use approval_engine::{auth::commit_rights::CommitRights, executor::Executor, feed::Feed};
 use approval_policy::{
     Requirement,
-    file::{
-        BUILT_IN, {self},
-    },
+    file::{self, BUILT_IN},
 };
 use approval_store::Store;
 use tokio_util::sync::CancellationToken;

@@ -4,14 +4,10 @@
 use std::{
     cell::RefCell,
     env,
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     os::unix::process::{CommandExt, parent_id},
     path::{Path, PathBuf},
-    process::{
-        Command, Stdio, {self},
-    },
+    process::{self, Command, Stdio},
     sync::{OnceLock, mpsc},
     thread,
 };

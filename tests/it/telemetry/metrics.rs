@@ -102,7 +102,7 @@ async fn the_duration_of_a_call_ends_with_its_response() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refused_calls_are_counted_by_the_limit_that_refused_them() {
     let database = Database::new().await;
-    let limits = [("LIMITS__CALLS", "2"), ("LIMITS__CALLS_PER_PRINCIPAL", "1")];
+    let limits = [("LIMITS__STREAMS", "2"), ("LIMITS__STREAMS_PER_PRINCIPAL", "1")];
     let mut process = ServerBuilder::new(&database.url).settings(&limits).spawn().await;
     let admin = process.admin().await;
     let alice = process.caller("alice").await;

@@ -1,9 +1,7 @@
 //! `history list --output csv`: writes each page as it arrives, so memory does not grow with the
 //! export.
 
-use std::io::{
-    IsTerminal, Write, {self},
-};
+use std::io::{self, IsTerminal, Write};
 
 use approval_client::proto::ListApprovalsRequest;
 use approval_display::{

@@ -1,9 +1,7 @@
 //! `pending` and `history list`.
 
 use std::{
-    io::{
-        IsTerminal, {self},
-    },
+    io::{self, IsTerminal},
     num::NonZeroUsize,
     time::Duration,
 };
@@ -14,9 +12,7 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
-    record::{
-        Record, {self},
-    },
+    record::{self, Record},
     requester, short_id,
 };
 use clap::{Args, ValueEnum};

@@ -20,11 +20,10 @@ use crate::{
     exit::{CommandFailure, Exit},
     history::list::WorkspaceFilter,
     output::{
-        LABEL, Output, colour,
+        self, LABEL, Output, colour,
         describe::{abbreviate, operation},
         json, print_stderr, times,
         wrap::wrapped,
-        {self},
     },
 };
 

@@ -2,9 +2,7 @@
 //! request.
 
 use std::{
-    fs::{
-        DirBuilder, {self},
-    },
+    fs::{self, DirBuilder},
     io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
@@ -13,9 +11,7 @@ use std::{
 
 use approval_api::escape::Visible;
 use approval_client::{
-    answer::{
-        Answer, {self},
-    },
+    answer::{self, Answer},
     is_loopback,
     proto::{ApprovalState, WithdrawApprovalRequest},
 };

@@ -1,18 +1,14 @@
 //! Before a tool: asks the authority whether the call may run.
 
 use std::{
-    io::{
-        Write, {self},
-    },
+    io::{self, Write},
     os::unix::process::parent_id,
     time::Duration,
 };
 
 use approval_client::{
     Held, Operation, Outcome, User,
-    answer::{
-        Answer, {self},
-    },
+    answer::{self, Answer},
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
@@ -22,9 +18,7 @@ use uuid::Uuid;
 use super::{
     changes::Changes,
     message,
-    payload::{
-        ToolCall, ToolEvent, {self},
-    },
+    payload::{self, ToolCall, ToolEvent},
     reason, secrets,
     selection::{Selection, regex},
     session::{Running, Session},

@@ -3,12 +3,8 @@
 use std::{
     cell::Cell,
     env,
-    fs::{
-        OpenOptions, {self},
-    },
-    io::{
-        Write, {self},
-    },
+    fs::{self, OpenOptions},
+    io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,

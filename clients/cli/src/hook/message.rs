@@ -1,8 +1,6 @@
 //! The messages that the model reads.
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 
 use approval_api::escape::{Sentence, Visible, is_blank, prose};
 use approval_client::proto::{Approval, Decision, context::context};

@@ -3,9 +3,7 @@
 //! An approval does not cover the reason, so these facts inform approvers and permit nothing.
 
 use std::{
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     io::Read,
     path::Path,
 };

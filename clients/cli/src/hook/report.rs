@@ -1,16 +1,12 @@
 //! After a tool: reports the result of an approved call.
 
-use approval_client::proto::{
-    ReportResultRequest, {self},
-};
+use approval_client::proto::{self, ReportResultRequest};
 use clap::Args;
 
 use super::{
     agent::Agent,
     message,
-    payload::{
-        ToolCall, ToolEvent, {self},
-    },
+    payload::{self, ToolCall, ToolEvent},
     session::Session,
 };
 use crate::{authority::ConnectionArgs, exit::CommandFailure, runtime::on_this_thread};

@@ -1,12 +1,8 @@
 //! Masks the secrets of a call before it leaves this machine.
 
 use std::{
-    fs::{
-        DirBuilder, OpenOptions, {self},
-    },
-    io::{
-        Write, {self},
-    },
+    fs::{self, DirBuilder, OpenOptions},
+    io::{self, Write},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::Path,
 };

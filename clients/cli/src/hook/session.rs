@@ -4,9 +4,7 @@
 //! are ignored: without the files, calls are still gated, but not resumed or reported.
 
 use std::{
-    fs::{
-        DirBuilder, {self},
-    },
+    fs::{self, DirBuilder},
     os::unix::fs::DirBuilderExt,
     path::PathBuf,
     time::Duration,

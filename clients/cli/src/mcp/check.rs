@@ -6,8 +6,8 @@ use approval_api::{
     escape::Sentence,
     names::{OnBehalfOf, Text},
     proto::{
+        self,
         v1alpha::{CheckToolCallRequest, CheckToolCallResponse, ToolCallOutcome},
-        {self},
     },
 };
 use approval_client::Error;

@@ -7,9 +7,7 @@ use std::sync::Arc;
 use approval_api::{escape::Sentence, json};
 use approval_policy::routes::StdioMessage;
 use serde_json::{Value, json, value::RawValue};
-use tokio::io::{
-    AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader, {self},
-};
+use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 
 use super::{
     backlog::MAX_LINE_BYTES,

@@ -10,9 +10,7 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{
-        BufReader, Write, {self},
-    },
+    io::{self, BufReader, Write},
     os::unix::process::ExitStatusExt,
     process::{ExitCode, ExitStatus, Stdio},
     sync::Arc,

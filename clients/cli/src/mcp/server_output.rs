@@ -5,9 +5,7 @@
 use std::{
     collections::HashMap,
     fmt,
-    io::{
-        BufRead, BufReader, Read, Write, {self},
-    },
+    io::{self, BufRead, BufReader, Read, Write},
 };
 
 use approval_api::{json, proto};

@@ -2,9 +2,7 @@
 
 use std::{
     collections::HashMap,
-    io::{
-        Write, {self},
-    },
+    io::{self, Write},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -13,9 +11,7 @@ use approval_api::{ext_authz::tool_error, names::Text, proto};
 use approval_core::approval::gate::Consumes;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
-    sync::{
-        mpsc, oneshot, {self},
-    },
+    sync::{self, mpsc, oneshot},
     time::{Instant, sleep, sleep_until, timeout_at},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -7,9 +7,7 @@ use approval_api::{
     escape::{Sentence, Visible, prose},
     names::{Action, WorkspaceId},
 };
-use approval_client::proto::{
-    ActionPolicy, Approval, ApprovalState, NoticeKind, {self},
-};
+use approval_client::proto::{self, ActionPolicy, Approval, ApprovalState, NoticeKind};
 use approval_display as display;
 use approval_display::{Line, comparison::Comparison, requester, short_id};
 use approval_policy::unshown::Unshown;
@@ -17,9 +15,7 @@ use jiff::{Timestamp, tz::TimeZone};
 
 use super::{
     LABEL, TITLE, colour,
-    context::{
-        Unchanged, {self},
-    },
+    context::{self, Unchanged},
     times,
     wrap::INDENT,
 };

@@ -1,8 +1,6 @@
 //! Output on stdout: text for people, or protobuf JSON.
 
-use std::io::{
-    Write, {self},
-};
+use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
 use approval_client::proto::ApprovalState;

@@ -1,9 +1,7 @@
 //! Prints long output one screen at a time, so that nothing scrolls away unread.
 
 use std::{
-    io::{
-        IsTerminal, Write, {self},
-    },
+    io::{self, IsTerminal, Write},
     os::fd::AsFd,
 };
 

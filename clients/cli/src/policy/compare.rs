@@ -5,9 +5,7 @@ use std::{fmt::Write, path::PathBuf, time::SystemTime};
 use approval_api::{
     escape::Sentence,
     names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
-    proto::{
-        BudgetUses, ListApprovalsRequest, {self},
-    },
+    proto::{self, BudgetUses, ListApprovalsRequest},
 };
 use approval_command::files;
 use approval_core::approval::{Operation, budget::Usage};

@@ -9,9 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, ensure};
 use approval_api::names::Principal;
-use approval_command::files::{
-    FileErrors, {self},
-};
+use approval_command::files::{self, FileErrors};
 use approval_policy::{parse::document, proxy_config::ProxyConfig};
 use serde::{Deserialize, de::IgnoredAny};
 

@@ -10,9 +10,7 @@ use approval_api::{
 };
 use approval_client::{
     Error,
-    proto::envoy::{
-        AttributeContext, CheckRequest, CheckResponse, OkHttpResponse, {self},
-    },
+    proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
 };
 use approval_core::approval::gate::Consumes;
 use approval_policy::backend::extensions::Extensions;
@@ -31,9 +29,7 @@ use super::{
 };
 use crate::{
     authority::Authority,
-    check_call::{
-        ConsumedApproval, Decision, approval_id, header, {self},
-    },
+    check_call::{self, ConsumedApproval, Decision, approval_id, header},
 };
 
 /// The authority waits 10 s for its database, and up to 30 s more for a commit that is in doubt.

@@ -23,9 +23,7 @@ use super::{
     graphql::Answer,
     grpc,
     pool::Connection,
-    record::{
-        METRICS, Record, {self},
-    },
+    record::{self, METRICS, Record},
     rejection::Rejection,
     request::{Prepared, Rules},
     response::{ResponseBody, Watcher},

@@ -22,9 +22,7 @@ use anyhow::{Context, Result};
 use approval_api::names::{BackendName, OnBehalfOf};
 use approval_policy::parse::duration;
 use approval_runtime::{
-    admin::{
-        Phase, Readiness, {self},
-    },
+    admin::{self, Phase, Readiness},
     process::{open_files, stop_signal},
     tls::TlsConfig,
     tls_reload,

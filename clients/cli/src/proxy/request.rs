@@ -2,16 +2,12 @@
 //! the authority and the backend see the same request.
 
 use approval_api::names::OnBehalfOf;
-use approval_client::proto::envoy::{
-    OkHttpResponse, {self},
-};
+use approval_client::proto::envoy::{self, OkHttpResponse};
 use approval_policy::routes::is_cgi_alias;
 use approval_runtime::token::TokenHash;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version,
-    header::{
-        CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE, {self},
-    },
+    header::{self, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
     uri::PathAndQuery,
 };
@@ -23,9 +19,7 @@ use uuid::Uuid;
 use super::{
     body::{RequestBody, discard},
     credentials::Credentials,
-    grpc::{
-        Deadline, {self},
-    },
+    grpc::{self, Deadline},
     headers::{Host, normalise_http2, only, remove_hop_by_hop, websocket_upgrade},
     rejection::{Rejection, to_header},
 };

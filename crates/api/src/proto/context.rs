@@ -9,9 +9,7 @@ use prost::{
         DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
     },
 };
-use serde::de::{
-    DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor, {self},
-};
+use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use super::object::{FIELDS_TAG, Struct};
 use crate::{

@@ -8,9 +8,7 @@ use std::fmt;
 use prost::{
     DecodeError, Message,
     bytes::{Buf, BufMut, Bytes},
-    encoding::{
-        DecodeContext, WireType, skip_field, {self},
-    },
+    encoding::{self, DecodeContext, WireType, skip_field},
 };
 
 /// The field number of the map in a `google.protobuf.Struct`.

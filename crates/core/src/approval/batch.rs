@@ -20,19 +20,13 @@ use uuid::Uuid;
 
 use super::{
     Approval, ApprovalKey, Entry, Event, EventKind, Verdict,
-    budget::{
-        BudgetUseEvent, EarlierUse, {self},
-    },
+    budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
-    gate::{
-        Allowance, Permission, Require, RequireInputs, {self},
-    },
+    gate::{self, Allowance, Permission, Require, RequireInputs},
     people::People,
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
-    transition::{
-        Command, Outcome, {self},
-    },
+    transition::{self, Command, Outcome},
     voiding,
 };
 use crate::error::Error;

@@ -14,9 +14,7 @@ use super::{
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
     passkey::{Requirements, audit::VerdictAudit},
     tables::{Deleted, ReplayedTables, TableRow},
-    tree::{
-        Hash, TILE_WIDTH, root_of, {self},
-    },
+    tree::{self, Hash, TILE_WIDTH, root_of},
     use_leaf,
 };
 use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};

@@ -8,9 +8,7 @@ use uuid::Uuid;
 
 use super::{
     VerifyError,
-    note::{
-        PublicKey, {self},
-    },
+    note::{self, PublicKey},
     tree::{Hash, root_from_proof, root_of},
 };
 

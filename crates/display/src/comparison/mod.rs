@@ -10,14 +10,10 @@ use prost_types::Timestamp;
 
 use super::{
     block::Block,
-    diff::{
-        Diff, {self},
-    },
+    diff::{self, Diff},
     notices::Notice,
     parameters::with_money,
-    tree::{
-        Node, {self},
-    },
+    tree::{self, Node},
 };
 
 /// The differences between the parameters of two requests, or why they are not shown. A requester

@@ -7,21 +7,15 @@ use std::{
 };
 
 use approval_api::{digest::Context, escape::exact_line, money::Money, proto::ActionPolicy};
-use approval_shell::field::{
-    ShellLine, {self},
-};
+use approval_shell::field::{self, ShellLine};
 use serde_json::Value;
 
 pub use super::tree::{Change, Line};
 use super::{
     block::Block,
-    diff::{
-        Diff, {self},
-    },
+    diff::{self, Diff},
     highlight::Highlighter,
-    tree::{
-        Fields, Label, Node, field_name, {self},
-    },
+    tree::{self, Fields, Label, Node, field_name},
 };
 
 /// A longer list is a block, with a line for each item.

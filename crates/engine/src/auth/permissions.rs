@@ -2,9 +2,7 @@
 //! denied to everyone.
 
 use approval_core::error::Error;
-use approval_policy::Role::{
-    Admin, Approver, Requester, Viewer, {self},
-};
+use approval_policy::Role::{self, Admin, Approver, Requester, Viewer};
 
 use self::GrantedFor::{Actions, AllActions, Everything, Own, Workspaces};
 

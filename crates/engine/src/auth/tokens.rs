@@ -7,9 +7,7 @@ use approval_api::{
     names::{NameError, Principal},
 };
 use approval_core::error::Error;
-use approval_policy::parse::document::{
-    FileError, FileErrors, {self},
-};
+use approval_policy::parse::document::{self, FileError, FileErrors};
 use approval_runtime::token::TokenHash;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::Timestamp;

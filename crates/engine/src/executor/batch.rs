@@ -18,9 +18,7 @@ use approval_core::{
 use approval_runtime::telemetry::{metrics::METRICS, traces};
 use approval_store::{
     Store, StoreError, WRITE_OUTAGE,
-    batch::{
-        BatchReads, LockMode, Subjects, {self},
-    },
+    batch::{self, BatchReads, LockMode, Subjects},
     client::transaction::Transaction,
     log::append::NewEvents,
 };

@@ -18,18 +18,14 @@ use approval_api::names::Namespace;
 use approval_core::{
     approval::{
         Approval, EventKind,
-        gate::{
-            Permission, Require, {self},
-        },
+        gate::{self, Permission, Require},
         transition::Command,
     },
     error::Error,
 };
 use approval_runtime::telemetry::{
     metrics::METRICS,
-    traces::{
-        Trace, {self},
-    },
+    traces::{self, Trace},
 };
 use approval_store::{Store, StoreError, batch::LockMode};
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};

@@ -25,6 +25,7 @@ mod subscribers;
 mod subscription;
 mod tail;
 mod tailer;
+mod waiter;
 mod waiting;
 
 use lag::LagTracker;
@@ -32,7 +33,7 @@ pub use subscribers::Topic;
 pub use subscription::Subscription;
 use tail::Tail;
 use tailer::Tailer;
-pub use waiting::Waiter;
+pub use waiter::Waiter;
 
 /// With at most [`MAX_LOGS_PER_POLL`] logs, the longest delay after a lost notification.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

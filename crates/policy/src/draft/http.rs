@@ -6,9 +6,7 @@ use serde_json::Value;
 
 use super::{
     Draft, DraftError, Options,
-    openapi::{
-        Operation, {self},
-    },
+    openapi::{self, Operation},
     output::Writer,
     path::{RoutePath, Shape, may_overlap},
 };

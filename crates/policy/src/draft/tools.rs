@@ -9,9 +9,7 @@ use super::{
     Draft, DraftError, Options,
     output::{Writer, plain, shorten},
     secrets::{SecretFinder, may_be_secret},
-    words::{
-        Wording, {self},
-    },
+    words::{self, Wording},
 };
 
 const INTRODUCTION: &str = "\

@@ -11,9 +11,7 @@ use toml::Spanned;
 
 use super::{
     WHOLE_FILE,
-    routes::{
-        ActionRules, GateDefaults, GateTable, {self},
-    },
+    routes::{self, ActionRules, GateDefaults, GateTable},
 };
 use crate::{
     backend::{Backend, Backends, Mode},

@@ -10,9 +10,7 @@ use super::backends::BackendTable;
 use crate::{
     backend::Backends,
     parse::{
-        document::{
-            FileErrors, {self},
-        },
+        document::{self, FileErrors},
         grpc::Descriptors,
     },
 };

@@ -19,9 +19,7 @@ use super::{
     refusal::RefusalTable, routes::Source, severity::Severity, title::Title,
 };
 use crate::parse::{
-    document::{
-        FileError, FileErrors, {self},
-    },
+    document::{self, FileError, FileErrors},
     duration::HumanDuration,
 };
 

@@ -6,9 +6,7 @@ use toml::Spanned;
 use super::{PolicyFile, RuleTable, WHOLE_FILE};
 use crate::{
     GroupPattern, Policy, lint,
-    parse::document::{
-        FileError, FileErrors, {self},
-    },
+    parse::document::{self, FileError, FileErrors},
 };
 
 /// Warns about parts of a valid policy that its author may not intend. `is_empty` returns whether a

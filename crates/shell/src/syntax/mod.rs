@@ -15,9 +15,7 @@ use scan::{Kind, Token};
 pub(crate) use text::Text;
 pub(crate) use word::{Word, expanded_names, is_name_byte};
 
-use crate::ParseError::{
-    Syntax, TooComplex, {self},
-};
+use crate::ParseError::{self, Syntax, TooComplex};
 
 /// Substitutions, wrappers and scripts inside one another.
 pub(crate) const MAX_DEPTH: usize = 16;

@@ -6,9 +6,7 @@
 use std::{mem, ops::Range};
 
 use super::{KEYWORDS, MAX_DEPTH, Redirect, Text, Word};
-use crate::ParseError::{
-    Syntax, TooComplex, {self},
-};
+use crate::ParseError::{self, Syntax, TooComplex};
 
 #[derive(Debug)]
 pub(super) struct Token {

@@ -4,9 +4,7 @@ use super::{
     Text,
     scan::{Kind, Scanner},
 };
-use crate::ParseError::{
-    Syntax, {self},
-};
+use crate::ParseError::{self, Syntax};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Word {

@@ -16,12 +16,8 @@ use inputs::Input;
 
 use crate::{
     Analysis, MAX_LINE_BYTES, Match,
-    ParseError::{
-        Syntax, TooComplex, TooLong, {self},
-    },
-    rules::{
-        Call, RULES, Rule, {self},
-    },
+    ParseError::{self, Syntax, TooComplex, TooLong},
+    rules::{self, Call, RULES, Rule},
     secrets::Secrets,
     syntax::{Command, MAX_DEPTH, Redirect, Script, Text, Word},
 };

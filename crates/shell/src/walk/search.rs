@@ -11,9 +11,7 @@ use super::{
     deletions::{DIRECTORY_OPTIONS, Supplied},
 };
 use crate::{
-    rules::{
-        Call, Code, Language, RULES, program_name, {self},
-    },
+    rules::{self, Call, Code, Language, RULES, program_name},
     syntax::{Word, expanded_names},
 };
 

@@ -2,9 +2,7 @@
 
 use super::{Context, Walked, Walker, deletions::Supplied, search::Wrapper};
 use crate::{
-    rules::{
-        Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name, {self},
-    },
+    rules::{self, Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name},
     syntax::{Text, Word},
 };
 

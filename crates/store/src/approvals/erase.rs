@@ -9,9 +9,7 @@ use super::columns;
 use crate::{
     Store, StoreError,
     client::{rows::Columns, transaction::Transaction},
-    evidence::leaves::{
-        APPROVALS, EVENTS, USE_EVENT, {self},
-    },
+    evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},
     log::wakeup,
 };
 

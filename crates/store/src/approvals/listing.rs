@@ -18,9 +18,7 @@ use super::{
 };
 use crate::{
     Lease, Store, StoreError, approvals,
-    log::{
-        Log, {self},
-    },
+    log::{self, Log},
     workspaces::{paths, subtrees},
 };
 

@@ -14,9 +14,7 @@ use super::{
 use crate::{
     Lease, Store, StoreError,
     client::rows::Columns,
-    log::{
-        Log, {self},
-    },
+    log::{self, Log},
     workspaces::subtrees,
 };
 

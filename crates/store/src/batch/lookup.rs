@@ -7,9 +7,7 @@ use approval_api::names::WorkspaceId;
 use approval_core::approval::{
     CancelCause, Operation,
     budget::EarlierUse,
-    gate::{
-        Require, RequireInputs, {self},
-    },
+    gate::{self, Require, RequireInputs},
     stop::Stop,
 };
 use jiff::Timestamp;

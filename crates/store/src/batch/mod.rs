@@ -18,13 +18,11 @@ use uuid::Uuid;
 use self::related::Relation;
 use super::{
     Lease, Store, StoreError,
-    approvals::{
-        columns, due, {self},
-    },
+    approvals::{self, columns, due},
     client::transaction::Transaction,
     log::{
+        self,
         append::{APPEND, NewEvents},
-        {self},
     },
     removed_passkeys, stops,
 };

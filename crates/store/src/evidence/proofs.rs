@@ -21,9 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
 use super::{
-    leaves::{
-        APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT, {self},
-    },
+    leaves::{self, APPROVALS, EVENTS, Microseconds, PLAIN_EVENTS, USE_EVENT},
     tables,
     trees::Tree,
 };

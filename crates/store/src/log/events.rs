@@ -19,9 +19,7 @@ use uuid::Uuid;
 use super::{Log, Position};
 use crate::{
     Lease, Store, StoreError,
-    approvals::columns::{
-        approval_with_last_run, {self},
-    },
+    approvals::columns::{self, approval_with_last_run},
     client::rows::{Columns, column, ordinal_to_index},
     log,
     workspaces::paths_in_order,

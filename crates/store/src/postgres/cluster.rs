@@ -1,9 +1,7 @@
 //! Starts, watches and stops a PostgreSQL server.
 
 use std::{
-    fs::{
-        File, TryLockError, {self},
-    },
+    fs::{self, File, TryLockError},
     io,
     os::unix::process::CommandExt,
     path::{Path, PathBuf},

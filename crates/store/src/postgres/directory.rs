@@ -1,9 +1,7 @@
 //! The directory of a server, and the user who runs PostgreSQL's binaries in it.
 
 use std::{
-    fs::{
-        File, OpenOptions, {self},
-    },
+    fs::{self, File, OpenOptions},
     os::unix::{
         fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
         process::CommandExt,

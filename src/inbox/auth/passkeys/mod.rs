@@ -7,9 +7,7 @@ use anyhow::anyhow;
 use approval_api::names::Principal;
 use approval_core::{
     approval::signature::{Assertion, Base64, Signature},
-    evidence::passkey::{
-        PasskeyList, {self},
-    },
+    evidence::passkey::{self, PasskeyList},
 };
 use approval_store::{
     Store, StoreError,

@@ -2,9 +2,7 @@
 
 use approval_authority::proto::{
     DESCRIPTORS,
-    envoy::{
-        AttributeContext, CheckRequest, HttpRequest, {self},
-    },
+    envoy::{self, AttributeContext, CheckRequest, HttpRequest},
 };
 use approval_client::proto::NAMESPACE_KEY;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, Value};

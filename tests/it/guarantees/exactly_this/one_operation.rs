@@ -1,8 +1,8 @@
 //! The life of an approval: requested, approved, consumed once, and requested again.
 
 use approval_client::proto::{
-    ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
-    WatchStart, {self},
+    self, ApprovalState, Decision, EventType, ListApprovalsRequest, Outcome, WatchApprovalsRequest,
+    WatchStart,
 };
 use tonic::Code;
 

@@ -6,15 +6,9 @@ use std::{
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_client::proto::{
-    ApprovalState, Decision, Outcome, {self},
-};
+use approval_client::proto::{self, ApprovalState, Decision, Outcome};
 use approval_core::{
-    approval::{
-        Operation,
-        gate::Require,
-        {self},
-    },
+    approval::{self, Operation, gate::Require},
     error::Error,
 };
 use approval_store::{

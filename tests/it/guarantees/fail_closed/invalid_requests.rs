@@ -1,8 +1,8 @@
 //! An invalid request gets one error that names every invalid field.
 
 use approval_client::proto::{
-    DecideRequest, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest,
-    WatchApprovalsRequest, {self},
+    self, DecideRequest, GetApprovalRequest, ListApprovalsRequest, RequireApprovalRequest,
+    WatchApprovalsRequest,
 };
 use prost_types::{ListValue, Struct, Value, value::Kind};
 use tonic::{Code, Status};

@@ -2,9 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::proto::envoy::{
-    AttributeContext, CheckRequest, HttpRequest, {self},
-};
+use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
 use approval_client::proto::RequireApprovalResponse;
 use approval_engine::background::stops::Stops;
 use futures_util::future::join_all;

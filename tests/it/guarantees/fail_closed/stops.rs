@@ -4,16 +4,12 @@ use std::time::Duration;
 
 use approval_api::names::{Namespace, Text, WorkspaceId};
 use approval_authority::proto::envoy::{
-    AttributeContext, CheckRequest, HttpRequest,
-    check_response::HttpResponse,
-    {self},
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
 };
 use approval_client::proto::{
-    ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
-    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart,
-    event::Subject,
+    self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
+    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart, event::Subject,
     watch_approvals_response::Message,
-    {self},
 };
 use approval_core::{
     approval::{

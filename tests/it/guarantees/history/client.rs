@@ -8,9 +8,9 @@ use std::{
 };
 
 use approval_client::proto::{
-    DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
+    self, DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
     ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WithdrawApprovalRequest, {self},
+    WithdrawApprovalRequest,
 };
 use approval_core::approval::{Decision, OperationResult, State};
 use tonic::{Code, Request, Response, Status};

@@ -8,9 +8,7 @@ use tokio_postgres::{Client, Row};
 
 use super::{
     client::CONTEXTS,
-    record::{
-        Answer, Ask, Event, History, Operation, {self},
-    },
+    record::{self, Answer, Ask, Event, History, Operation},
 };
 
 /// The events of approvals, numbered as if the log had no others.

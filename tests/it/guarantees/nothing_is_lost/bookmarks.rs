@@ -11,9 +11,7 @@ use tokio::sync::watch;
 use tonic::Streaming;
 
 use super::{
-    check::{
-        EventCoverage, check_log, check_stream, {self},
-    },
+    check::{self, EventCoverage, check_log, check_stream},
     event,
 };
 use crate::{

@@ -74,7 +74,11 @@ async fn erased_context_is_not_served_from_the_cache() {
     backend.ask(large("w1", 10)).await.unwrap();
     let replica = Replica::caching(&database, 3).await;
     let viewer = replica.server.caller("viewer").await;
-    let history = async || format!("{:?}", events(&viewer, from(WatchStart::Oldest), 3).await);
+    let history = async || {
+        let events = events(&viewer, from(WatchStart::Oldest), 3).await;
+        let bytes: Vec<u8> = events.iter().flat_map(prost::Message::encode_to_vec).collect();
+        String::from_utf8_lossy(&bytes).into_owned()
+    };
     assert!(history().await.contains("payload"));
 
     let namespace = Namespace::default_namespace();

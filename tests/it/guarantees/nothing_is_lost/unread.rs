@@ -9,9 +9,7 @@ use tonic::Streaming;
 
 use super::{
     assert_resumable,
-    check::{
-        EventCoverage, check_log, check_stream, {self},
-    },
+    check::{self, EventCoverage, check_log, check_stream},
     read_up_to,
 };
 use crate::{

@@ -6,9 +6,7 @@ use approval_client::proto::{WatchApprovalsResponse, WatchStart};
 use tonic::Streaming;
 
 use super::{
-    check::{
-        EventCoverage, check_log, check_stream, {self},
-    },
+    check::{self, EventCoverage, check_log, check_stream},
     read_up_to,
 };
 use crate::{

@@ -2,10 +2,8 @@
 
 use approval_api::names::Namespace;
 use approval_client::proto::{
-    Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
-    WatchStart,
-    watch_approvals_response::Message,
-    {self},
+    self, Event, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
+    WatchStart, watch_approvals_response::Message,
 };
 use approval_engine::feed::{Feed, Topic};
 use tonic::Code;

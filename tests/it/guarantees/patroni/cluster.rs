@@ -1,9 +1,7 @@
 //! Three nodes and their etcd.
 
 use std::{
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     process::{Child, Command},
     time::Duration,
 };

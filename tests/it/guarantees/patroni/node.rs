@@ -1,9 +1,7 @@
 //! A node: a network namespace with an address of its own, and Patroni with its PostgreSQL in it.
 
 use std::{
-    fs::{
-        File, {self},
-    },
+    fs::{self, File},
     os::unix::fs::chown,
     path::PathBuf,
     process::{Child, Command},

@@ -6,9 +6,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::escape::Sentence;
 use reqwest::{
     Client, Url,
-    header::{
-        HeaderMap, HeaderName, HeaderValue, {self},
-    },
+    header::{self, HeaderMap, HeaderName, HeaderValue},
     redirect,
 };
 use serde_json::Value;

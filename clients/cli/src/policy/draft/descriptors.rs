@@ -5,9 +5,7 @@ use std::{fs, io, path::Path};
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::escape::Sentence;
 use approval_policy::{
-    draft::{
-        Draft, Options, {self},
-    },
+    draft::{self, Draft, Options},
     parse::grpc::Descriptors,
 };
 use http::HeaderMap;

@@ -3,16 +3,12 @@
 
 use std::{
     ffi::OsString,
-    io::{
-        Write, {self},
-    },
+    io::{self, Write},
 };
 
 use anyhow::{Context, Error, Result};
 use approval_api::names::{BackendName, WorkspaceId};
-use approval_policy::draft::{
-    Draft, Options, {self},
-};
+use approval_policy::draft::{self, Draft, Options};
 
 mod description;
 mod descriptors;

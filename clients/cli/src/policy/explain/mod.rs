@@ -7,9 +7,7 @@ use approval_api::{escape::Sentence, names::Principal};
 use approval_command::files;
 use approval_policy::{
     Policy, Requirement,
-    file::{
-        BUILT_IN, {self},
-    },
+    file::{self, BUILT_IN},
     routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
 };
 use aws_lc_rs::hmac;

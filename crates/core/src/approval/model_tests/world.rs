@@ -13,9 +13,7 @@ use uuid::Uuid;
 use crate::{
     approval::{
         Approval, CancelCause, Entry, State,
-        batch::{
-            Answer, BlockKey, Changes, Snapshot, Step, {self},
-        },
+        batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
         gate::{Permission, Require, RequireInputs},
         people::People,

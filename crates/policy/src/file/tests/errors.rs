@@ -120,7 +120,7 @@ fn binding_needs_principals_or_groups() {
 #[test]
 fn a_binding_needs_workspaces() {
     let text = binding(&[r#"role = "requester""#, r#"principals = ["tokens:backend"]"#]);
-    assert_error(&text, 2, "missing field `workspaces`");
+    assert_error(&text, 2, "a binding needs workspaces");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn only_an_approver_is_narrowed_by_actions() {
 fn empty_or_invalid_selector_is_rejected() {
     for (line, words) in [
         ("namespaces = []", "the list must not be empty"),
-        (r#"namespaces = ["acme", "Acme"]"#, "entry 2 of the list must be"),
+        (r#"namespaces = ["acme", "acme!"]"#, "entry 2 of the list must be"),
         (r#"namespaces = ["*", "acme"]"#, "\"*\" means all, so it must be the only entry"),
         (r#"namespaces = [""]"#, "entry 1 of the list must be"),
     ] {

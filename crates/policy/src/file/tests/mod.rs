@@ -1,10 +1,13 @@
 use std::collections::HashSet;
 
-use approval_api::names::{Alias, Text, WorkspaceId};
+use approval_api::{
+    names::{Alias, Namespace, Text, WorkspaceId},
+    selector::Selector,
+};
 use approval_core::{approval::Operation, error::Error};
 
 use super::*;
-use crate::Requirement;
+use crate::{Binding, Requirement};
 
 mod cases;
 mod errors;

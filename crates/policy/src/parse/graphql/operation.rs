@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     Request,
-    syntax::{
-        Definition, OperationType, Selection, {self},
-    },
+    syntax::{self, Definition, OperationType, Selection},
     tokens::MAX_DEPTH,
 };
 

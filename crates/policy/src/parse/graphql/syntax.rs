@@ -4,9 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use apollo_parser::{
     Parser, SyntaxKind, SyntaxNode,
-    cst::{
-        CstNode, {self},
-    },
+    cst::{self, CstNode},
 };
 use strum::{Display, EnumString};
 

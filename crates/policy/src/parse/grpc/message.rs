@@ -6,9 +6,7 @@ use approval_api::json;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost::encoding::WireType};
 use serde_json::{Map, Value, json, value::RawValue};
 
-use super::wire::{
-    Payload, Record, {self},
-};
+use super::wire::{self, Payload, Record};
 
 pub(super) const ANY: &str = "google.protobuf.Any";
 

@@ -8,9 +8,7 @@ use super::{
     build::source::{Location, Source},
     read::{body::Body, path::is_same},
 };
-use crate::parse::grpc::{
-    Decoded, Descriptors, Encoding, Method, {self},
-};
+use crate::parse::grpc::{self, Decoded, Descriptors, Encoding, Method};
 
 #[cfg(test)]
 mod tests;
