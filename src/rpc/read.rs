@@ -64,6 +64,7 @@ impl ApprovalService {
         let (Some(namespace), Some(id)) = (namespace, id) else {
             return Err(fields.into_error());
         };
+        let _turn = self.store.page_turn(&caller.principal).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let notices = self.notices_from_history(&caller, &approval).await?;
         let page = std::slice::from_ref(&approval);
@@ -168,6 +169,7 @@ impl ApprovalService {
             period,
             budget_uses,
         };
+        let _turn = self.store.page_turn(&caller.principal).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
         let (response, rest) = list_response(&found, &reader)?;

@@ -50,6 +50,25 @@ const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
 /// The maximum number of connections for the lists and streams of one principal.
 const MAX_CONNECTIONS_PER_READER: usize = 2;
 
+/// The permits of each principal that currently uses any.
+#[derive(Default)]
+struct ReaderShares(Mutex<HashMap<Principal, Weak<Semaphore>>>);
+
+impl ReaderShares {
+    fn of(&self, principal: &Principal) -> Arc<Semaphore> {
+        let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // Only before the map grows, because thousands of principals may have streams.
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| share.strong_count() > 0);
+        }
+        shares.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let share = Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER));
+            shares.insert(principal.clone(), Arc::downgrade(&share));
+            share
+        })
+    }
+}
+
 /// The address of the database.
 #[derive(Clone)]
 pub struct StoreConfig {
@@ -87,7 +106,8 @@ pub struct Store {
     /// The connection permits of one principal. `None` for other work.
     share: Option<Arc<Semaphore>>,
     /// The connection permits of each principal that is currently reading.
-    shares: Arc<Mutex<HashMap<Principal, Weak<Semaphore>>>>,
+    shares: Arc<ReaderShares>,
+    page_turns: Arc<ReaderShares>,
     /// The one connection permit that all calls of `GetStats` share.
     stats_share: Arc<Semaphore>,
     announcer: log::wakeup::Announcer,
@@ -139,6 +159,7 @@ impl Store {
             for_background,
             share: None,
             shares: Arc::default(),
+            page_turns: Arc::default(),
             stats_share: Arc::new(Semaphore::new(1)),
             announcer,
             log_count: Arc::default(),
@@ -188,17 +209,20 @@ impl Store {
     /// A handle for the lists and streams of one principal. They use few connections at once, so
     /// that they do not delay others.
     pub fn for_reader(&self, principal: &Principal) -> Self {
-        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
-        // Only before the map grows, because thousands of principals may have streams.
-        if shares.len() == shares.capacity() {
-            shares.retain(|_, share| share.strong_count() > 0);
-        }
-        let share = shares.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER));
-            shares.insert(principal.clone(), Arc::downgrade(&share));
-            share
-        });
-        Self { share: Some(share), ..self.clone() }
+        Self { share: Some(self.shares.of(principal)), ..self.clone() }
+    }
+
+    /// Waits for a principal's turn to read a page with several statements. Otherwise each of its
+    /// calls would keep a page in memory while it queues for the next connection.
+    ///
+    /// # Errors
+    ///
+    /// If the store has shut down.
+    pub async fn page_turn(
+        &self,
+        principal: &Principal,
+    ) -> Result<OwnedSemaphorePermit, StoreError> {
+        acquire_permit(&self.page_turns.of(principal)).await
     }
 
     /// A handle for readers that are not identified yet. Together they get as many connections as
