@@ -141,7 +141,9 @@ impl RequestLine {
         });
         // A title abbreviates long values.
         let is_complete = !has_cut_amount && !card.title.contains('…');
-        let is_in_title = |name: &str| is_complete && in_title.contains(&name);
+        // It names only one command of a line.
+        let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
+        let is_in_title = |name: &str| is_complete && !is_shell(name) && in_title.contains(&name);
         fields.retain(|name, value| common.get(name) != Some(value) && !is_in_title(name));
         let is_long =
             length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n'));
