@@ -2,7 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{ext_authz::Flag, names::Namespace, proto::Outcome};
+use approval_api::{
+    escape::Sentence,
+    ext_authz::{Flag, RejectionKind},
+    names::Namespace,
+    proto::Outcome,
+};
 use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
@@ -13,7 +18,7 @@ use approval_policy::routes::Wait;
 use super::{
     AuthorizationService,
     observe::{CountOnDrop, gate_outcome},
-    other_headers::other_headers,
+    other_headers::variants,
     response::{self, Hints, Pass, Rejection},
     wait::{self, Waiting},
 };
@@ -41,6 +46,21 @@ impl AuthorizationService {
         slot: &Arc<CallSlot>,
         counted: &mut Option<CheckedRequest>,
     ) -> Result<Pass, Rejection> {
+        if call.consumes.named().is_none() && unnamed.iter().any(|name| name.starts_with("header:"))
+        {
+            let variants = variants(&self.approvals.store, &call.namespace, &call.operation).await;
+            if variants.are_too_many() {
+                if let Some(counted) = counted {
+                    counted.set_differing_headers(&variants.headers);
+                }
+                let names = variants.headers.join(", ");
+                let why = format!(
+                    "too many pending requests differ only in these headers: {}",
+                    Sentence(&names)
+                );
+                return Err(Rejection::plain(RejectionKind::Refused, why));
+            }
+        }
         let request = counted.take_if(|_| waiting.wait != Wait::default());
         let mut dropped = CountOnDrop { traffic: &self.approvals.traffic, request };
         let answer = self.waiters.ask(
@@ -117,7 +137,7 @@ impl AuthorizationService {
 
     /// The differing headers, if a held request differs from an open approval only in its headers.
     async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
-        let names = other_headers(&self.approvals.store, namespace, held).await;
+        let names = variants(&self.approvals.store, namespace, held).await.headers;
         if !names.is_empty() {
             let workspace = &held.workspace_id;
             let headers = names.join(", ");

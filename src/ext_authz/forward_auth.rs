@@ -6,6 +6,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use approval_api::ext_authz::ErrorFormat;
 use approval_core::error::Error;
 use approval_engine::auth::permissions::Rpc;
 use approval_policy::{backend::extensions::Extensions, routes::BodySent};
@@ -173,7 +174,9 @@ fn failure(error: Error, has_key: bool) -> Response<Body> {
     let code = to_status(error.clone()).code();
     let rejection = Rejection::from(error);
     let rejection = if has_key { rejection.of_possible_retry() } else { rejection };
-    let mut response = write(rejection.response(&ResponseFormat::Http(PendingStatus::default())));
+    let mut response = write(
+        rejection.response(&ResponseFormat::Http(PendingStatus::default(), ErrorFormat::Plain)),
+    );
     response.extensions_mut().insert(code);
     response
 }

@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::{digest::sha256_hex, names::IdempotencyKey};
+use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
 use approval_core::{
     approval::{gate::Consumes, stop::Stop},
     error::Error,
@@ -274,7 +274,7 @@ impl AuthorizationService {
                 let observed = Observed::new(backend, &treatment, stops, may_upgrade);
                 let call = match treatment {
                     Treatment::Gated(gated) => {
-                        Some(self.gate_call(backend, *gated, &request, check, caller))
+                        Some(self.gate_call(backend, *gated, &request, &settings, check, caller))
                     }
                     Treatment::Ungated | Treatment::Refused(_) => None,
                 };
@@ -300,7 +300,7 @@ impl AuthorizationService {
                 // An MCP client gives up without disconnecting, so its call could run unnoticed.
                 let is_tool_call = matches!(format, ResponseFormat::JsonRpc(_));
                 let wait = if is_tool_call { Wait::default() } else { gated.wait };
-                match self.gate_call(backend, *gated, &request, check, caller) {
+                match self.gate_call(backend, *gated, &request, &settings, check, caller) {
                     Ok(mut call) => {
                         // An approval stores only one key. Prefer the client's, because it also
                         // protects the client's retries.
@@ -335,7 +335,10 @@ impl AuthorizationService {
     fn format(&self, request: &HttpRequest<'_>) -> ResponseFormat {
         match request.header("content-type").filter(|_| request.is_grpc()) {
             Some(types) => ResponseFormat::Grpc(types.replace(HEADER_SEPARATOR, ",")),
-            None => ResponseFormat::Http(self.proxy.pending_status),
+            None => ResponseFormat::Http(
+                self.proxy.pending_status,
+                ErrorFormat::of(|name| request.header(name)),
+            ),
         }
     }
 
@@ -371,8 +374,9 @@ impl AuthorizationService {
     fn gate_call(
         &self,
         backend: &Backend,
-        gated: GatedRequest,
+        mut gated: GatedRequest,
         request: &HttpRequest<'_>,
+        settings: &Settings,
         check: &ProxyCheck,
         caller: &Caller,
     ) -> Result<ParsedRequire, Rejection> {
@@ -387,6 +391,8 @@ impl AuthorizationService {
         let owner = format!("{}\0{user}", backend.name.as_str());
         let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
+        let sender = format!("{}\0{user}", caller.principal);
+        backend.routes.bind_to_sender(&mut gated, request, settings, &sender);
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
         let GatedRequest { namespace, reason, .. } = gated;
         let (reason, wait) = match &check.stdio {

@@ -1,6 +1,8 @@
 //! Finds out whether a held request differs from an open approval in its headers only. Otherwise
 //! its sender could not tell why an approval does not match.
 
+use std::collections::BTreeSet;
+
 use approval_api::names::Namespace;
 use approval_core::approval::{Operation, State};
 use approval_policy::routes::REQUEST_FIELD;
@@ -13,12 +15,26 @@ use serde_json::{Map, Value};
 /// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;
 
-/// The headers in which the newest such approval differs.
-pub(super) async fn other_headers(
-    store: &Store,
-    namespace: &Namespace,
-    held: &Operation,
-) -> Vec<String> {
+/// More pending requests that differ only in headers come from a client that renews one.
+const MAX_PENDING_VARIANTS: usize = 5;
+
+/// A sender's open approvals that differ from a request at most in their headers.
+#[derive(Default)]
+pub(super) struct Variants {
+    /// The headers in which the newest one differs.
+    pub(super) headers: Vec<String>,
+    pending: usize,
+    has_equal: bool,
+}
+
+impl Variants {
+    /// Whether the request would only add to a flood.
+    pub(super) fn are_too_many(&self) -> bool {
+        !self.has_equal && self.pending >= MAX_PENDING_VARIANTS
+    }
+}
+
+pub(super) async fn variants(store: &Store, namespace: &Namespace, held: &Operation) -> Variants {
     let filter = Filter {
         workspaces: Selection::These(vec![held.workspace_id.clone()]),
         states: vec![State::Pending, State::Approved],
@@ -28,23 +44,29 @@ pub(super) async fn other_headers(
     let store = store.for_reader(&held.requested_by);
     // If the read fails, the request is held without this hint.
     let Ok(page) = store.approvals(namespace, &filter, None, MAX_COMPARED_APPROVALS).await else {
-        return Vec::new();
+        return Variants::default();
     };
     let (headers, rest) = parts(held);
-    let of_sender = page.approvals.iter().map(|approval| &approval.request.operation);
-    let mut of_sender = of_sender.filter(|other| {
-        other.requested_by == held.requested_by && other.on_behalf_of == held.on_behalf_of
-    });
-    let others = of_sender.find_map(|other| {
+    let mut variants = Variants::default();
+    for approval in &page.approvals {
+        let other = &approval.request.operation;
+        if other.requested_by != held.requested_by || other.on_behalf_of != held.on_behalf_of {
+            continue;
+        }
         let (others, other_rest) = parts(other);
-        (rest == other_rest && headers != others).then_some(others)
-    });
-    let Some(others) = others else { return Vec::new() };
-    let mut names: Vec<String> = headers.keys().chain(others.keys()).cloned().collect();
-    names.retain(|name| headers.get(name) != others.get(name));
-    names.sort();
-    names.dedup();
-    names
+        if rest != other_rest {
+            continue;
+        }
+        variants.has_equal |= headers == others;
+        variants.pending += usize::from(approval.state() == State::Pending);
+        if variants.headers.is_empty() {
+            let names: BTreeSet<&String> = headers.keys().chain(others.keys()).collect();
+            let differing =
+                names.into_iter().filter(|name| headers.get(*name) != others.get(*name));
+            variants.headers = differing.cloned().collect();
+        }
+    }
+    variants
 }
 
 /// The headers in a context, and the rest of it.

@@ -138,8 +138,8 @@ fn differing_headers(groups: &[RequestGroup]) -> String {
         comment(&format!("  {}: {names}; {}", request(group), frequency(group)))
     };
     let mut lines = groups.map(line).peekable();
-    let heading =
-        "Held again only because these headers changed. Add those without meaning to `ignore`";
+    let heading = "Held again only because these headers changed. `ignore` only timestamps and request ids \
+         that never repeat: an approval then covers any value";
     if lines.peek().is_some() { section(heading, lines) } else { String::new() }
 }
 

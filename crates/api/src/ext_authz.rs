@@ -59,25 +59,57 @@ impl Flag {
     }
 }
 
-/// The JSON body of an HTTP rejection. `label` is also the value of [`STATUS_HEADER`].
-///
-/// Each client prints an error only in the format of its own API, so the body has several formats
-/// at once. Without `error`, Stripe's Node SDK 23.4 even resolves a 403 as a success.
-pub fn error_body(code: u16, label: &str, reason: &str, message: &str) -> serde_json::Value {
-    json!({
-        "approval_status": label,
-        "reason": reason,
-        "message": message,
-        // Stripe
-        "error": { "type": "approval_error", "code": label, "message": message },
-        // Vault
-        "errors": [message],
-        // A `Status` of Kubernetes
-        "kind": "Status",
-        "apiVersion": "v1",
-        "status": "Failure",
-        "code": code,
-    })
+/// The form of an error body. Some clients print an error only in the form of their own API.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ErrorFormat {
+    #[default]
+    Plain,
+    Stripe,
+    Vault,
+    Kubernetes,
+}
+
+impl ErrorFormat {
+    /// The form that a request's sender reads. `header` looks up a header by its lower-case name.
+    pub fn of<'a>(header: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let agent = header("user-agent").unwrap_or_default().to_ascii_lowercase();
+        // Vault's CLI has the default `User-Agent` of Go.
+        if agent.contains("vault") || header("x-vault-request").is_some() {
+            Self::Vault
+        } else if agent.contains("stripe") {
+            Self::Stripe
+        } else if agent.contains("kube") {
+            Self::Kubernetes
+        } else {
+            Self::Plain
+        }
+    }
+
+    /// The JSON body of an HTTP rejection. `label` is also the value of [`STATUS_HEADER`].
+    pub fn body(self, code: u16, label: &str, reason: &str, message: &str) -> serde_json::Value {
+        // Without `error`, Stripe's Node SDK 23.4 even resolves a 403 as a success.
+        let mut body = json!({
+            "approval_status": label,
+            "reason": reason,
+            "message": message,
+            "error": message,
+        });
+        match self {
+            Self::Plain => {}
+            Self::Stripe => {
+                body["error"] =
+                    json!({"type": "approval_error", "code": label, "message": message});
+            }
+            Self::Vault => body["errors"] = json!([message]),
+            Self::Kubernetes => {
+                body["kind"] = "Status".into();
+                body["apiVersion"] = "v1".into();
+                body["status"] = "Failure".into();
+                body["code"] = code.into();
+            }
+        }
+        body
+    }
 }
 
 /// Why a request does not pass.

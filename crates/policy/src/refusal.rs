@@ -67,11 +67,14 @@ impl Rule {
             return None;
         }
         let context = context_fields(operation);
+        // GraphQL's further arguments rule out cases, but cannot change one that the rule names.
+        let is_graphql =
+            context.get(REQUEST_FIELD).is_some_and(|request| request["field"].is_string());
         self.refusals.iter().find_map(|ActionRefusal { when, reason }| {
             let mut results = operation.workspaces().map(|workspace| {
                 when.holds(&ConditionInputs { workspace, path, context: &context }, &self.fields)
             });
-            let is_unreliable = operation.is_ambiguous && !when.reads.is_empty();
+            let is_unreliable = operation.is_ambiguous && !is_graphql && !when.reads.is_empty();
             match results.find(|result| *result != Some(false)) {
                 Some(Some(_)) => Some(reason.to_string()),
                 None if !is_unreliable => None,

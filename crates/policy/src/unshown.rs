@@ -3,12 +3,16 @@
 use approval_api::digest::Context;
 use serde_json::Value;
 
-use super::routes::{GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE};
+use super::routes::{
+    GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE, without_hidden_values,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unshown {
     /// The body is too large, or not text.
     Body,
+    /// The body has a secret that cannot be separated from the rest.
+    HiddenBody,
     GrpcMessage,
     GrpcFields,
     GraphqlDocument,
@@ -20,13 +24,19 @@ impl Unshown {
     pub fn of(context: &Context) -> Option<Self> {
         // A list has up to 1,000 contexts, and most need not be parsed.
         let text = context.as_str();
-        if !["_sha256", UNKNOWN_FIELD, GRAPHQL_FIELD].iter().any(|name| text.contains(name)) {
+        if !["_sha256", "hidden ", UNKNOWN_FIELD, GRAPHQL_FIELD]
+            .iter()
+            .any(|name| text.contains(name))
+        {
             return None;
         }
         let context: Value = serde_json::from_str(text).ok()?;
         let request = context.get(REQUEST_FIELD)?;
         let has_hash = request.get("body_sha256").or(request.get("arguments_sha256")).is_some();
+        let body = request.get("body").and_then(Value::as_str).unwrap_or_default();
+        let is_hidden = body.len() > 3 && without_hidden_values(body).trim_matches('"') == " ";
         match request.get(UNKNOWN_FIELD) {
+            _ if is_hidden => Some(Self::HiddenBody),
             Some(unknown) if unknown[0] == UNKNOWN_MESSAGE => Some(Self::GrpcMessage),
             _ if has_hash => Some(Self::Body),
             Some(_) => Some(Self::GrpcFields),
@@ -38,7 +48,9 @@ impl Unshown {
     /// The badge in lists.
     pub fn flag(&self) -> Option<&'static str> {
         match self {
-            Self::Body | Self::GrpcMessage | Self::GraphqlDocument => Some("Body not shown"),
+            Self::Body | Self::HiddenBody | Self::GrpcMessage | Self::GraphqlDocument => {
+                Some("Body not shown")
+            }
             Self::GrpcFields => Some("Unknown fields"),
             Self::GraphqlDefaults => None,
         }
@@ -47,6 +59,7 @@ impl Unshown {
     pub fn warning(&self) -> &'static str {
         match self {
             Self::Body => "The request has a body. Only its hash is shown.",
+            Self::HiddenBody => "The whole body is hidden, because it may contain a secret.",
             Self::GrpcMessage => {
                 "The gRPC message cannot be shown, because the policy has no descriptors for its \
                  backend."

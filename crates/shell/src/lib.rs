@@ -11,6 +11,7 @@
 pub mod field;
 mod mask;
 mod rules;
+pub mod secret_names;
 mod secrets;
 mod syntax;
 mod walk;

@@ -6,7 +6,10 @@
 
 use std::{collections::BTreeSet, ops::Range};
 
-use crate::syntax::{Text, Word, expanded_names, is_name_byte};
+use crate::{
+    secret_names::{Place, is_secret},
+    syntax::{Text, Word, expanded_names, is_name_byte},
+};
 
 /// Ways to read a variable without spelling `$NAME`.
 const INDIRECT_READS: &[&str] = &[
@@ -22,15 +25,6 @@ const INDIRECT_READS: &[&str] = &[
     "process.env",
     "ENV[",
 ];
-
-/// How the name of a secret ends, in lower case and without `_` and `-`.
-const NAME_ENDINGS: [&str; 6] =
-    ["password", "secret", "token", "apikey", "secretkey", "secretaccesskey"];
-
-/// The complete names of secrets in a URL's query, in the same form. `secret` and `from_token`
-/// often name what a request acts on.
-const QUERY_NAMES: [&str; 7] =
-    ["token", "accesstoken", "apitoken", "authtoken", "privatetoken", "apikey", "clientsecret"];
 
 /// A shorter value is more likely a name, as in `?token=USDC`.
 const MIN_QUERY_SECRET_BYTES: usize = 16;
@@ -63,16 +57,11 @@ fn named_value(word: &str) -> Option<(&str, Range<usize>)> {
         {
             return None;
         }
-        let letters = letters(name);
-        if NAME_ENDINGS.iter().any(|end| letters.ends_with(end)) {
+        if is_secret(Place::Command, name) {
             return (start < word.len()).then_some((name, start..word.len()));
         }
     }
     None
-}
-
-fn letters(name: &str) -> String {
-    name.to_ascii_lowercase().replace(['_', '-'], "")
 }
 
 /// The names and values of the secrets in the query of `URL` or `name=URL`. A value has no
@@ -90,7 +79,9 @@ fn query_secrets(word: &str) -> Vec<(&str, Range<usize>)> {
     for parameter in query.split('&') {
         let end = start + parameter.len();
         if let Some((name, value)) = parameter.split_once('=')
-            && QUERY_NAMES.contains(&letters(name).as_str())
+            && is_secret(Place::Query, name)
+            // It often names the secret that the request acts on.
+            && !name.eq_ignore_ascii_case("secret")
             && value.len() >= MIN_QUERY_SECRET_BYTES
             && value.bytes().all(|byte| is_name_byte(byte) || b"-.".contains(&byte))
         {

@@ -8,7 +8,7 @@ use std::{
 
 use approval_api::{
     ext_authz::{
-        APPROVAL_ID_HEADER, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER, error_body,
+        APPROVAL_ID_HEADER, ErrorFormat, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER,
         tool_error,
     },
     proto::{self, Outcome, RequireApprovalResponse},
@@ -18,7 +18,9 @@ use approval_core::{
     error::Error,
     traffic::RefusalRule,
 };
-use approval_policy::routes::{ClientRequest, ELICITATION_KEY_PREFIX, Refusal};
+use approval_policy::routes::{
+    ClientRequest, ELICITATION_KEY_PREFIX, PERSISTED_QUERY_NOT_FOUND, UNKNOWN_METHOD,
+};
 use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
@@ -31,10 +33,11 @@ use crate::{
             OkHttpResponse, Status, check_response::HttpResponse,
             header_value_option::HeaderAppendAction,
         },
-        grpc_status::{self, DOMAIN},
+        grpc_status::DOMAIN,
     },
 };
 
+mod causes;
 mod message;
 pub(super) mod tool_call;
 
@@ -61,7 +64,7 @@ const FAILURE_RETRY_SECONDS: u64 = 1;
 /// The response format that a sender understands.
 pub(super) enum ResponseFormat {
     /// A status and JSON. A pending request has this status.
-    Http(PendingStatus),
+    Http(PendingStatus, ErrorFormat),
     /// A gRPC status with details, and this content type.
     Grpc(String),
     /// A GraphQL error.
@@ -337,11 +340,11 @@ impl Rejection {
         let label = self.kind.label();
         let json = header("content-type", "application/json");
         let (code, mut headers, body) = match format {
-            ResponseFormat::Http(pending) => {
+            ResponseFormat::Http(pending, errors) => {
                 let code =
                     if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
                 let status = code.try_into().unwrap_or_default();
-                let mut body = error_body(status, label, &self.reason, &self.http_message());
+                let mut body = errors.body(status, label, &self.reason, &self.http_message());
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();
@@ -369,7 +372,12 @@ impl Rejection {
                 if let Some(approval) = &self.approval {
                     extensions["approval_id"] = approval.id.as_str().into();
                 }
-                let error = json!({ "message": self.http_message(), "extensions": extensions });
+                let mut message = self.http_message();
+                if self.is_invalid_for(PERSISTED_QUERY_NOT_FOUND) {
+                    message.clone_from(&self.reason);
+                    extensions["code"] = "PERSISTED_QUERY_NOT_FOUND".into();
+                }
+                let error = json!({ "message": message, "extensions": extensions });
                 let headers = vec![json, header("cache-control", "no-store")];
                 (200, headers, json!({ "errors": [error] }).to_string())
             }
@@ -409,9 +417,18 @@ impl Rejection {
         Some(json!({ "resultType": "input_required", "inputRequests": requests }))
     }
 
+    fn is_invalid_for(&self, reason: &str) -> bool {
+        self.kind == RejectionKind::Invalid && self.reason == reason
+    }
+
     /// A headers-only gRPC response.
     fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
-        let (_, code) = codes(self.kind);
+        // Only after this code does grpcurl try the older version of reflection.
+        let code = if self.is_invalid_for(UNKNOWN_METHOD) {
+            Code::Unimplemented
+        } else {
+            codes(self.kind).1
+        };
         let label = self.kind.label();
         let about = self.approval.iter();
         let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
@@ -429,46 +446,6 @@ impl Rejection {
         let headers =
             headers.filter_map(|(name, value)| Some(header(name.as_str(), value.to_str().ok()?)));
         headers.chain([header("content-type", content_type)]).collect()
-    }
-}
-
-impl From<Refusal> for Rejection {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::Invalid(why) => Self::plain(RejectionKind::Invalid, why),
-            Refusal::Incomplete(why) => Self::plain(RejectionKind::Incomplete, why),
-            Refusal::ByPolicy(why) => Self::plain(RejectionKind::RefusedByPolicy, why),
-            Refusal::Unlisted(why) => Self::plain(RejectionKind::Refused, why),
-        }
-    }
-}
-
-impl From<Error> for Rejection {
-    fn from(error: Error) -> Self {
-        let why = grpc_status::message(&error);
-        match error {
-            Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
-            Error::RoleMissing
-            | Error::ActionUnknown
-            | Error::Stopped { .. }
-            | Error::Cancelled(_)
-            | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),
-            Error::Refused { reason } => Self::plain(RejectionKind::RefusedByPolicy, reason),
-            // These concern a call that is repeated after its approval's page was shown.
-            Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {
-                Self::plain(RejectionKind::Repeated, why)
-            }
-            Error::TooManyPending { .. } => Self {
-                retry_after: Some(PENDING_RETRY_SECONDS),
-                ..Self::plain(RejectionKind::TooMany, why)
-            },
-            // Every error refuses the request. The arms above only choose a better message.
-            error => Self {
-                flag: (error == Error::OutcomeUnknown).then_some(Flag::OutcomeUnknown),
-                failure: Some(Box::new(error)),
-                ..Self::unavailable(why)
-            },
-        }
     }
 }
 

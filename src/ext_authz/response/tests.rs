@@ -26,7 +26,7 @@ fn a_pending_request_gets_the_configured_status_or_the_clients_own_type() {
         let types: Vec<String> = types.map(|header| header.value).collect();
         (denied.status.map(|status| status.code), types.join(","))
     };
-    let http = denied(ResponseFormat::Http(PendingStatus(202)));
+    let http = denied(ResponseFormat::Http(PendingStatus(202), ErrorFormat::Plain));
     assert_eq!(http, (Some(202), "application/json".to_owned()));
     assert_eq!(denied(ResponseFormat::Graphql), (Some(200), "application/json".to_owned()));
     let web = "application/grpc-web+proto".to_owned();

@@ -28,12 +28,7 @@ async fn an_approved_request_reaches_the_backend_once(front: Front) {
         "action": "delete_workspace",
         "reason": "api: DELETE /workspaces/w1",
         "message": message,
-        "error": { "type": "approval_error", "code": "pending_approval", "message": message },
-        "errors": [message],
-        "kind": "Status",
-        "apiVersion": "v1",
-        "status": "Failure",
-        "code": 403,
+        "error": message,
     });
     assert_eq!(held.json(), expected);
     assert_eq!(scene.envoy.delete("w1").await.id(), held.id(), "asking again joins it");

@@ -20,7 +20,7 @@ async fn an_approved_request_passes_once(kind: ProxyKind) {
     let held = proxy.send(line, &[], "").await;
     let id = held.id();
     let message = held.json()["message"].as_str().expect("a message").to_owned();
-    let mut expected = approval_api::ext_authz::error_body(
+    let mut expected = approval_api::ext_authz::ErrorFormat::Plain.body(
         403,
         "pending_approval",
         &format!("api: {DELETE}"),

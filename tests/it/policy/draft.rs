@@ -126,7 +126,7 @@ paths:
     let drafted = draft_of_file(yaml).await;
     let held = title_of(&policy(&drafted), "GET", "/v1/orders/7/cancel");
     assert_eq!(held.as_deref(), Some("GET /v1/orders/7/cancel on api"));
-    assert_eq!(drafted.err, "Drafted the backend api in observe mode: 5 held, 3 allowed.\n");
+    assert_eq!(drafted.err, "Drafted the backend api in observe mode: 5 held, 2 allowed.\n");
 }
 
 #[tokio::test]
@@ -163,7 +163,7 @@ async fn draft_of_the_filesystem_server_holds_its_writes() {
     assert_eq!(title_of_call(&policy, "read_text_file"), None);
     assert_eq!(
         title_of_call(&policy, "write_file").as_deref(),
-        Some("Call write_file /srv/a.txt on api")
+        Some("write_file(path: /srv/a.txt) on api")
     );
     // It has `destructiveHint: false`.
     assert!(title_of_call(&policy, "create_directory").is_some());

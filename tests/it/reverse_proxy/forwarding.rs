@@ -175,7 +175,7 @@ async fn gated_body_must_be_complete_and_other_uploads_are_streamed() {
     for (line, headers, body) in [
         ("PUT /files/a", &[][..], upload.clone()),
         ("PUT /files/a", &[("connection", "content-length")], upload.clone()),
-        ("GET /files/a", &[CHUNKED, ("trailer", "x-late")], chunks(&upload)),
+        ("GET /search", &[CHUNKED, ("trailer", "x-late")], chunks(&upload)),
     ] {
         assert_eq!(proxy.send(line, headers, &body).await.status, 200);
         assert!(scene.backend.last().body() == upload.as_bytes(), "{headers:?}");

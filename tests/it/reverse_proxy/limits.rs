@@ -1,23 +1,30 @@
 //! Clients that send nothing, or too little, do not lock out the others.
 
+use approval_client::proto::ApprovalState;
 use tokio::{io::AsyncWriteExt, process::Command, task::JoinSet};
 
-use super::{RawBackend, ReverseProxy, Scene, read_to_close, read_until, request};
+use super::{
+    DELETE, RawBackend, ReverseProxy, Scene, http2::Http2, read_to_close, read_until, request,
+};
 use crate::poll;
 
 const UPLOAD: &str = "PUT /files/a HTTP/1.1\r\nhost: api\r\ncontent-length: 250000\r\n\r\n";
 
-#[tokio::test]
-async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
-    let scene = Scene::new().await;
-    let backend = RawBackend::start().await;
-    // This leaves room for 16 connections.
+async fn proxy_with_few_files(scene: &Scene, backend: &RawBackend) -> ReverseProxy {
+    // This leaves room for 16 connections and 8 requests.
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -n 64 && exec \"$@\"", "sh"]);
     limited.arg(crate::program::ctl()).kill_on_drop(true);
     let to = format!("http://{}", backend.address());
     let arguments = ["--backend", "api", "--to", &to, "--user", "agent"];
-    let proxy = ReverseProxy::run(limited, scene.server.address, &arguments).await;
+    ReverseProxy::run(limited, scene.server.address, &arguments).await
+}
+
+#[tokio::test]
+async fn idle_and_stalled_connections_make_room_but_a_stream_stays() {
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
+    let proxy = proxy_with_few_files(&scene, &backend).await;
     let mut client = proxy.open(&request("GET /events")).await;
     let (mut stream, _) = backend.accept("\r\n\r\n").await;
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\nfirst").await.expect("sent");
@@ -60,4 +67,55 @@ async fn large_bodies_share_a_memory_limit_that_small_ones_do_not_need() {
     while proxy.send("PUT /files/a", &[], &"x".repeat(250_000)).await.status != 200 {
         poll::pause().await;
     }
+}
+
+#[tokio::test]
+async fn approval_is_not_spent_without_room_for_a_connection_to_the_backend() {
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
+    let id =
+        scene.approve(&scene.proxy_to(backend.address(), &["--user", "agent"]).await, DELETE).await;
+    let proxy = proxy_with_few_files(&scene, &backend).await;
+    let mut open = Vec::new();
+    for _ in 0..8 {
+        open.push((proxy.open(&request("GET /events")).await, backend.accept("\r\n\r\n").await));
+    }
+    assert_eq!(proxy.send(DELETE, &[], "").await.outcome(), "503 unavailable");
+    assert_eq!(scene.alice.get(&id).await.unwrap().state(), ApprovalState::Approved);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn unread_http2_response_ends_but_an_idle_one_stays() {
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
+    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let open = async || {
+        let client = Http2::connect(&proxy).await;
+        tokio::join!(client.send("GET /events", &[], b""), async {
+            let (mut stream, _) = backend.accept("\r\n\r\n").await;
+            stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+            stream
+        })
+    };
+    let (mut watch, mut idle) = open().await;
+    let (_unread, mut download) = open().await;
+    while download.write_all(&[0; 4096]).await.is_ok() {}
+
+    idle.write_all(b"event").await.unwrap();
+    assert_eq!(watch.body_mut().data().await.unwrap().unwrap(), "event");
+}
+
+#[tokio::test]
+async fn header_that_changes_with_each_attempt_opens_only_five_requests() {
+    let scene = Scene::new().await;
+    let proxy = scene.proxy().await;
+    let attempt =
+        async |number: u8| proxy.send(DELETE, &[("X-Attempt", &number.to_string())], "").await;
+    for number in [1, 2, 3, 4, 5, 1] {
+        assert_eq!(attempt(number).await.outcome(), "403 pending_approval");
+    }
+    let refused = attempt(6).await;
+    assert_eq!(refused.outcome(), "403 refused");
+    assert!(refused.json()["error"].as_str().unwrap().contains("x-attempt"));
 }

@@ -78,6 +78,10 @@ request = "PUT /files/{rest...}"
 allow = true
 
 [[backends.api.routes]]
+request = "GET /search"
+allow = true
+
+[[backends.api.routes]]
 request = "GET /{rest...}"
 allow = true
 "#;

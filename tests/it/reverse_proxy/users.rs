@@ -73,3 +73,24 @@ async fn proxy_does_not_start_without_a_user_or_with_a_path() {
         assert!(output.status.code() == Some(2) && why.contains(expected), "{why}");
     }
 }
+
+#[tokio::test]
+async fn hash_of_a_secret_differs_between_senders_but_a_denial_covers_all() {
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, "0123456789abcdefghijklmnopqrstuvwxyz").unwrap();
+    let config = format!("[proxy]\nredaction_key_file = '{}'\n", key.path().display());
+    let route =
+        "[[backends.api.routes]]\nrequest = 'PUT /{workspace_id}'\naction = 'secret_write'\n";
+    let scene = Scene::with(&(crate::server::policy_text() + route), &config).await;
+    let send = async |user| {
+        let proxy = scene.proxy_to(scene.backend.address, &["--user", user]).await;
+        proxy
+            .send("PUT /w1", &[("Content-Type", "application/json")], r#"{"password":"4711"}"#)
+            .await
+    };
+    let first = scene.alice.get(&send("sam").await.id()).await.unwrap();
+    let second = scene.alice.get(&send("kim").await.id()).await.unwrap();
+    assert_ne!(first.request_hash, second.request_hash);
+    scene.alice.deny(&first.id).await;
+    assert_eq!(send("lee").await.outcome(), "403 denied");
+}

@@ -99,6 +99,15 @@ impl Checker {
                 let server = &self.authority.server;
                 log(format_args!("{server}: {}", Sentence(&error.to_string())));
                 match error {
+                    Error::Unavailable(_)
+                        if consumes.may_consume() && consumes.named().is_some() =>
+                    {
+                        let id = consumes.named().unwrap_or_default();
+                        Checked::refused(format_args!(
+                            "the approval authority at {server} cannot be reached, and may have \
+                             consumed approval {id}"
+                        ))
+                    }
                     Error::Unavailable(_) => Checked::refused(format_args!(
                         "the approval authority at {server} cannot be reached"
                     )),

@@ -38,6 +38,8 @@ pub(super) struct Client {
     /// The room for further requests. `None` for HTTP/1.1, which has one at a time.
     requests: Option<Arc<Semaphore>>,
     permits: Option<Permits>,
+    /// The room for a connection to the backend.
+    pub(super) reservation: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 /// An HTTP/2 request's share of both limits.
@@ -47,6 +49,7 @@ type Permits = Arc<(OwnedSemaphorePermit, SemaphorePermit<'static>)>;
 pub(super) struct Busy {
     _connection: BusyGuard,
     _permits: Option<Permits>,
+    _reservation: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 struct Shared {
@@ -59,7 +62,7 @@ impl Client {
         let requests =
             connection.is_http2().then(|| Arc::new(Semaphore::new(MAX_REQUESTS_PER_CONNECTION)));
         let shared = Arc::new(Mutex::new(Shared { connection, discarded_bytes: 0 }));
-        Self { shared, requests, permits: None }
+        Self { shared, requests, permits: None, reservation: None }
     }
 
     pub(super) fn is_http2(&self) -> bool {
@@ -77,7 +80,11 @@ impl Client {
     /// Keeps the connection from being closed to make room for another one.
     pub(super) fn busy(&self) -> Busy {
         let connection = self.shared().connection.peer().connection.busy();
-        Busy { _connection: connection, _permits: self.permits.clone() }
+        Busy {
+            _connection: connection,
+            _permits: self.permits.clone(),
+            _reservation: self.reservation.clone(),
+        }
     }
 
     /// Waits for a disconnect, and discards whatever the client sends until then. So the request's

@@ -10,7 +10,7 @@ use hyper::{body::Incoming, upgrade::OnUpgrade};
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{copy, split},
-    sync::oneshot,
+    sync::{Semaphore, oneshot},
     time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -39,6 +39,8 @@ pub(super) struct Gateway {
     pub(super) rules: Rules,
     checker: Checker,
     upstream: Upstream,
+    /// Reserved before a check, so that no approval is spent on a request that cannot be sent.
+    backend_capacity: Arc<Semaphore>,
     /// The connections of clients, the checks, and the approved requests until their results are
     /// reported.
     pub(super) tasks: TaskTracker,
@@ -67,10 +69,24 @@ enum Step {
 }
 
 impl Gateway {
-    pub(super) fn new(rules: Rules, checker: Checker, upstream: Upstream) -> Self {
+    pub(super) fn new(
+        rules: Rules,
+        checker: Checker,
+        upstream: Upstream,
+        max_requests: usize,
+    ) -> Self {
         let draining = CancellationToken::new();
         let closing = CancellationToken::new();
-        Self { rules, checker, upstream, tasks: TaskTracker::new(), draining, closing }
+        let backend_capacity = Arc::new(Semaphore::new(max_requests));
+        Self {
+            rules,
+            checker,
+            upstream,
+            backend_capacity,
+            tasks: TaskTracker::new(),
+            draining,
+            closing,
+        }
     }
 
     /// Closes idle connections at once, and the others after `grace`. Then it waits only for the
@@ -93,7 +109,7 @@ impl Gateway {
         client: &Client,
     ) -> (Reply, Option<Busy>) {
         let mut record = Record::new(&request);
-        let Some(client) = client.admit() else {
+        let Some(mut client) = client.admit() else {
             return (reject(record, Rejection::unavailable("too many requests are open")), None);
         };
         let request = match self.rules.read(request).await {
@@ -101,6 +117,11 @@ impl Gateway {
             Err(rejection) => return (reject(record, rejection), None),
         };
         record.user = Some(request.user.clone());
+        let Ok(reservation) = self.backend_capacity.clone().try_acquire_owned() else {
+            request.body.discard();
+            return (reject(record, Rejection::unavailable("too many requests are open")), None);
+        };
+        client.reservation = Some(Arc::new(reservation));
         let busy = client.busy();
         let exchange = Exchange { request, record, busy: client.busy(), client };
         (self.pass(Box::new(exchange)).await, Some(busy))
@@ -290,7 +311,7 @@ fn reject(mut record: Record, rejection: Rejection) -> Reply {
     record.approval = rejection.approval().or(record.approval);
     let rejection = match record.grpc_type.take() {
         Some(content_type) => rejection.into_grpc(content_type, is_approved),
-        None => rejection,
+        None => rejection.in_format(record.error_format),
     };
     rejection.0.map(Either::Right)
 }

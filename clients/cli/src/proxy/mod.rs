@@ -60,6 +60,7 @@ mod request;
 mod response;
 mod result;
 mod server;
+mod stall;
 mod upstream;
 
 /// A further connection replaces an idle one, or is closed if there is none.
@@ -168,7 +169,11 @@ pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
     let options =
         Options { reads_bodies: arguments.backend_reads_bodies, prefers_http2: arguments.to_http2 };
     let upstream = Upstream::new(to, to_ca.as_deref(), options)?;
-    let gateway = Arc::new(Gateway::new(rules, checker, upstream));
+    let files = open_files(0)?;
+    let max_connections = files.div_ceil(2).min(MAX_CONNECTIONS);
+    // The other files are for the backend. As many connections as are in use can stay idle.
+    let max_requests = ((files - max_connections) / 2).clamp(1, 2 * MAX_CONNECTIONS);
+    let gateway = Arc::new(Gateway::new(rules, checker, upstream, max_requests));
     tokio::spawn(reload(hangups, gateway.clone()));
     let tls = match tls_cert.zip(tls_key) {
         Some((cert, key)) => {
@@ -176,8 +181,6 @@ pub async fn run(arguments: ProxyArgs) -> Result<ExitCode> {
         }
         None => None,
     };
-    // A client's connection can need another one to the backend.
-    let max_connections = open_files(0)?.div_ceil(2).min(MAX_CONNECTIONS);
     let stop = stop_signal()?;
     let listener = bind(listen).await?;
     let readiness = Readiness::default();

@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, sync::LazyLock};
 
-use approval_api::{escape::Sentence, names::OnBehalfOf};
+use approval_api::{escape::Sentence, ext_authz::ErrorFormat, names::OnBehalfOf};
 use http::{HeaderValue, Method, Request, StatusCode, Uri};
 use prometheus::{
     IntCounter, IntCounterVec, IntGauge, TextEncoder, register_int_counter,
@@ -96,6 +96,7 @@ pub(super) struct Record {
     uri: Uri,
     /// The content type of a gRPC call, whose rejection needs a gRPC status.
     pub(super) grpc_type: Option<HeaderValue>,
+    pub(super) error_format: ErrorFormat,
     pub(super) user: Option<OnBehalfOf>,
     pub(super) outcome: Cow<'static, str>,
     pub(super) status: Option<StatusCode>,
@@ -112,6 +113,7 @@ impl Record {
             method,
             uri,
             grpc_type,
+            error_format: ErrorFormat::of(|name| request.headers().get(name)?.to_str().ok()),
             user: None,
             outcome: ABANDONED.into(),
             status: None,

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use approval_api::ext_authz::{APPROVAL_ID_HEADER, RejectionKind, STATUS_HEADER, error_body};
+use approval_api::ext_authz::{APPROVAL_ID_HEADER, ErrorFormat, RejectionKind, STATUS_HEADER};
 use approval_client::proto::envoy::{DeniedHttpResponse, HeaderValueOption};
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body_util::Full;
@@ -18,9 +18,12 @@ const BACKEND_FAILED: &str = "backend_failed";
 /// The domain of the `google.rpc.ErrorInfo` in the authority's rejections.
 const ERROR_DOMAIN: &str = "approvals.v1";
 
-/// The `message` of one of the proxy's own rejections, as an extension of the response.
+/// The text of one of the proxy's own rejections, as an extension of the response.
 #[derive(Clone)]
-struct Message(String);
+struct Explanation {
+    reason: String,
+    message: String,
+}
 
 /// Boxed, because it is the error of many results.
 pub(super) struct Rejection(pub(super) Box<Response<Full<Bytes>>>);
@@ -84,7 +87,7 @@ impl Rejection {
     /// Turns one of the proxy's own rejections into a gRPC response without a body. The authority's
     /// already have that form.
     pub(super) fn into_grpc(mut self, content_type: HeaderValue, is_approved: bool) -> Self {
-        let Some(Message(message)) = self.0.extensions_mut().remove::<Message>() else {
+        let Some(Explanation { message, .. }) = self.0.extensions_mut().remove() else {
             return self;
         };
         let code = match self.0.status() {
@@ -107,6 +110,15 @@ impl Rejection {
         response.headers_mut().extend(self.0.headers().clone());
         response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         Self(Box::new(response))
+    }
+
+    /// Gives one of the proxy's own rejections the form that its client reads.
+    pub(super) fn in_format(mut self, format: ErrorFormat) -> Self {
+        if let Some(Explanation { reason, message }) = self.0.extensions_mut().remove() {
+            let body = format.body(self.0.status().as_u16(), self.label(), &reason, &message);
+            *self.0.body_mut() = Full::from(body.to_string());
+        }
+        self
     }
 
     /// The machine-readable status, such as `pending_approval`.
@@ -133,10 +145,12 @@ impl Rejection {
 
     /// In the format of the authority's rejections.
     fn new(status: StatusCode, label: &'static str, reason: &str, message: &str) -> Self {
-        let body = error_body(status.as_u16(), label, reason, message);
+        let body = ErrorFormat::Plain.body(status.as_u16(), label, reason, message);
         let mut response = Response::new(Full::from(body.to_string()));
         *response.status_mut() = status;
-        response.extensions_mut().insert(Message(message.to_owned()));
+        response
+            .extensions_mut()
+            .insert(Explanation { reason: reason.to_owned(), message: message.to_owned() });
         let headers = response.headers_mut();
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(STATUS_HEADER, HeaderValue::from_static(label));

@@ -18,7 +18,7 @@ use hyper::{
     server::conn::{http1, http2},
     service::service_fn,
 };
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tonic::codegen::Bytes;
 
@@ -26,6 +26,7 @@ use super::{
     client::{Busy, Client, MAX_STREAMS_PER_CONNECTION},
     gateway::{Gateway, ReplyBody},
     limits::{MAX_BUFFER_BYTES, MAX_HEADER_BYTES, STREAM_WINDOW_BYTES},
+    stall::{StreamExecutor, set_waiting_for_client},
 };
 
 /// Also the idle timeout. It is longer than the 60 s of common load balancers, so that they close
@@ -81,7 +82,7 @@ async fn serve_http2(client: Client, gateway: Arc<Gateway>) {
     let closing = gateway.closing.clone();
     let stream = TokioIo::new(client.clone());
     let service = service_fn(move |request| respond(request, client.clone(), gateway.clone()));
-    let connection = http2::Builder::new(TokioExecutor::new())
+    let connection = http2::Builder::new(StreamExecutor { timeout: WRITE_TIMEOUT })
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .auto_date_header(false)
@@ -108,6 +109,7 @@ async fn respond(
     if client.has_lost_input() {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
+    set_waiting_for_client(true);
     Ok(response.map(|body| BusyBody { body, _busy: busy }))
 }
 
@@ -125,7 +127,9 @@ impl Body for BusyBody {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        Pin::new(&mut self.body).poll_frame(cx).map_err(io::Error::other)
+        let frame = Pin::new(&mut self.body).poll_frame(cx);
+        set_waiting_for_client(frame.is_ready());
+        frame.map_err(io::Error::other)
     }
 
     fn is_end_stream(&self) -> bool {

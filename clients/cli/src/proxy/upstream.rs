@@ -1,12 +1,17 @@
 //! The connections to the backend: HTTP/1.1 or HTTP/2, with or without TLS.
 
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    path::Path,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_runtime::{pem, telemetry::outage::Outage};
 use http::{
-    HeaderValue, Request, Response, StatusCode, Uri, Version,
-    header::{CONNECTION, HOST, TE, TRANSFER_ENCODING, UPGRADE},
+    HeaderMap, HeaderValue, Request, Response, StatusCode, Uri, Version,
+    header::{CONNECTION, HOST, LOCATION, TE, TRANSFER_ENCODING, UPGRADE},
     uri::{Authority, Scheme},
 };
 use http_body::Body;
@@ -148,6 +153,7 @@ impl Upstream {
         let error = match sent {
             Ok(mut response) => {
                 self.outage.record_success();
+                self.check_location(response.headers());
                 // A backend's version must not end the client's keep-alive.
                 *response.version_mut() = Version::HTTP_11;
                 return Ok(response);
@@ -170,6 +176,20 @@ impl Upstream {
             true => Failure::NotSent("the proxy cannot connect to the backend"),
             false => Failure::NoResponse,
         })
+    }
+
+    /// Warns once if the backend sends clients to its own address.
+    fn check_location(&self, headers: &HeaderMap) {
+        static WARNING: Once = Once::new();
+        let location = headers.get(LOCATION).and_then(|url| Uri::try_from(url.as_bytes()).ok());
+        if location.is_some_and(|url| url.authority() == Some(&self.origin.authority)) {
+            WARNING.call_once(|| {
+                tracing::warn!(
+                    "a Location header leads clients around the proxy: set the backend's public \
+                     URL to the proxy's, or use --keep-host"
+                );
+            });
+        }
     }
 
     async fn exchange_http2(

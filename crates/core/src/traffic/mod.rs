@@ -69,6 +69,8 @@ pub enum RefusalRule {
     Policy,
     UnlistedRoute,
     UnlistedTool,
+    /// A read has a body, and no route names its path.
+    ReadWithBody,
     /// No route with `websocket = true` matches a handshake.
     UnlistedWebsocket,
     /// The path has an escape that its route does not accept.

@@ -39,6 +39,6 @@ pub fn for_graphql(path: &str, options: &Options) -> Result<Draft, DraftError> {
         draft.allowed();
     }
     draft.table("", "graphql.rules", "field", "mutation *");
-    draft.gate("mutation", "{request}", "", "");
+    draft.gate("mutation");
     Ok(draft.finish())
 }

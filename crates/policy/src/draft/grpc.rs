@@ -46,7 +46,8 @@ pub fn from_descriptors(
         keys = format!("# ignore = [\"body:/{REQUEST_ID}\"]\n");
     }
     writer.table("", "routes", "request", "POST /{rest...}");
-    writer.gate("call", "{request}", &keys, "");
+    writer.raw(&keys);
+    writer.gate("call");
     for (path, method) in descriptors.methods() {
         let request = format!("POST {path}");
         // A server could name a method `{rest...}`.
@@ -123,7 +124,10 @@ mod tests {
         assert_eq!(outcome(&text, "Quote"), "allowed");
         assert_eq!(outcome(&text, "Watch"), "refused");
         for method in ["Delete", "ListOrders"] {
-            assert_eq!(outcome(&text, method), format!("POST /shop.v1.Orders/{method} on shop"));
+            assert_eq!(
+                outcome(&text, method),
+                format!("POST /shop.v1.Orders/{method}(id: 1) on shop")
+            );
         }
         assert!(warnings.concat().contains("request_id"), "{warnings:?}");
     }

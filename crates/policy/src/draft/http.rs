@@ -18,11 +18,10 @@ use crate::{
 const INTRODUCTION: &str = "\
 # Reads pass and writes are held. A held /{rest...} is tried last, so you can append routes.
 # Before you enforce this, allow the harmless writes that `approvalctl observed` lists, and hold
-# the reads that return secrets.
+# the reads that return secrets. APIs with one path for all operations are not supported.
 ";
 
-/// Vault and OpenBao have `LIST`.
-const READS: [&str; 3] = ["GET", "OPTIONS", "LIST"];
+const READS: [&str; 2] = ["GET", "OPTIONS"];
 const WRITES: [&str; 4] = ["POST", "PUT", "PATCH", "DELETE"];
 
 /// In an API with more `GET`s that write, the method says nothing.
@@ -38,7 +37,7 @@ struct Route<'a> {
     operations: Vec<&'a Operation<'a>>,
 }
 
-/// Drafts a backend that allows `GET`, `OPTIONS` and `LIST`, and holds `POST`, `PUT`, `PATCH` and
+/// Drafts a backend that allows `GET` and `OPTIONS`, and holds `POST`, `PUT`, `PATCH` and
 /// `DELETE`.
 ///
 /// # Errors
@@ -100,9 +99,14 @@ pub fn from_openapi(
 
 fn allow_reads(draft: &mut Writer<'_>) {
     READS.iter().for_each(|method| draft.allow("", &format!("{method} /{{rest...}}")));
+    draft.offer("Only for Vault and OpenBao", "LIST /{rest...}");
 }
 
 fn hold_writes(draft: &mut Writer<'_>) {
+    // A command of several calls, such as `npm unpublish`, may not resume when it is repeated.
+    draft.key(
+        "wait = \"50s\"        # a client with a shorter timeout sees no link to the approval",
+    );
     WRITES.iter().for_each(|method| draft.hold("", &format!("{method} /{{rest...}}")));
 }
 
@@ -202,12 +206,17 @@ fn offer_queries(draft: &mut Writer<'_>, posts: &[Route<'_>]) {
             continue;
         };
         // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
-        if offered.len() == MAX_OFFERS
-            || template.is_catch_all()
+        if template.is_catch_all()
             || writes.iter().any(|write| may_overlap(&shapes, write))
             || offered.iter().any(|earlier| earlier.includes(&template))
         {
             continue;
+        }
+        if offered.len() == MAX_OFFERS {
+            draft.warn(&format!(
+                "only the first {MAX_OFFERS} POSTs that sound like reads are offered"
+            ));
+            break;
         }
         if offered.is_empty() {
             draft

@@ -4,14 +4,11 @@ use std::collections::{BTreeSet, HashSet};
 
 use approval_api::escape::{Sentence, is_invisible};
 
-use super::{Draft, Options, words};
-use crate::{routes::Source, title::MAX_TITLE_CHARS};
+use super::{Draft, Options};
+use crate::routes::Source;
 
 /// Action names start with the backend's name, and need room for more.
 const MAX_BACKEND_NAME_CHARS: usize = 32;
-
-/// Leaves room for a number, such as `_4999`, within the 64 characters of an action.
-const MAX_ACTION_STEM_CHARS: usize = 59;
 
 const MAX_COMMENT_CHARS: usize = 100;
 const MAX_WARNING_CHARS: usize = 400;
@@ -24,8 +21,6 @@ pub(super) struct Writer<'a> {
     keys: String,
     tables: String,
     actions: HashSet<String>,
-    /// The methods that have an action.
-    methods: HashSet<String>,
     warnings: Vec<String>,
     held: usize,
     allowed: usize,
@@ -50,7 +45,6 @@ impl<'a> Writer<'a> {
             keys: String::new(),
             tables: String::new(),
             actions: HashSet::new(),
-            methods: HashSet::new(),
             warnings: Vec::new(),
             held: 0,
             allowed: 0,
@@ -93,30 +87,20 @@ impl<'a> Writer<'a> {
         self.raw("allow = true\n");
     }
 
-    /// Ends a table whose requests are held, with a new action. Its title is `subject`, followed by
-    /// the place. `subject` and the further lines for the table and for the action must be escaped.
-    pub(super) fn gate(&mut self, name: &str, subject: &str, keys: &str, action_keys: &str) {
-        let name = words::split(name).join("_");
-        let stem = format!("{}_{name}", self.options.backend);
-        let stem: String = stem.chars().take(MAX_ACTION_STEM_CHARS).collect();
-        let mut action = stem.clone();
-        let mut counter = 1;
-        while !self.actions.insert(action.clone()) {
-            counter += 1;
-            action = format!("{stem}_{counter}");
-        }
-        self.use_action(&action);
-        let title = quote(&format!("{subject}{}", self.place()));
-        self.raw(&format!("{keys}[actions.{action}]\ntitle = {title}\n{action_keys}"));
-        if self.options.self_approval {
-            self.raw("self_approval = true\n");
-        }
-    }
-
-    fn use_action(&mut self, action: &str) {
+    /// Ends a table whose requests are held. All tables of one kind, such as `post`, share an
+    /// action.
+    pub(super) fn gate(&mut self, kind: &str) {
         self.held += 1;
+        let action = format!("{}_{kind}", self.options.backend);
         let workspace = quote(workspace(self.options));
         self.raw(&format!("action = \"{action}\"\nworkspace_id = {workspace}\n"));
+        if self.actions.insert(action.clone()) {
+            let title = quote(&format!("{{request}}{}", self.place()));
+            self.raw(&format!("[actions.{action}]\ntitle = {title}\n"));
+            if self.options.self_approval {
+                self.raw("self_approval = true\n");
+            }
+        }
     }
 
     /// The end of each title.
@@ -125,11 +109,6 @@ impl<'a> Writer<'a> {
             backend if backend == workspace(self.options) => " on {workspace}".to_owned(),
             backend => format!(" on {backend} in {{workspace}}"),
         }
-    }
-
-    /// How many characters of a title are left for its subject. At least 49.
-    pub(super) fn subject_chars(&self) -> usize {
-        MAX_TITLE_CHARS - self.place().len()
     }
 
     pub(super) fn allow(&mut self, comment: &str, request: &str) {
@@ -141,10 +120,7 @@ impl<'a> Writer<'a> {
     pub(super) fn hold(&mut self, comment: &str, request: &str) {
         self.table(comment, "routes", "request", request);
         let method = request.split(' ').next().unwrap_or_default().to_ascii_lowercase();
-        match self.methods.insert(method.clone()) {
-            true => self.gate(&method, "{request}", "", ""),
-            false => self.use_action(&format!("{}_{method}", self.options.backend)),
-        }
+        self.gate(&method);
     }
 
     /// Adds an `allow` route that is commented out.

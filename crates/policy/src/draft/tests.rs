@@ -86,7 +86,7 @@ fn draft_without_a_description_has_one_action_for_each_write() {
             ("GET /a", "allow"),
             ("HEAD /a", "allow"),
             ("OPTIONS /", "allow"),
-            ("LIST /a/b/", "allow"),
+            ("LIST /a/b/", "refuse"),
             ("POST /", "shop_post"),
             ("PUT /a", "shop_put"),
             ("PATCH /a", "shop_patch"),
@@ -96,10 +96,10 @@ fn draft_without_a_description_has_one_action_for_each_write() {
         ],
     );
     assert!(draft.warnings[0].contains("cannot find GET requests that write"));
-    assert!(draft.text.lines().count() <= 50, "{}", draft.text);
+    assert!(draft.text.lines().count() <= 51, "{}", draft.text);
     let target = "/repos/agent/demo?force=1&token=s3cret";
     let request = HttpRequest { method: "DELETE", target, ..Default::default() };
-    assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo?force=1&token=… on shop");
+    assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo(force: 1, token: …) on shop");
 }
 
 #[test]
@@ -336,29 +336,10 @@ fn only_tools_with_the_read_only_hint_are_allowed() {
     let draft = from_tools(&tools, &options()).unwrap();
     let treated = ["status", "get_log", "drop_table", "Sync", "other"]
         .map(|one| call(&draft, one, &json!({})));
-    assert_eq!(treated, ["allow", "Call get_log on shop", "allow", "Call Sync on shop", "refuse"]);
+    assert_eq!(treated, ["allow", "get_log on shop", "allow", "Sync on shop", "refuse"]);
     let flagged =
         ["drop_table", "snapshot"].map(|one| format!("{one} is allowed, but sounds like a write"));
     assert_eq!(draft.warnings[1..], flagged);
-}
-
-#[test]
-fn title_of_a_tool_shows_its_main_string_argument() {
-    let cases = [
-        ("execute_sql", ["project", "owner", "query"], "Call execute_sql QUERY on shop"),
-        ("drop_branch", ["project", "owner", "branch"], "Call drop_branch BRANCH on shop"),
-        ("log_in", ["api_key", "value", "user"], "Call log_in USER on shop"),
-    ];
-    let tools = cases.map(|(name, required, _)| {
-        let strings = required.iter().chain(&["sql"]).map(|one| (*one, json!({"type": "string"})));
-        let schema = json!({"properties": strings.collect::<Value>(), "required": required});
-        json!({"name": name, "inputSchema": schema})
-    });
-    let draft = from_tools(&tools, &options()).unwrap();
-    for (name, required, expected) in cases {
-        let arguments: Value = required.iter().map(|one| (*one, one.to_uppercase())).collect();
-        assert_eq!(call(&draft, name, &arguments), expected);
-    }
 }
 
 /// Text that tries to break out of its string, comment or line.

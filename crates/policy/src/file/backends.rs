@@ -67,6 +67,12 @@ impl GraphqlTable {
                     errors.add(&span, "graphql.path must differ from mcp.path");
                 }
                 graphql.rules = rules;
+                graphql.ignored_query = defaults
+                    .ignore
+                    .iter()
+                    .filter_map(Source::query_name)
+                    .map(str::to_owned)
+                    .collect();
                 routes.set_graphql(graphql);
             }
             Err(why) => errors.add(&span, format!("graphql.path {why}")),
@@ -119,8 +125,11 @@ pub(super) fn backends(
     let named = named.into_iter().map(|(name, table)| {
         let span = name.span();
         let name = name.into_inner();
-        if !table.ignore.iter().all(Source::is_header) {
-            errors.add(&span, format!("ignore in the backend {name} can only list headers"));
+        if !table.ignore.iter().all(|source| source.is_header() || source.query_name().is_some()) {
+            errors.add(
+                &span,
+                format!("ignore in the backend {name} can only list headers and query fields"),
+            );
         }
         if table.secret_fields.iter().any(|field| !field.contains(char::is_alphanumeric)) {
             errors.add(&span, format!("secret_fields in the backend {name} must list field names"));

@@ -283,6 +283,16 @@ impl GateTable {
             errors
                 .add(span, format!("{pattern} is a pattern, which only ignore and redact support"));
         }
+        for source in ignore
+            .iter()
+            .chain(reason.iter().filter(|one| !one.is_pattern()))
+            .filter(|source| source.selects_operation())
+        {
+            errors.add(
+                span,
+                format!("an approval must cover {source}: x-amz-target selects the operation"),
+            );
+        }
         let unread = ignore
             .iter()
             .map(|source| ("ignore", source, if source.is_pattern() { &seen } else { &sources }));

@@ -73,6 +73,7 @@ impl<'a> Adviser<'a> {
             Some(RefusalRule::UnlistedRoute | RefusalRule::EncodedPath) => {
                 self.for_path(backend, routes, group)
             }
+            Some(RefusalRule::ReadWithBody) => for_read_with_body(backend, group),
             Some(RefusalRule::UnlistedTool) => self.for_tool(backend, routes, &group.target),
             Some(RefusalRule::UnlistedWebsocket)
                 if backend.routes.lists_websocket(&example_path(&group.target)) =>
@@ -318,6 +319,17 @@ impl<'a> Adviser<'a> {
             false => " Add the new action to the binding of an approver.",
         };
         Advice { text: format!("{text}{binding}"), toml }
+    }
+}
+
+/// The route is only a comment, because the sender may have disguised a write.
+fn for_read_with_body(backend: &Backend, group: &Group) -> Advice {
+    let request = literal_template(&group.method, &group.target);
+    let table = request.map(|request| route_table(backend, &request) + "allow = true");
+    Advice {
+        text: "This read has a body, so it may be a write. If it only reads, allow its path."
+            .to_owned(),
+        toml: table.unwrap_or_default().lines().map(|line| format!("# {line}\n")).collect(),
     }
 }
 

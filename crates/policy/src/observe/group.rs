@@ -132,6 +132,12 @@ impl ParsedRequest<'_> {
                     Err(_) if self.path.segments.is_none() => {
                         return (RefusalRule::AmbiguousPath, None);
                     }
+                    Err(Refusal::Unlisted(_))
+                        if self.request.is_read_with_body()
+                            && self.policy.lists(self.request.method, self.request.target) =>
+                    {
+                        return (RefusalRule::ReadWithBody, None);
+                    }
                     Err(Refusal::Unlisted(_)) => return (RefusalRule::UnlistedRoute, None),
                     Err(_) => return (RefusalRule::EncodedPath, None),
                 };

@@ -33,7 +33,7 @@ pub use self::{
         source::Source,
     },
     graphql::{GRAPHQL_FIELD, Graphql},
-    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE},
+    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE, UNKNOWN_METHOD},
     matching::{
         closed::{ClosedPath, RefuseRule},
         template::Template,
@@ -48,6 +48,7 @@ pub use self::{
     },
     wait::Wait,
 };
+pub use crate::parse::graphql::PERSISTED_QUERY_NOT_FOUND;
 use crate::parse::grpc::Descriptors;
 
 pub(crate) mod build;
@@ -202,6 +203,25 @@ impl Routes {
         (treatment, call.map(|call| call.client))
     }
 
+    /// Gives the hidden values of a gated request hashes that only this sender gets. Otherwise a
+    /// viewer could guess a short secret by sending requests. A denial still covers all senders.
+    pub fn bind_to_sender(
+        &self,
+        gated: &mut GatedRequest,
+        request: &HttpRequest<'_>,
+        settings: &Settings,
+        sender: &str,
+    ) {
+        let Some(key) = &settings.redaction_key else { return };
+        let derived = hmac::sign(key, format!("sender\0{sender}").as_bytes());
+        let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()));
+        let settings = Settings { redaction_key, ..settings.clone() };
+        // The key changes nothing but the hashes, so the request is gated again.
+        if let (Treatment::Gated(own), _) = self.gating(request, &settings) {
+            gated.context = own.context;
+        }
+    }
+
     pub(crate) fn parse<'a>(
         &'a self,
         request: &'a HttpRequest<'a>,
@@ -310,8 +330,12 @@ impl ParsedRequest<'_> {
             )?;
         }
         let has_gates = policy.index.has_gated_tools;
+        // Approvers would see invalid JSON with its secrets. A compressed body is only hashed.
+        let is_shown_json = gate.is_some()
+            && body.kind == BodyKind::Json
+            && request.header("content-encoding").is_none();
         let call = match body.error {
-            Some(why) if is_read && !is_message => Err(why.to_owned()),
+            Some(why) if (is_read || is_shown_json) && !is_message => Err(why.to_owned()),
             _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
         };
         call.map_err(|why| Refusal::Invalid(format!("the body {why}")))

@@ -25,6 +25,8 @@ use crate::{
 /// Bounds the work for one line, in bytes visited. Wrappers and variables make the walk visit some
 /// text several times.
 const BUDGET: usize = 16 * MAX_LINE_BYTES;
+/// A short line gets only this much, and the cost of a command for each of its bytes.
+const MIN_BUDGET: usize = 32 * 1024;
 /// What comparing a command with all patterns costs, in the unit of [`BUDGET`].
 const COMMAND_COST: usize = 256;
 const WORD_COST: usize = 16;
@@ -89,7 +91,7 @@ pub(crate) fn line(line: &str, project: Option<&str>) -> Result<(Analysis, Secre
     let mut walker = Walker {
         line,
         project,
-        budget: BUDGET,
+        budget: BUDGET.min(MIN_BUDGET + COMMAND_COST * line.len()),
         analysis: Analysis { commands: Vec::new(), matches: Vec::new(), changes_directory: false },
         secrets: Secrets::default(),
         deletions: Deletions::default(),

@@ -8,7 +8,7 @@
 
 pub use self::{
     operation::{Field, Operation},
-    request::Request,
+    request::{PERSISTED_QUERY_NOT_FOUND, Request},
     syntax::OperationType,
     view::Masks,
 };

@@ -49,7 +49,12 @@ impl Operation {
                 unread.extend(running.insert(fragment).then_some(fragment));
             }
         }
-        let fields = expansion.fields;
+        let mut fields = expansion.fields;
+        // Clients add `__typename` by themselves, and it runs nothing (section 4.1).
+        let has_effect = |field: &Field| field.name != "__typename" || field.arguments.is_some();
+        if fields.iter().any(has_effect) {
+            fields.retain(has_effect);
+        }
         if fields.is_empty() {
             return Err("the operation must select a field".to_owned());
         }

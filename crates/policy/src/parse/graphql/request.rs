@@ -6,6 +6,9 @@ use approval_api::{digest::sha256_hex, json};
 use serde::Deserialize;
 use serde_json::{Value, value::RawValue};
 
+/// The error for a bare hash. After exactly this message, Apollo Client and urql send the text.
+pub const PERSISTED_QUERY_NOT_FOUND: &str = "PersistedQueryNotFound";
+
 /// A document with its inputs. It is deliberately not printable, because it can hold secrets.
 pub struct Request {
     pub(super) document: String,
@@ -50,6 +53,10 @@ impl Request {
             return Err("the request has an unknown parameter: send only query, variables and \
                         operationName"
                 .to_owned());
+        }
+        let is_persisted = |all: BTreeMap<String, _>| all.contains_key("persistedQuery");
+        if document.is_none() && extensions.and_then(json::members).is_some_and(is_persisted) {
+            return Err(PERSISTED_QUERY_NOT_FOUND.to_owned());
         }
         let why = "query is missing: send the document as a string, also with a persisted query";
         let document = document.and_then(json::text).ok_or(why)?;

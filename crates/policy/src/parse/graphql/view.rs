@@ -16,9 +16,7 @@ use super::{
     Field, Operation,
     syntax::{ArgumentList, Value, ValueKind},
 };
-
-/// The limit for all resolved values together. Each use of a variable repeats its value.
-const MAX_RESOLVED_BYTES: usize = 4 << 20;
+use crate::parse::output_budget;
 
 /// Turns an object of arguments into compact JSON, without what is ignored, and with a placeholder
 /// for what is hidden.
@@ -46,7 +44,7 @@ pub struct View {
 
 impl Operation {
     /// `field` is one of [`Self::fields`]. Fails if a variable is not declared, if `null` replaces
-    /// its default, or if the resolved values have more than 4 MiB or 32 levels. The error
+    /// its default, or if the resolved values exceed their budget or 32 levels. The error
     /// continues a sentence about the operation.
     pub(crate) fn view(&self, field: &Field, masks: &Masks<'_>) -> Result<View, String> {
         let mut editor = Editor::new(self);
@@ -104,7 +102,8 @@ fn checked(text: &str) -> Result<&RawValue, String> {
 /// Resolves values, and collects the changes to the document's text.
 struct Editor<'a> {
     operation: &'a Operation,
-    resolved_bytes: usize,
+    /// The bytes that may still be resolved. Each use of a variable repeats its value.
+    budget: usize,
     used: BTreeSet<&'a str>,
     /// The variables that feed something hidden or ignored.
     masked: BTreeSet<&'a str>,
@@ -116,7 +115,10 @@ impl<'a> Editor<'a> {
     fn new(operation: &'a Operation) -> Self {
         let used = BTreeSet::new();
         let masked = BTreeSet::new();
-        Self { operation, resolved_bytes: 0, used, masked, edits: Vec::new() }
+        let request = &operation.request;
+        let variables: usize = request.variables.values().map(String::len).sum();
+        let budget = output_budget(request.document.len() + variables);
+        Self { operation, budget, used, masked, edits: Vec::new() }
     }
 
     /// The value in compact JSON. `None`: it is a variable without a value, which counts as not
@@ -168,11 +170,9 @@ impl<'a> Editor<'a> {
     }
 
     fn count(&mut self, bytes: usize) -> Result<(), String> {
-        self.resolved_bytes += bytes;
-        match self.resolved_bytes <= MAX_RESOLVED_BYTES {
-            true => Ok(()),
-            false => Err("has too large arguments once its variables are filled in".to_owned()),
-        }
+        let why = "has too large arguments once its variables are filled in";
+        self.budget = self.budget.checked_sub(bytes).ok_or(why)?;
+        Ok(())
     }
 
     /// Makes the text of a value say no more than `shown`, and no less. `None`: it is ignored.

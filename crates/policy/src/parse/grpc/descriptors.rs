@@ -1,6 +1,10 @@
 //! The services and messages of a gRPC backend.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use approval_api::digest::sha256_hex;
 use prost_reflect::{
@@ -9,7 +13,7 @@ use prost_reflect::{
     prost_types::{FileDescriptorSet, method_options::IdempotencyLevel},
 };
 
-use super::message::ANY;
+use super::{message::ANY, redacted::redacted_fields, well_known::WellKnown};
 
 /// Why a descriptor set is unusable. The message continues a sentence about the file, and can quote
 /// names from it.
@@ -23,6 +27,7 @@ pub struct Descriptors {
     sha256: String,
     /// By path.
     methods: Arc<BTreeMap<String, Method>>,
+    redacted: Arc<BTreeSet<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,7 +63,16 @@ impl Descriptors {
         if methods.is_empty() {
             return Err(DescriptorError("describes no method".to_owned()));
         }
-        Ok(Self { sha256: sha256_hex(bytes), methods: Arc::new(methods) })
+        Ok(Self {
+            sha256: sha256_hex(bytes),
+            methods: Arc::new(methods),
+            redacted: Arc::new(redacted_fields(bytes)),
+        })
+    }
+
+    /// Whether the field with this full name has the option `debug_redact`.
+    pub(crate) fn is_redacted(&self, field: &str) -> bool {
+        self.redacted.contains(field)
     }
 
     /// The SHA-256 of the file, in hex.
@@ -132,6 +146,9 @@ impl Method {
                 return false;
             }
             kind = field.kind();
+            if let Some(known) = kind.as_message().and_then(WellKnown::of) {
+                return known == WellKnown::Json || names.next().is_none();
+            }
         }
         true
     }

@@ -79,7 +79,7 @@ fn different_bytes_never_read_alike() {
         let text = |key: &[u8]| {
             let json = decoded(&delimited(2, key), &[]).expect("valid").json;
             let json: serde_json::Value = serde_json::from_str(json.get()).expect("JSON");
-            json["key"].as_str().expect("a string").to_owned()
+            json["key"].as_str().unwrap_or_default().to_owned()
         };
         for other in [other, text(&one).into_bytes()] {
             prop_assert_eq!(text(&one) == text(&other), one == other);

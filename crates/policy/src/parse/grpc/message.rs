@@ -6,7 +6,10 @@ use approval_api::json;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, prost::encoding::WireType};
 use serde_json::{Map, Value, json, value::RawValue};
 
-use super::wire::{self, Payload, Record};
+use super::{
+    well_known::WellKnown,
+    wire::{self, Payload, Record},
+};
 
 pub(super) const ANY: &str = "google.protobuf.Any";
 
@@ -19,6 +22,9 @@ const MAX_DEPTH: usize = 30;
 
 /// Maximum number of values. A single byte of a message can become a long name in JSON.
 const MAX_VALUES: usize = 65_536;
+
+/// Returns what to show for a string, given the fields that lead to it.
+type Redact<'a> = &'a dyn Fn(&[FieldDescriptor], String) -> Result<String, String>;
 
 /// A message as JSON.
 #[derive(Debug)]
@@ -34,6 +40,7 @@ pub struct Decoded {
 /// - Integers are numbers with all their digits, enums are names, and maps are objects.
 /// - Bytes are strings. A byte that is not UTF-8 reads `\xff`, and a backslash before `x` reads
 ///   `\x5c`.
+/// - Wrappers, `Struct`, `Timestamp` and `Duration` follow protobuf's JSON mapping.
 /// - An `Any` has its `type_url`, and the decoded message as its `value`.
 /// - Unknown fields, and the value of an `Any` of an unknown type, become an `@unknown` field with
 ///   the result of `hash`.
@@ -47,8 +54,17 @@ pub(crate) fn decode(
     bytes: &[u8],
     read: &[Vec<String>],
     hash: &dyn Fn(&[u8]) -> String,
+    redact: Redact<'_>,
 ) -> Result<Decoded, String> {
-    let mut decoder = Decoder { read, hash, path: Vec::new(), values: 0, unknown: BTreeSet::new() };
+    let mut decoder = Decoder {
+        read,
+        hash,
+        redact,
+        fields: Vec::new(),
+        path: Vec::new(),
+        values: 0,
+        unknown: BTreeSet::new(),
+    };
     let text = decoder.message(descriptor, bytes)?.to_string();
     let json = json::written(text.as_bytes()).map_err(|_| "has a map key that is reserved")?;
     Ok(Decoded { json: json.to_owned(), unknown: decoder.unknown })
@@ -57,6 +73,9 @@ pub(crate) fn decode(
 struct Decoder<'a> {
     read: &'a [Vec<String>],
     hash: &'a dyn Fn(&[u8]) -> String,
+    redact: Redact<'a>,
+    /// The fields that lead to the current value.
+    fields: Vec<FieldDescriptor>,
     /// The field names, list indices and map keys that lead to the current value.
     path: Vec<String>,
     values: usize,
@@ -89,6 +108,7 @@ impl Decoder<'_> {
         }
         let records = wire::records(bytes)?;
         let mut fields = Map::new();
+        let mut zeros = Vec::new();
         let mut oneofs = BTreeSet::new();
         for record in &records {
             let Some(field) = descriptor.get_field(record.number) else {
@@ -100,11 +120,23 @@ impl Decoder<'_> {
                 continue;
             };
             let add = |this: &mut Self| this.add(&mut fields, &field, record.payload);
+            self.fields.push(field.clone());
             self.below(field.name().to_owned(), add)?;
+            self.fields.pop();
+            if !field.supports_presence() && is_zero(record.payload) {
+                zeros.push(field.clone());
+            }
             if let Some(oneof) = field.containing_oneof()
                 && !oneofs.insert(oneof.name().to_owned())
             {
                 return Err(format!("has two members of the oneof {}", oneof.full_name()));
+            }
+        }
+        // The backend cannot tell whether such a field was written, so a denial must cover both.
+        for field in zeros {
+            if empty_collection(&field).is_none_or(|empty| fields.get(field.name()) == Some(&empty))
+            {
+                fields.remove(field.name());
             }
         }
         if let Some(unknown) = fields.get_mut(UNKNOWN_FIELD) {
@@ -196,15 +228,24 @@ impl Decoder<'_> {
         for path in read {
             if let Some([name]) = path.strip_prefix(self.path.as_slice())
                 && let Some(field) = descriptor.get_field_by_name(name)
-                && !field.supports_presence()
-                && !fields.contains_key(name)
             {
-                let value = match empty_collection(&field) {
-                    Some(empty) => empty,
-                    None => self.value(&field, Payload::zero(field.kind().wire_type()))?,
-                };
-                fields.insert(name.clone(), value);
+                self.add_default(&field, fields)?;
             }
+        }
+        Ok(())
+    }
+
+    fn add_default(
+        &mut self,
+        field: &FieldDescriptor,
+        fields: &mut Map<String, Value>,
+    ) -> Result<(), String> {
+        if !field.supports_presence() && !fields.contains_key(field.name()) {
+            let value = match empty_collection(field) {
+                Some(empty) => empty,
+                None => self.value(field, Payload::zero(field.kind().wire_type()))?,
+            };
+            fields.insert(field.name().to_owned(), value);
         }
         Ok(())
     }
@@ -213,7 +254,15 @@ impl Decoder<'_> {
         self.count_value()?;
         match (field.kind(), payload) {
             (Kind::Message(inner), Payload::Bytes(bytes)) if !field.is_group() => {
-                self.message(&inner, bytes)
+                match (WellKnown::of(&inner), self.message(&inner, bytes)?) {
+                    (Some(known), Value::Object(mut fields)) => {
+                        for field in inner.fields() {
+                            self.add_default(&field, &mut fields)?;
+                        }
+                        known.to_json(fields).ok_or_else(|| invalid_value(field))
+                    }
+                    (_, message) => Ok(message),
+                }
             }
             (Kind::Enum(values), Payload::Varint(number)) => {
                 let number =
@@ -224,9 +273,27 @@ impl Decoder<'_> {
                 };
                 Ok(value.name().into())
             }
-            (kind, payload) => scalar(&kind, payload).ok_or_else(|| invalid_value(field)),
+            (kind, payload) => match scalar(&kind, payload).ok_or_else(|| invalid_value(field))? {
+                Value::String(text) if !is_map_key(field) && !self.read.contains(&self.path) => {
+                    (self.redact)(&self.fields, text).map(Value::String)
+                }
+                value => Ok(value),
+            },
         }
     }
+}
+
+fn is_zero(payload: Payload<'_>) -> bool {
+    match payload {
+        Payload::Varint(number) => number == 0,
+        Payload::Fixed32(bytes) => bytes == [0; 4],
+        Payload::Fixed64(bytes) => bytes == [0; 8],
+        Payload::Bytes(bytes) => bytes.is_empty(),
+    }
+}
+
+fn is_map_key(field: &FieldDescriptor) -> bool {
+    field.number() == 1 && field.parent_message().is_map_entry()
 }
 
 fn invalid_value(field: &FieldDescriptor) -> String {

@@ -18,6 +18,8 @@ mod frame;
 #[cfg(test)]
 mod fuzz_tests;
 mod message;
+mod redacted;
 #[cfg(test)]
 pub(crate) mod tests;
+mod well_known;
 mod wire;

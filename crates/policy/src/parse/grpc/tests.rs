@@ -12,7 +12,8 @@ use super::*;
 /// The descriptor set of `shop.proto`.
 pub(crate) static SHOP: LazyLock<Vec<u8>> = LazyLock::new(|| {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/parse/grpc");
-    protox::compile(["shop.proto"], [directory]).expect("a valid proto").encode_to_vec()
+    let mut compiler = protox::Compiler::new([directory]).unwrap();
+    compiler.include_imports(true).open_file("shop.proto").unwrap().encode_file_descriptor_set()
 });
 
 pub(super) static ORDER: LazyLock<MessageDescriptor> = LazyLock::new(|| {
@@ -51,7 +52,7 @@ pub(crate) fn gzip(message: &[u8]) -> Vec<u8> {
 
 pub(super) fn decoded(message: &[u8], read: &[&str]) -> Result<Decoded, String> {
     let read: Vec<Vec<String>> = read.iter().map(|path| names(path)).collect();
-    decode(&ORDER, message, &read, &|bytes: &[u8]| sha256_hex(bytes))
+    decode(&ORDER, message, &read, &|bytes: &[u8]| sha256_hex(bytes), &|_, text| Ok(text))
 }
 
 fn names(path: &str) -> Vec<String> {

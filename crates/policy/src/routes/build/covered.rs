@@ -1,18 +1,18 @@
 //! The values that an approval covers, and those that approvers see.
 
 use approval_api::json;
+use approval_shell::secret_names::{Place, is_secret, is_switch};
 use aws_lc_rs::hmac;
 use serde_json::{Map, Value, value::RawValue};
 
 use super::{credentials, secrets::Secrets, volatile::is_volatile_header};
 use crate::routes::{
     HEADER_SEPARATOR,
-    read::form_fields::{is_field, matches_pattern, pairs},
+    read::{
+        form_fields::{is_field, matches_pattern, pairs},
+        multipart::Multipart,
+    },
 };
-
-/// Parts of the names of headers whose values approvers do not see.
-const SECRET_HEADER_WORDS: [&str; 8] =
-    ["token", "key", "secret", "auth", "pass", "cred", "sign", "session"];
 
 /// Length in bytes of the hash that replaces a hidden value. It is keyed, so values cannot be
 /// guessed from it.
@@ -98,7 +98,7 @@ impl Covered<'_> {
             !is_free || has(&self.hidden, name)
         });
         let shown = covered.map(|(name, value)| {
-            let is_secret = SECRET_HEADER_WORDS.iter().any(|word| name.contains(word));
+            let is_secret = is_secret(Place::Header, name) && !is_switch(value);
             let is_user = user_header == Some(*name);
             let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
             if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
@@ -147,25 +147,27 @@ impl Covered<'_> {
 
     /// Hides the value of a `name=value` pair. `place` describes it in errors.
     fn hide_pair(&self, pair: &str, place: &str) -> Result<String, String> {
-        // The text next to a semicolon is either part of the secret or another field, depending on
-        // the backend, so neither showing nor hiding it is safe.
-        if pair.contains(';') {
-            return Err(format!(
-                "has a semicolon next to {place}: separate fields with &, and write a semicolon \
-                 as %3B"
-            ));
-        }
+        check_one_field(pair, place)?;
         let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
         let hidden = self.hide(pair).map_err(|why| format!("{why}: {place}"))?;
         Ok(format!("{name}={hidden}"))
     }
 
-    /// A part of a multipart form, with its headers.
-    pub(crate) fn part(&self, part: &str) -> Result<String, String> {
-        match self.secrets.find_in_part(part).map(|start| part.split_at(start)) {
-            Some((headers, value)) => Ok(headers.to_owned() + &self.hide(value)?),
-            None => Ok(part.to_owned()),
+    /// The parts of a form with their headers. Their lengths come first, in place of a boundary.
+    pub(crate) fn multipart(&self, form: &Multipart<'_>) -> Result<Vec<u8>, String> {
+        // In a batch, the backend runs a part whatever its name is.
+        let has_fields = form.content_type.split(';').next() == Some("multipart/form-data");
+        let mut parts = Vec::new();
+        for part in &form.parts {
+            let is_secret =
+                self.secrets.is_secret_field(&part.name, &String::from_utf8_lossy(part.value));
+            parts.push(match has_fields && is_secret {
+                true => [part.head, self.hide(part.value)?.as_bytes()].concat(),
+                false => [part.head, part.value].concat(),
+            });
         }
+        let lengths: Vec<String> = parts.iter().map(|part| part.len().to_string()).collect();
+        Ok([lengths.join(",").as_bytes(), b":", &parts.concat()].concat())
     }
 
     /// Replaces the secret strings in a JSON text, and changes nothing else.
@@ -198,6 +200,7 @@ impl Covered<'_> {
                 fields.iter().any(|(name, _)| matches(name))
             };
             if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
+                check_one_field(pair, "a hidden field")?;
                 shown.push(format!("{}={}", names[0], self.hide(pair)?));
             } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
                 shown.push(show(pair)?);
@@ -245,6 +248,18 @@ impl Covered<'_> {
     }
 }
 
+fn check_one_field(pair: &str, place: &str) -> Result<(), String> {
+    // The text next to a semicolon is either part of the secret or another field, depending on
+    // the backend, so neither showing nor hiding it is safe.
+    if pair.contains(';') {
+        return Err(format!(
+            "has a semicolon next to {place}: separate fields with &, and write a semicolon \
+                 as %3B"
+        ));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -261,7 +276,8 @@ mod tests {
         };
         let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
         let body = covered.json(json::written(body.as_bytes()).expect("JSON"));
-        let form = covered.form("c=1&%62=x%2F&a=%2f&C=1&c=2;d");
+        let last = if hidden.is_empty() { "c=2;d" } else { "c=2" };
+        let form = covered.form(&format!("c=1&%62=x%2F&a=%2f&C=1&{last}"));
         (body.expect("a key").unwrap_or_default(), form.expect("a key"))
     }
 
@@ -288,7 +304,7 @@ mod tests {
             hidden("1")
         );
         assert_eq!(body, expected);
-        let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2;d"].map(hidden);
+        let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2"].map(hidden);
         let [one, two, three, four, five] = expected;
         assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
         let without_key = Covered {
@@ -297,7 +313,7 @@ mod tests {
             secrets: Secrets::default(),
             key: None,
         };
-        assert!(without_key.headers(&[("x-shop-token", "1")], None).is_err());
+        assert!(without_key.headers(&[("x-shop-token", "t")], None).is_err());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use approval_shell::secret_names::{Place, is_secret};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Map, Value};
 
@@ -32,29 +33,14 @@ pub(crate) const SIGN_IN_HEADERS: &[&str] = &[
     "x-pomerium-jwt-assertion",
 ];
 
-/// Query fields that hold credentials. Only complete names match, because approvers need to see
-/// fields such as `key`, `author` and `bypass`.
-const QUERY_FIELDS: &[&str] = &[
-    "access_token",
-    "api_key",
-    "apikey",
-    "client_secret",
-    "password",
-    "private_token",
-    "secret",
-    "sig",
-    "signature",
-    "token",
-    "x-amz-credential",
-    "x-amz-security-token",
-    "x-amz-signature",
-];
-
-/// The credential field that a `name=value` pair of a query sets, in lower case.
-pub(crate) fn query_field(pair: &str) -> Option<&'static str> {
-    pairs(pair).iter().find_map(|(name, _)| {
-        QUERY_FIELDS.iter().copied().find(|field| field.eq_ignore_ascii_case(name))
-    })
+/// The credential field that a `name=value` pair of a query sets, in lower case. Names that are
+/// also secret in a body follow the rules of [`Secrets`](super::secrets::Secrets) instead.
+pub(crate) fn query_field(pair: &str) -> Option<String> {
+    let is_plain = |name: &str| name.chars().all(|c| c.is_ascii_alphabetic() || "-_".contains(c));
+    let found = pairs(pair).into_iter().find(|(name, _)| {
+        is_plain(name) && is_secret(Place::Query, name) && !is_secret(Place::Body, name)
+    });
+    found.map(|(name, _)| name.to_ascii_lowercase())
 }
 
 /// The byte ranges of the JWTs in a value, which may be percent-encoded.

@@ -213,6 +213,11 @@ impl GateRule {
     ) -> Result<Content, String> {
         let mut bound = call.bound.clone();
         let mut covered = self.covered(Location::Arguments, key);
+        let by_name = self.covered_by_name(key);
+        let params = bound.get_mut("params").and_then(Value::as_object_mut);
+        for value in params.into_iter().flat_map(Map::values_mut) {
+            *value = by_name.hide_secrets(value.as_str().unwrap_or_default())?.into();
+        }
         let mut plain = String::new();
         if let Some(arguments) = call.arguments {
             // If the tool names arguments, a denial applies regardless of the others.
@@ -247,15 +252,8 @@ impl GateRule {
         if content_type.contains(HEADER_SEPARATOR) {
             return Err("has two Content-Type headers".to_owned());
         }
-        // Clients choose a new boundary for each attempt.
-        let form = content_type
-            .strip_prefix("multipart/form-data; boundary=")
-            .and_then(|boundary| parts_of(body.bytes, boundary.trim_matches('"')));
-        let (content_type, bytes) = match form {
-            Some(form) => {
-                let form = form.iter().map(|part| covered.part(part));
-                ("multipart/form-data", Cow::Owned(joined(&form.collect::<Result<Vec<_>, _>>()?)))
-            }
+        let (content_type, bytes) = match &body.multipart {
+            Some(form) => (form.content_type.as_str(), Cow::Owned(covered.multipart(form)?)),
             None => (content_type, Cow::Borrowed(body.bytes)),
         };
         let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
@@ -321,6 +319,12 @@ impl GateRule {
         }
     }
 
+    /// For the parts of a request into which no pointer leads, so that only names mark secrets.
+    pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
+        let secrets = Secrets { names: &self.secret_fields, exempt: Vec::new() };
+        Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
+    }
+
     /// The request line, and the requester's reason.
     fn reason(&self, parts: &RequestParts<'_>, call: Option<&Call<'_>>) -> Result<Text, String> {
         let mut text = match parts.request.transport {
@@ -377,27 +381,4 @@ fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<C
         }
     }
     context.map_err(|error| error.to_string())
-}
-
-/// The parts of a form without its boundary (RFC 2046, section 5.1.1). `None`: a backend may find
-/// the boundary elsewhere, too.
-fn parts_of(body: &[u8], boundary: &str) -> Option<Vec<String>> {
-    // One character for each byte, so that nothing is lost.
-    let text: String = "\r\n".chars().chain(body.iter().copied().map(char::from)).collect();
-    let delimiter = format!("\r\n--{boundary}");
-    let mut parts = text.split(&delimiter);
-    let before = parts.next()?;
-    let parts = parts.collect::<Vec<_>>();
-    let (last, others) = parts.split_last()?;
-    let is_complete = before.is_empty()
-        && last.trim_end() == "--"
-        && others.iter().all(|part| part.starts_with("\r\n") && !part.contains(boundary))
-        && !boundary.is_empty();
-    is_complete.then(|| others.iter().map(|part| (*part).to_owned()).collect())
-}
-
-/// The bytes of such parts, after their lengths, so that their limits are covered too.
-fn joined(parts: &[String]) -> Vec<u8> {
-    let lengths = parts.iter().map(|part| part.len().to_string()).collect::<Vec<_>>().join(",");
-    (lengths + ":" + &parts.concat()).chars().map(|c| c as u8).collect()
 }

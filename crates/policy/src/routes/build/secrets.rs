@@ -6,34 +6,14 @@
 use std::ops::Range;
 
 use approval_api::json;
+use approval_shell::secret_names::{Place, is_secret, is_switch, letters};
 use serde_json::value::RawValue;
 
 use crate::routes::read::form_fields::pairs;
 
-/// The endings of the names of secret fields, in the form that [`letters`] returns.
-const SECRET_ENDINGS: [&str; 7] = [
-    "accesstoken",
-    "apikey",
-    "clientsecret",
-    "passphrase",
-    "password",
-    "privatekey",
-    "refreshtoken",
-];
-
-/// Values that are no secret, and that an approver must see: `require_password=false`, or a
-/// password that is being removed. Forms have no booleans.
-const VISIBLE_VALUES: [&str; 3] = ["", "false", "true"];
-
 /// Whether a field with this name is hidden in every backend.
 pub fn is_secret_name(name: &str) -> bool {
-    let name = letters(name);
-    SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending))
-}
-
-/// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.
-fn letters(name: &str) -> String {
-    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+    is_secret(Place::Body, name)
 }
 
 /// The secret fields in one part of a request.
@@ -59,7 +39,7 @@ impl Secrets<'_> {
         let last = name.rsplit(['[', ']']).find(|part| !is_index(part)).unwrap_or_default();
         self.has_name(last)
             && name.chars().all(|c| c.is_alphanumeric() || " _-.[]$:".contains(c))
-            && !VISIBLE_VALUES.contains(&value)
+            && !is_switch(value)
             && !self.exempt.iter().any(|path| *path == [name])
     }
 
@@ -102,8 +82,13 @@ impl Secrets<'_> {
         };
         match value.get().as_bytes().first() {
             Some(b'{') => {
-                for (name, value) in json::members(value).unwrap_or_default() {
-                    let is_secret = self.has_name(&name);
+                let members = json::members(value).unwrap_or_default();
+                // As in GraphQL's `password: {set: "…"}`.
+                let wraps_secret = is_secret && members.len() == 1;
+                for (name, value) in members {
+                    // Several words under another name may be a command.
+                    let is_data = ["set", "value"].contains(&&*name) || !value.get().contains(' ');
+                    let is_secret = wraps_secret && is_data || self.has_name(&name);
                     descend(name, value, is_secret);
                 }
             }
@@ -114,32 +99,10 @@ impl Secrets<'_> {
                 }
             }
             Some(b'"') if is_secret => {
-                let is_visible = |text: String| VISIBLE_VALUES.contains(&text.as_str());
+                let is_visible = |text: String| is_switch(&text);
                 found.extend((!json::text(value).is_some_and(is_visible)).then_some(value));
             }
             Some(_) | None => {}
         }
     }
-
-    /// The position of the value in a part of a multipart form, if it is a secret. A part with
-    /// unusual headers stays visible, because backends may disagree about its name.
-    pub(crate) fn find_in_part(&self, part: &str) -> Option<usize> {
-        let (headers, value) = part.strip_prefix("\r\n")?.split_once("\r\n\r\n")?;
-        let headers = headers.to_ascii_lowercase();
-        let mut lines = headers.split("\r\n");
-        let name = lines.next()?.strip_prefix("content-disposition: form-data; name=\"")?;
-        let name = match name.strip_suffix('"')?.split_once("\"; filename=\"") {
-            Some((name, file)) => is_plain(file).then_some(name)?,
-            None => name.strip_suffix('"')?,
-        };
-        let is_type =
-            |line: &str| line.starts_with("content-type:") && !line.contains(['\r', '\n']);
-        let is_usual = is_plain(name) && lines.all(is_type);
-        (is_usual && self.is_secret_field(name, value)).then(|| part.len() - value.len())
-    }
-}
-
-/// Whether every backend reads a quoted parameter of a header in the same way.
-fn is_plain(text: &str) -> bool {
-    text.chars().all(|c| c.is_alphanumeric() || " _-.[]".contains(c))
 }

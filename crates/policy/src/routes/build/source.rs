@@ -15,7 +15,7 @@ use crate::{
         read::{
             body::{Body, BodyKind},
             call::Call,
-            form_fields::{Field, at, is_field, names, pairs, plain},
+            form_fields::{Field, at, is_field, matches_pattern, names, pairs, plain},
         },
     },
 };
@@ -185,6 +185,17 @@ impl Source {
 
     pub fn is_header(&self) -> bool {
         matches!(self.kind, SourceKind::Header(_))
+    }
+
+    /// The name or the pattern of a query field.
+    pub(crate) fn query_name(&self) -> Option<&str> {
+        let SourceKind::Query(name) = &self.kind else { return None };
+        Some(name)
+    }
+
+    /// Whether it matches the header with which AWS's JSON APIs choose their operation.
+    pub(crate) fn selects_operation(&self) -> bool {
+        matches!(&self.kind, SourceKind::Header(name) if matches_pattern(name, "x-amz-target"))
     }
 
     /// Whether all values are strings.

@@ -15,7 +15,7 @@ pub(crate) struct Spelling {
 }
 
 impl GateRule {
-    /// The spellings that differ from the request's own, at most 12. Only the path's last field
+    /// The spellings that differ from the request's own, at most 27. Only the path's last field
     /// can have a format.
     pub(crate) fn other_spellings(&self, workspace: &str, path: &[Field]) -> BTreeSet<Spelling> {
         let mut paths = vec![path.to_vec()];
@@ -24,19 +24,39 @@ impl GateRule {
             let with = |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
             paths.extend(stems.map(|(stem, _)| with(stem)));
         }
-        let trim = |(name, value): &Field| (name.clone(), value.trim().to_owned());
-        let trimmed: Vec<Vec<Field>> =
-            paths.iter().map(|path| path.iter().map(trim).collect()).collect();
+        let mut trimmed: Vec<Vec<Field>> = Vec::new();
+        for read in [str::trim, as_integer] {
+            let field = |(name, value): &Field| (name.clone(), read(value).to_owned());
+            trimmed.extend(paths.iter().map(|path| path.iter().map(field).collect()));
+        }
         let mut spellings = BTreeSet::new();
         for path in paths.into_iter().chain(trimmed) {
             let text = self.workspace_id.text(&path).unwrap_or_else(|| workspace.trim().to_owned());
             if self.workspace_id.constant().is_none() {
                 spellings.insert(Spelling { workspace: text.to_lowercase(), path: path.clone() });
+                spellings.insert(Spelling {
+                    workspace: as_integer(&text).to_owned(),
+                    path: path.clone(),
+                });
             }
             spellings.insert(Spelling { workspace: text, path });
         }
         spellings.retain(|other| other.workspace != workspace || other.path != path);
         spellings
+    }
+}
+
+/// `7` for `07`, `+7` and `7.0`. Other text is only trimmed.
+fn as_integer(text: &str) -> &str {
+    let text = text.trim();
+    let unsigned = text.strip_prefix('+').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let is_number = !whole.is_empty()
+        && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    match whole.trim_start_matches('0') {
+        _ if !is_number => text,
+        "" => "0",
+        digits => digits,
     }
 }
 

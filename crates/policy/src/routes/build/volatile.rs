@@ -122,6 +122,8 @@ const VENDOR_HEADERS: &[&str] = &[
     "connect-time",
     "total-route-time",
     "x-request-start",
+    // Milvus
+    "client-request-unixmsec",
     // New Relic
     "newrelic",
     "x-newrelic-id",

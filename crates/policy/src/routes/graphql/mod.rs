@@ -11,14 +11,13 @@ use super::{
     GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool, Transport,
     Treatment,
     build::{
-        covered::Covered,
-        secrets::Secrets,
         source::{Location, RequestParts},
         unnamed,
     },
     read::{
         body::{Body, BodyKind},
         call::{Call, CallKind},
+        form_fields::{is_field, matches_pattern},
         path::{glob_matches, glob_matches_exactly, is_same},
     },
 };
@@ -33,6 +32,10 @@ pub const GRAPHQL_FIELD: &str = "graphql";
 /// Without white space, and in lower case. With another charset, a server could read other values.
 const CONTENT_TYPES: [&str; 2] = ["application/json", "application/json;charset=utf-8"];
 
+/// The parameters with which servers choose an operation or its inputs.
+const PARAMETERS: [&str; 8] =
+    ["doc_id", "documentId", "extensions", "id", "operationName", "query", "queryId", "variables"];
+
 /// A backend's GraphQL endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Graphql {
@@ -40,6 +43,8 @@ pub struct Graphql {
     pub endpoint: Template,
     /// Each is named like `mutation volume*`. The first match wins.
     pub rules: Vec<Tool>,
+    /// The query fields that a `POST` may have, such as a label for logs.
+    pub(crate) ignored_query: Vec<String>,
     /// `POST` and `GET` for the path and all below it, which many servers treat alike.
     pub(crate) mounts: [Template; 2],
 }
@@ -57,11 +62,18 @@ impl Graphql {
         Ok(Self {
             endpoint,
             rules: Vec::new(),
+            ignored_query: Vec::new(),
             mounts: [
                 mount("POST").map_err(|error| error.to_string())?,
                 mount("GET").map_err(|error| error.to_string())?,
             ],
         })
+    }
+
+    /// GraphQL's own parameters are never ignored, because a server may prefer them to the body.
+    fn ignores(&self, name: &str) -> bool {
+        self.ignored_query.iter().any(|pattern| matches_pattern(pattern, name))
+            && !PARAMETERS.iter().any(|own| is_field(own, name))
     }
 
     /// The first rule for a name such as `query volumes`. Names that differ in case are different
@@ -178,7 +190,9 @@ impl ParsedRequest<'_> {
                 }
                 Request::from_query(query)
             }
-            ("POST", "") => Request::from_json(self.graphql_body()?),
+            ("POST", _) if self.query.iter().all(|(name, _)| graphql.ignores(name)) => {
+                Request::from_json(self.graphql_body()?)
+            }
             ("POST", _) => Err("a POST must not have a query string: send only a body".to_owned()),
             _ => Err("GraphQL needs POST, or GET for a query".to_owned()),
         };
@@ -220,9 +234,7 @@ impl ParsedRequest<'_> {
         }
         let key = self.settings.redaction_key.as_ref();
         let covered = rule.covered(Location::Arguments, key);
-        // The rule's pointers lead into the top-level field. Elsewhere, only names mark secrets.
-        let secrets = Secrets { names: &rule.secret_fields, exempt: Vec::new() };
-        let by_name = Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key };
+        let by_name = rule.covered_by_name(key);
         let top_level = |arguments: &RawValue| covered.json(arguments);
         let nested = |arguments: &RawValue| by_name.json(arguments);
         let hash = |bytes: &[u8]| match key {

@@ -356,3 +356,41 @@ fn draft_allows_queries_and_holds_mutations() {
     assert_eq!(outcome(post(&uncommented, delete)), "held as cloud_volume_delete");
     assert!(draft::for_graphql("graphql", &options).is_err());
 }
+
+#[test]
+fn what_clients_add_by_themselves_is_accepted() {
+    assert_eq!(outcome(post(POLICY, "mutation { other __typename }")), "held as other");
+    let hash = r#"{"extensions":{"persistedQuery":{"version":1,"sha256Hash":"ab"}}}"#;
+    assert!(outcome(send(POLICY, POST, &[JSON], hash)).contains("PersistedQueryNotFound"));
+
+    let policy = POLICY.replace("graphql.path", "ignore = ['query:op*']\ngraphql.path");
+    let with =
+        |query| outcome(send(&policy, &format!("{POST}?{query}"), &[JSON], r#"{"query":"{a}"}"#));
+    assert_eq!(with("op=Name"), "allowed");
+    assert!(with("operationName=Name").contains("must not have a query string"));
+}
+
+fn operation(document: &str) -> approval_core::approval::Operation {
+    held(document, json!({})).operation(Principal::parse("tokens:a").unwrap(), None)
+}
+
+#[test]
+fn title_keeps_whole_paths_and_puts_targets_first() {
+    let policy = file::parse("[actions.other]\ntitle = '{request} in {workspace}'\n").unwrap();
+    let held = operation("mutation { deleteUsers(a: 1, b: 2, c: 3, where: {NOT: {id: 7}}) }");
+    assert_eq!(
+        policy.title(&held),
+        "mutation deleteUsers(where.NOT.id: 7, a: 1, b: 2, …) in cloud"
+    );
+    assert_eq!(policy.message_title(&held), "mutation deleteUsers(…) in cloud");
+}
+
+#[test]
+fn further_argument_does_not_trigger_a_refusal() {
+    let refuse = "refuse = [{ when = \"context.id == 'main'\", reason = 'it stays' }]\ncases";
+    let policy = file::parse(&POLICY.replace("cases", refuse)).unwrap();
+    for (id, is_refused) in [("main", true), ("other", false)] {
+        let held = operation(&format!("mutation {{ volumeDelete(id: \"{id}\", note: 1) }}"));
+        assert_eq!(policy.refusal(&held, None).is_some(), is_refused, "{id}");
+    }
+}

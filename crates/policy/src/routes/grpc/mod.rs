@@ -2,13 +2,17 @@
 
 use approval_api::digest::sha256_hex;
 use aws_lc_rs::hmac;
+use prost_reflect::FieldDescriptor;
 
 use super::{
     GateRule, HttpRequest, ParsedRequest, Refusal, Routes,
     build::source::{Location, Source},
     read::{body::Body, path::is_same},
 };
-use crate::parse::grpc::{self, Decoded, Descriptors, Encoding, Method};
+use crate::parse::{
+    grpc::{self, Decoded, Descriptors, Encoding, Method},
+    output_budget,
+};
 
 #[cfg(test)]
 mod tests;
@@ -18,6 +22,10 @@ pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
 
 /// Its only entry if the backend has no descriptors.
 pub const UNKNOWN_MESSAGE: &str = "the message";
+
+/// Why a call is refused that gRPC clients must see as `UNIMPLEMENTED`.
+pub const UNKNOWN_METHOD: &str =
+    "a gated gRPC call must name a method in the backend's descriptors exactly";
 
 const CONTENT_TYPES: [&str; 2] = ["application/grpc", "application/grpc+proto"];
 
@@ -75,7 +83,7 @@ impl ParsedRequest<'_> {
             .filter(|_| request.header("content-encoding").is_none())
             .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
         // Otherwise another spelling of the method would hide the message from approvers.
-        let unknown = || invalid("must name a method in the backend's descriptors exactly");
+        let unknown = || Refusal::Invalid(UNKNOWN_METHOD.to_owned());
         let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
         let method = method.transpose()?;
         if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body)
@@ -98,7 +106,8 @@ impl ParsedRequest<'_> {
         let Some(Call { encoding, method }) = self.grpc_call()? else { return Ok(None) };
         let invalid = |why: String| Refusal::Invalid(format!("the gRPC message {why}"));
         let body = self.request.body;
-        let bytes = grpc::only_message(body, encoding, self.settings.max_body_bytes);
+        let max_bytes = self.settings.max_body_bytes.min(output_budget(body.len()));
+        let bytes = grpc::only_message(body, encoding, max_bytes);
         let bytes = bytes.map_err(invalid)?;
         let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
         let read = rule.context.values().chain([&rule.workspace_id]);
@@ -108,7 +117,18 @@ impl ParsedRequest<'_> {
             Some(key) => hex::encode(hmac::sign(key, bytes)),
             None => sha256_hex(bytes),
         };
-        let decoded = grpc::decode(&method.input(), &bytes, &read, &hash).map_err(invalid)?;
+        let covered = rule.covered(Location::Body, self.settings.redaction_key.as_ref());
+        let is_redacted = |field: &FieldDescriptor| {
+            self.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
+        };
+        let redact = |fields: &[FieldDescriptor], text: String| match !text.is_empty()
+            && fields.iter().any(is_redacted)
+        {
+            true => covered.hide(text),
+            false => Ok(text),
+        };
+        let decoded =
+            grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
         Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
     }
 }

@@ -261,3 +261,25 @@ fn policy_is_refused_if_it_does_not_match_its_descriptors() {
         assert!(found.contains(expected), "{found}");
     }
 }
+
+#[test]
+fn written_zero_is_the_same_message() {
+    let plain = order("id: 'o1'");
+    assert_eq!(delete(&[plain.clone(), varint(5, 0)].concat()), delete(&plain));
+    assert_ne!(delete(&[plain.clone(), varint(4, 0)].concat()), delete(&plain), "it has presence");
+}
+
+#[test]
+fn well_known_types_read_as_json_and_marked_fields_are_hidden() {
+    let message = order(
+        "id: 'o1' dry {} before { seconds: 60 } grace { seconds: 1 nanos: 500000000 } pin: '4711' \
+         settings { fields { key: 'password' value { string_value: 'hunter2' } } }",
+    );
+    let found = context(&delete(&message));
+    let body = crate::routes::without_hidden_values(found["request"]["body"].as_str().unwrap());
+    let expected = json!({
+        "before": "1970-01-01T00:01:00Z", "dry": false, "force": false, "grace": "1.5s",
+        "id": "o1", "pin": " ", "settings": {"password": " "},
+    });
+    assert_eq!(body, expected.to_string());
+}

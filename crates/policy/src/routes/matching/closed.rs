@@ -58,23 +58,25 @@ impl ParsedRequest<'_> {
         self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
     }
 
-    /// Keeps a held wildcard from taking another spelling of a route whose action has refusals.
-    /// Their conditions would not be evaluated, and somebody would be asked.
-    pub(crate) fn check_evades_no_refusal(
+    /// Keeps a broader gated route from taking another spelling of a narrower one, whose quorum,
+    /// stops and denials would not apply. An action with refusals also closes the other methods.
+    pub(crate) fn check_evades_no_gate(
         &self,
         held: &Route,
         path: &Path<'_>,
     ) -> Result<(), Refusal> {
-        let evaded = self.routes.iter().find(|route| {
-            route.gate.as_ref().is_some_and(|gate| gate.has_refusals)
-                && held.request.is_wildcard()
-                && route.request != held.request
-                && closing_gate(&[&route.request], &held.request, path).is_some()
-        });
+        let evaded =
+            self.routes.iter().find(|route| {
+                let has_method = route.request.is_for(self.request.method);
+                let is_narrower = has_method && held.request.includes(&route.request);
+                route.gate.as_ref().is_some_and(|gate| {
+                    is_narrower || gate.has_refusals && held.request.is_wildcard()
+                }) && route.request != held.request
+                    && closing_gate(&[&route.request], &held.request, path).is_some()
+            });
         let Some(Route { request, .. }) = evaded.copied() else { return Ok(()) };
         Err(Refusal::Unlisted(format!(
-            "the policy does not list {} {}: some backends treat it as {request}, which the policy \
-             may refuse",
+            "the policy does not list {} {}: some backends treat it as {request}",
             self.request.method, path.written
         )))
     }

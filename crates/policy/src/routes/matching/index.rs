@@ -106,13 +106,20 @@ impl Routes {
     /// The rule that refuses a tool. A pattern does not open the [other names](tool_names) of a
     /// refused one.
     pub(crate) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
-        let tool = self.find_tool(name)?;
-        if tool.refuse.is_some() || !tool.tool.contains('*') {
-            return tool.refuse.as_ref();
-        }
+        self.find_tool(name)
+            .into_iter()
+            .chain(self.lookalike_tools(name))
+            .find_map(|tool| tool.refuse.as_ref())
+    }
+
+    /// The gated and refused tools that a server may run for a name that only a pattern lists.
+    pub(crate) fn lookalike_tools(&self, name: &str) -> impl Iterator<Item = &Tool> {
+        let has_pattern = self.find_tool(name).is_some_and(|tool| tool.tool.contains('*'));
+        let names = has_pattern.then(|| tool_names(name)).into_iter().flatten();
         // If an entry matches the name as it was sent, the earlier pattern is its exception.
-        let mut others = tool_names(name).into_iter().filter_map(|other| self.find_tool(&other));
-        others.find_map(|other| other.refuse.as_ref().filter(|_| !glob_matches(&other.tool, name)))
+        names
+            .filter_map(|other| self.find_tool(&other))
+            .filter(move |other| other.is_guarded() && !glob_matches(&other.tool, name))
     }
 
     /// The routes that a backend may match under some interpretation of these paths, or in the name
@@ -149,9 +156,15 @@ fn fallbacks_last(mut routes: Vec<&Route>) -> Vec<&Route> {
 
 /// The names that a server may look a tool up by. Some servers ignore white space, a prefix such as
 /// `server.`, or the difference between `-` and `_`.
-pub(crate) fn tool_names(name: &str) -> [String; 3] {
-    let last = name.trim().rsplit('.').next().unwrap_or_default().replace('-', "_");
-    [name.to_owned(), name.trim().to_owned(), last]
+pub(crate) fn tool_names(name: &str) -> [String; 5] {
+    let last = name.trim().rsplit('.').next().unwrap_or_default();
+    [
+        name.to_owned(),
+        name.trim().to_owned(),
+        last.to_owned(),
+        last.replace('-', "_"),
+        last.replace('_', "-"),
+    ]
 }
 
 impl RouteIndex {

@@ -1,7 +1,7 @@
 //! Stage 2: finds the route or the tool that a request matches.
 
 use self::closed::closing_gate;
-use super::{ParsedRequest, Refusal, Route, Tool, read::path::Path};
+use super::{ParsedRequest, Refusal, Route, Template, Tool, read::path::Path};
 
 pub(crate) mod closed;
 pub(crate) mod index;
@@ -13,6 +13,10 @@ impl ParsedRequest<'_> {
     pub(crate) fn tool(&self, name: &str) -> Result<&Tool, Refusal> {
         if let Some(refuse) = self.policy.tool_refusal(name) {
             return Err(refuse.refusal());
+        }
+        if let Some(Tool { tool, .. }) = self.policy.lookalike_tools(name).next() {
+            let why = format!("some servers treat the tool {name:?} as {tool:?}: use that name");
+            return Err(Refusal::Unlisted(why));
         }
         let tool = self.policy.find_tool(name);
         tool.ok_or_else(|| Refusal::Unlisted(format!("the policy does not list the tool {name:?}")))
@@ -41,6 +45,12 @@ impl ParsedRequest<'_> {
     pub(crate) fn route_of(&self, path: &Path<'_>) -> Result<&Route, Refusal> {
         let route = self.find(path)?;
         let Route { request: template, gate, .. } = route;
+        let may_reach = |gate: &&Template| !gate.is_catch_all() && gate.is_in(path);
+        let has_one_workspace =
+            gate.as_ref().is_some_and(|gate| gate.workspace_id.constant().is_some());
+        if route.is_fallback() && has_one_workspace && !self.gates.iter().any(may_reach) {
+            return Ok(route);
+        }
         let agrees = |plain: Path<'_>| {
             self.find(&plain).is_ok_and(|found| {
                 (found == route || found.extends(route))
@@ -75,8 +85,10 @@ impl ParsedRequest<'_> {
             }
             match (route.request.takes_escapes_of(path), &route.gate) {
                 (true, Some(_)) => {
-                    return self.check_evades_no_refusal(route, path).map(|()| route);
+                    return self.check_evades_no_gate(route, path).map(|()| route);
                 }
+                (true, None)
+                    if route.request.is_catch_all() && self.request.is_read_with_body() => {}
                 (true, None) => match closing_gate(&self.gates, &route.request, path) {
                     None => return Ok(route),
                     gate => closed_by = gate,
@@ -103,6 +115,9 @@ impl ParsedRequest<'_> {
                 ),
                 None => format!(": some backends treat it as {gate}"),
             },
+            (None, None) if self.request.is_read_with_body() => {
+                ": a read with a body needs a route that names its path".to_owned()
+            }
             (None, None) => String::new(),
         };
         Err(Refusal::Unlisted(format!("the policy does not list {method} {}{why}", path.written)))

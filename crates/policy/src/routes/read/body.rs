@@ -3,7 +3,10 @@
 use approval_api::json;
 use serde_json::value::RawValue;
 
-use super::form_fields::{Field, pairs};
+use super::{
+    form_fields::{Field, pairs},
+    multipart::Multipart,
+};
 use crate::routes::{BodySent, HttpRequest, Refusal};
 
 /// The kind of a body, according to its content type.
@@ -28,6 +31,7 @@ pub(crate) struct Body<'a> {
     pub(crate) json: Option<&'a RawValue>,
     /// The fields of a form.
     pub(crate) form: Vec<Field>,
+    pub(crate) multipart: Option<Multipart<'a>>,
     /// Whether we have the complete body.
     is_complete: bool,
     /// Set if the body is ambiguous: why backends may find different fields in it.
@@ -63,9 +67,11 @@ impl<'a> Body<'a> {
         let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
         let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
         let read = (kind == BodyKind::Json || has_brackets).then(|| json::written(bytes));
+        let content_type = request.header("content-type").filter(|_| kind == BodyKind::Multipart);
+        let multipart = content_type.and_then(|content_type| Multipart::parse(content_type, bytes));
         let form = match kind {
             BodyKind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
-            BodyKind::Multipart => parts(&String::from_utf8_lossy(bytes)),
+            BodyKind::Multipart => multipart.as_ref().map(fields),
             BodyKind::Empty | BodyKind::Json | BodyKind::Other | BodyKind::Mixed => {
                 Some(Vec::new())
             }
@@ -75,6 +81,9 @@ impl<'a> Body<'a> {
             (BodyKind::Mixed, _) => Some("has a Content-Type with two media types"),
             (BodyKind::Form | BodyKind::Multipart, Some(_)) => {
                 Some("looks like JSON, but is a form")
+            }
+            (BodyKind::Multipart, None) if form.is_none() => {
+                Some("is a malformed or ambiguous multipart form")
             }
             (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
             (_, Some(Err(error))) if is_usual && error.is_data() => {
@@ -86,8 +95,8 @@ impl<'a> Body<'a> {
         // A body shorter than the proxy's limit was not truncated.
         let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
         let is_complete = has_length || has_end && request.header("content-length").is_none();
-        let form = form.unwrap_or_default();
-        Self { kind, bytes, json, form, is_complete, error, unknown: Vec::new() }
+        let form = form.unwrap_or_else(|| possible_values(bytes));
+        Self { kind, bytes, json, form, multipart, is_complete, error, unknown: Vec::new() }
     }
 
     /// A complete body in another format, and its JSON if it could be decoded.
@@ -97,7 +106,16 @@ impl<'a> Body<'a> {
         unknown: Vec<String>,
     ) -> Self {
         let kind = if json.is_some() { BodyKind::Json } else { BodyKind::Other };
-        Self { kind, bytes, json, form: Vec::new(), is_complete: true, error: None, unknown }
+        Self {
+            kind,
+            bytes,
+            json,
+            form: Vec::new(),
+            multipart: None,
+            is_complete: true,
+            error: None,
+            unknown,
+        }
     }
 
     /// Refuses a partial body. With `is_needed`, also refuses a body that the proxy has dropped.
@@ -126,30 +144,25 @@ impl<'a> Body<'a> {
     }
 }
 
-/// The names in a multipart form, each with the first line of its value. `None`: some are encoded.
-fn parts(form: &str) -> Option<Vec<Field>> {
-    let form = form.replace("\r\n", "\n");
-    let is_plain = |line: &str| ["7bit", "8bit", "binary"].iter().any(|way| line.contains(way));
+/// Each name of each part, with the first line of its value.
+fn fields(form: &Multipart<'_>) -> Vec<Field> {
     let mut fields = Vec::new();
-    // The headers of a part end one block, and its value begins the next.
-    for (headers, value) in form.split("\n\n").zip(form.split("\n\n").skip(1)) {
-        // Some backends name a part after its id.
-        let headers = headers.to_ascii_lowercase().replace("content-id:", "name=");
-        if headers.lines().any(|line| line.contains("-transfer-encoding") && !is_plain(line)) {
-            return None;
-        }
-        let value = value.lines().next().unwrap_or_default();
-        for (at, word) in headers.match_indices("name") {
-            let rest = headers[at + word.len()..].trim_start();
-            if rest.starts_with('*') && !headers[..at].ends_with("file") {
-                return None;
-            }
-            let Some(name) = rest.strip_prefix('=') else { continue };
-            let name = name.trim_start_matches([' ', '\t', '"']).split(['"', ';', '\n']).next();
-            fields.push((name.unwrap_or_default().to_owned(), value.to_owned()));
+    for part in &form.parts {
+        let line = part.value.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+        for name in [&part.name].into_iter().chain(&part.aliases) {
+            fields.push((name.to_ascii_lowercase(), String::from_utf8_lossy(line).into_owned()));
         }
     }
-    Some(fields)
+    fields
+}
+
+/// The lines that a lenient backend may take for values in a malformed multipart form. One could be
+/// the path of a gated route.
+fn possible_values(bytes: &[u8]) -> Vec<Field> {
+    let text = String::from_utf8_lossy(bytes);
+    let lines = text.lines().zip(text.lines().skip(1));
+    let values = lines.filter(|(previous, line)| previous.is_empty() && line.contains('/'));
+    values.map(|(_, line)| (String::new(), line.to_owned())).collect()
 }
 
 /// ASCII-compatible charsets. In others, such as UTF-7, a string can hide a name.
@@ -223,27 +236,20 @@ mod tests {
             fields.map(|(name, value)| format!("{name}={value}|")).collect::<String>()
         };
         assert_eq!(names(&[], r#"{"a":"&b=1&"}"#), r#"a=&b=1&|{"a":"=|b=1|"}=|"#);
-        let form =
-            "--x\r\nContent-Disposition: form-data; name=\"a b\"; filename=\"c\"\r\n\r\n1\r\n2";
+        let form = "--x\r\nContent-Disposition: form-data; name=\"a b\"; filename=\"c\"\r\n\r\n1\r\n2\r\n--x--";
         let multipart = [("content-type", "multipart/form-data; boundary=x")];
         assert_eq!(names(&multipart, form), "a b=1|c=1|");
-        assert_eq!(names(&multipart, "form-data; NAME = x\n\n\n--"), "x=|");
         assert_eq!(names(&[("content-type", "text/plain")], "a=1"), "");
     }
 
     #[test]
     fn ambiguous_body_is_an_error() {
-        let multipart = "multipart/form-data; boundary=x";
         for (content_type, body, is_error) in [
             ("application/json", r#"{"a":1,"a":2}"#, true),
             ("application/json", "{'a':1}", true),
             ("application/json; charset=utf-7", "{}", true),
             ("application/x-www-form-urlencoded", "{}", true),
             ("text/plain", r#"{"a":1,"a":2}"#, false),
-            (multipart, "name*=utf-8''x\n\n1", true),
-            (multipart, "name=a; filename*=utf-8''x\n\n1", false),
-            (multipart, "Content-Transfer-Encoding: base64\nname=a\n\nMQ==", true),
-            (multipart, "Content-Transfer-Encoding: binary\nname=a\n\n1", false),
         ] {
             let headers = [("content-type", content_type)];
             assert_eq!(read(&headers, body).error.is_some(), is_error, "{content_type} {body}");

@@ -4,6 +4,7 @@ pub(crate) mod body;
 pub(crate) mod call;
 pub(crate) mod field_names;
 pub(crate) mod form_fields;
+pub(crate) mod multipart;
 pub(crate) mod overrides;
 pub(crate) mod path;
 pub(crate) mod request;

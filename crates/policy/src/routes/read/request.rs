@@ -109,6 +109,14 @@ impl<'a> HttpRequest<'a> {
         Some(Path::read(absolute.map_or(url, |(_, rest)| rest.trim_start_matches(|c| c != '/'))))
     }
 
+    /// Many handlers act on a body whatever the method, so such a request may be a write.
+    pub(crate) fn is_read_with_body(&self) -> bool {
+        self.is(&["GET", "HEAD", "OPTIONS", "LIST"])
+            && (!self.body.is_empty()
+                || self.header("content-length").is_some_and(|length| length != "0")
+                || self.header("transfer-encoding").is_some())
+    }
+
     pub fn is_grpc(&self) -> bool {
         self.header("content-type").is_some_and(|kind| kind.starts_with("application/grpc"))
     }

@@ -8,11 +8,14 @@ mod apis;
 mod approved;
 mod cases;
 mod closed;
+mod multipart;
 mod paths;
 mod refused;
 mod secrets;
+mod spellings;
 mod tools;
 mod without_body;
+mod work;
 
 const ROUTES: &str = r#"
 [[backends.api.routes]]

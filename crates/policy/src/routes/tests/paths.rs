@@ -202,14 +202,9 @@ context = { name = "{name}", version = "{version}" }
 #[test]
 fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
     let policy = policy(BRANCHES);
-    for (name, quorum) in [
-        ("tmp", 0),
-        ("topic", 1),
-        ("main", 2),
-        ("topic%237", 2),
-        ("tmp%237", 2),
-        ("tmp:destroy.txt", 2),
-    ] {
+    assert_eq!(brief(&policy, ("POST /branches/tmp:destroy.txt", &[], "")), "403");
+    for (name, quorum) in [("tmp", 0), ("topic", 1), ("main", 2), ("topic%237", 2), ("tmp%237", 2)]
+    {
         let request = gated(&policy, (&format!("POST /branches/{name}"), &[], ""));
         let operation = request.operation(Principal::parse("tokens:proxy").unwrap(), None);
         let required = match policy.gating(&operation, &request.reason, None).unwrap() {

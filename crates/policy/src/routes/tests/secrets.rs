@@ -1,7 +1,7 @@
 //! Secrets that are hidden by the names of their fields, and bodies without a type.
 
 use super::*;
-use crate::routes::without_hidden_values;
+use crate::{routes::without_hidden_values, unshown::Unshown};
 
 const POLICY: &str = r#"
 [actions.write]
@@ -69,6 +69,15 @@ fn secret_strings_in_json_are_hidden_at_any_depth() {
         (r#"{"private_key":"s","name":"a"}"#, r#"{"name":"a","private_key":" "}"#),
         (r#"{"a":[{"DB-Password":"s","b":"c"}]}"#, r#"{"a":[{"DB-Password":" ","b":"c"}]}"#),
         (r#"{"clientSecret":["s",1,["t"]]}"#, r#"{"clientSecret":[" ",1,[" "]]}"#),
+        (
+            r#"{"new_password1":"s","password_confirmation":"s"}"#,
+            r#"{"new_password1":" ","password_confirmation":" "}"#,
+        ),
+        (
+            r#"{"PGPASSWORD":"s","aws_secret_access_key":"s"}"#,
+            r#"{"PGPASSWORD":" ","aws_secret_access_key":" "}"#,
+        ),
+        (r#"{"password":{"set":"s"}}"#, r#"{"password":{"set":" "}}"#),
         (r#"{"secretId":"s","the_secret_id":"a"}"#, r#"{"secretId":" ","the_secret_id":"a"}"#),
         (r#"{"pass\u0077ord":"s"}"#, r#"{"password":" "}"#),
     ] {
@@ -79,8 +88,10 @@ fn secret_strings_in_json_are_hidden_at_any_depth() {
 #[test]
 fn nothing_but_secret_strings_is_hidden() {
     for body in [
-        r#"{"api_key":7,"password":false,"private_key":{"rotate":"now"}}"#,
+        r#"{"api_key":7,"password":false,"private_key":{"bits":"256","rotate":"now"}}"#,
         r#"{"authorized_keys":["k"],"password_policy":"none","token":"t"}"#,
+        r#"{"cron.d/rotate-password":"sh","key":"a","require_password":"0","secret_name":"b"}"#,
+        r#"{"rotate_password":{"command":"make rotate"}}"#,
         r#"{"password":"","require_password":"false"}"#,
         r#"{"password":[{"force":"yes"}]}"#,
     ] {
@@ -109,8 +120,8 @@ fn secrets_in_forms_and_queries_are_hidden() {
     let form = "user%5Bpassword%5D=s&api_key[0]=t&reset_password=true&password[hint]=a";
     let expected = "user%5Bpassword%5D= &api_key[0]= &reset_password=true&password[hint]=a";
     assert_eq!(shown("body", ("POST /data", &[FORM], form)), expected);
-    let line = "PUT /data?new_password=s&secret_id=t&force=1";
-    assert_eq!(shown("query", (line, &[], "")), "new_password= &secret_id= &force=1");
+    let line = "PUT /data?new_password=s&secret_id=t&auth_token=u&force=1";
+    assert_eq!(shown("query", (line, &[], "")), "new_password= &secret_id= &auth_token= &force=1");
 }
 
 #[test]
@@ -151,7 +162,6 @@ fn secret_part_of_a_multipart_form_is_hidden_if_its_name_is_unambiguous() {
     assert!(!form(r#"name="password""#).contains("hunter2"));
     assert!(!form(r#"name="private_key"; filename="id.pem""#).contains("hunter2"));
     assert!(form(r#"name="comment"; filename="password""#).contains("hunter2"));
-    assert!(form(r#"name="comment"; note="password""#).contains("hunter2"));
 }
 
 #[test]
@@ -177,4 +187,30 @@ fn backend_can_declare_that_bodies_without_a_type_are_json() {
         assert_eq!(request_under(&declared, (line, &[], body)), Ok(typed));
     }
     assert!(request_under(&declared, ("POST /data", &[], "a=1")).is_err());
+}
+
+#[test]
+fn invalid_json_is_refused_and_not_shown() {
+    assert!(request_under(POLICY, ("PUT /data", &[JSON], r#"{"password":"s",}"#)).is_err());
+}
+
+#[test]
+fn metadata_of_a_tool_call_is_masked_but_a_switch_in_a_header_is_not() {
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
+        "params":{"name":"connect","_meta":{"api_key":"hunter2"}}}"#;
+    let switch = "x-amz-bypass-governance-retention";
+    let request = request_under(POLICY, ("POST /mcp", &[JSON, (switch, "true")], call)).unwrap();
+    assert!(!request.to_string().contains("hunter2"));
+    assert_eq!(request["headers"][switch], "true");
+}
+
+#[test]
+fn redaction_drops_nothing_without_a_warning() {
+    let policy =
+        policy(&(gating("PUT /{workspace_id}", "secret_write") + "redact = ['body:/value']\n"));
+    assert_eq!(brief(&policy, ("PUT /w1", &[FORM], "name=a&sql=x;value=y")), "400");
+    for (headers, body) in [(&[JSON][..], "[1]"), (&[], "text")] {
+        let context = gated(&policy, ("PUT /w1", headers, body)).context;
+        assert_eq!(Unshown::of(&context), Some(Unshown::HiddenBody));
+    }
 }

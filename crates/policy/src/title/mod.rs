@@ -2,21 +2,18 @@
 
 use approval_api::{
     escape::{exact_line, is_invisible, quoted},
-    json,
     names::Action,
 };
 use approval_core::approval::Operation;
 use approval_shell::field::ShellLine;
 use serde::Deserialize;
-use serde_json::{Value, value::RawValue};
+use serde_json::Value;
 
-use super::{
-    Policy, Rule,
-    condition::FieldType,
-    context_fields,
-    routes::{HttpRequest, REQUEST_FIELD, without_hidden_values},
-};
-use crate::{InvalidValue, routes::field_names};
+pub(crate) use self::request::RequestLine;
+use super::{Policy, Rule, condition::FieldType, context_fields, routes::REQUEST_FIELD};
+use crate::InvalidValue;
+
+mod request;
 
 /// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
@@ -27,14 +24,8 @@ pub(super) const MAX_TITLE_CHARS: usize = 100;
 /// Maximum length of a value in a title. The page shows the complete value.
 const MAX_VALUE_CHARS: usize = 60;
 
-/// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
-const MAX_PATH_CHARS: usize = 180;
-
 /// Maximum length of a matched command in a title or a warning. The page shows all of it.
 const MAX_COMMAND_CHARS: usize = 120;
-
-/// How many values of a GraphQL field's arguments `{request}` shows.
-const MAX_ARGUMENTS: usize = 3;
 
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -44,83 +35,6 @@ enum Detail {
     QueryNames,
     /// Each context field is replaced with `…`.
     Workspace,
-}
-
-/// The HTTP request of an operation that a route has made.
-#[derive(Deserialize)]
-pub(super) struct RequestLine {
-    pub(super) method: String,
-    pub(super) path: String,
-    #[serde(default)]
-    query: String,
-    /// The type and the top-level field of a GraphQL operation, or else empty.
-    #[serde(default)]
-    field: String,
-    /// In JSON.
-    #[serde(default)]
-    arguments: String,
-    #[serde(default)]
-    pub(super) backend: String,
-}
-
-impl RequestLine {
-    pub(super) fn of(operation: &Operation) -> Option<Self> {
-        Self::deserialize(context_fields(operation).get(REQUEST_FIELD)?).ok()
-    }
-
-    /// The path and the query are shortened separately, so that padding hides nothing of the path.
-    fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
-        let Self { method, path, query, field, arguments, .. } = self;
-        if let Some((kind, field)) = field.split_once(' ') {
-            let [kind, field] = [kind, field].map(|part| abbreviate(part, MAX_VALUE_CHARS, name));
-            let mut shown = Vec::new();
-            if let (Detail::All, Ok(arguments)) = (detail, json::written(arguments.as_bytes())) {
-                add_arguments("", arguments, name, &mut shown);
-            }
-            return match shown.is_empty() {
-                true => format!("{kind} {field}"),
-                false => format!("{kind} {field}({})", shown.join(", ")),
-            };
-        }
-        let method = abbreviate(method, MAX_VALUE_CHARS, name);
-        let line = format!("{method} {}", abbreviate(path, MAX_PATH_CHARS, name));
-        if query.is_empty() {
-            return line;
-        }
-        // A query has no spaces, except where a hidden value was removed.
-        let query = without_hidden_values(query).replace(' ', "…");
-        let query = match detail {
-            Detail::All => query,
-            Detail::QueryNames | Detail::Workspace => {
-                let target = format!("?{query}");
-                let request = HttpRequest { target: &target, ..HttpRequest::default() };
-                field_names(&request).query.join("&")
-            }
-        };
-        let query = if query.is_empty() { "…" } else { &query };
-        format!("{line}?{}", abbreviate(query, MAX_VALUE_CHARS, name))
-    }
-}
-
-/// Adds the first scalars in GraphQL arguments as `field: value`, and `…` if there are more.
-fn add_arguments(field: &str, value: &RawValue, name: fn(&str) -> String, shown: &mut Vec<String>) {
-    if shown.len() > MAX_ARGUMENTS {
-        return;
-    }
-    if let Some(fields) = json::members(value) {
-        fields.iter().for_each(|(field, value)| add_arguments(field, value, name, shown));
-    } else if let Some(items) = json::items(value) {
-        items.iter().for_each(|item| add_arguments(field, item, name, shown));
-    } else if shown.len() == MAX_ARGUMENTS {
-        shown.push("…".to_owned());
-    } else {
-        let text = json::text(value).unwrap_or_else(|| value.get().to_owned());
-        let text = match without_hidden_values(&text) == text {
-            true => abbreviate(&text, MAX_VALUE_CHARS, name),
-            false => "…".to_owned(),
-        };
-        shown.push(format!("{}: {text}", abbreviate(field, MAX_VALUE_CHARS, name)));
-    }
 }
 
 /// What an action does, such as `Delete workspace {workspace}`.
@@ -397,15 +311,15 @@ mod tests {
         assert_eq!(
             render("/a", &format!("token=hidden {}&force=yes&abareandlongsecret", "0f".repeat(16))),
             [
-                "DELETE /a?token=…&force=yes&abareandlongsecret on w1",
-                "DELETE /a?force&token on w1",
+                "DELETE /a(token: …, force: yes, abareandlongsecret: \"\") on w1",
+                "DELETE /a(force: …, token: …, …) on w1",
                 "… on w1"
             ]
         );
         let path = "/deep".repeat(30);
         let [padded, ..] = render(&path, &"x=1&".repeat(500));
         assert!(
-            padded.starts_with(&format!("DELETE {path}?x=1")) && padded.len() < 240,
+            padded.starts_with(&format!("DELETE {path}(x: 1")) && padded.len() < 240,
             "{padded}"
         );
         assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.\\u{a}\" on w1");

@@ -1,0 +1,60 @@
+//! No broader route or tool takes another spelling of a gated one.
+
+use super::*;
+
+fn holding(request: &str) -> String {
+    gating(request, "secret_write") + "workspace_id = \"api\"\n"
+}
+
+#[test]
+fn held_wildcard_takes_only_what_cannot_reach_a_named_route() {
+    let destroy = gating("POST /vaults/{workspace_id}/destroy", "delete_workspace");
+    let policy = policy(&(destroy + &holding("POST /{rest...}") + &holding("DELETE /{rest...}")));
+    for (line, expected) in [
+        ("POST /vaults/w1/destroy", "delete_workspace in w1"),
+        ("POST /vaults/w1/destroy.json", "403"),
+        ("POST /vaults/w1%2Fdestroy", "400"),
+        ("POST /vaults/w1/rename", "secret_write in api"),
+        ("DELETE /api/queues/%2F/orders", "secret_write in api"),
+    ] {
+        assert_eq!(brief(&policy, (line, &[], "")), expected, "{line}");
+    }
+}
+
+#[test]
+fn pattern_does_not_take_another_name_of_a_gated_tool() {
+    let policy = policy(&ROUTES.replace("list*", "*"));
+    for (name, expected) in
+        [("delete-database", "403"), ("db.delete_database", "403"), ("list", "allow")]
+    {
+        let call =
+            json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": name}});
+        assert_eq!(brief(&policy, ("POST /mcp", &[JSON], &call.to_string())), expected, "{name}");
+    }
+}
+
+#[test]
+fn stops_and_denials_of_a_number_cover_its_other_spellings() {
+    let delete = |id| gated(&policy(ROUTES), (&format!("DELETE /workspaces/{id}"), &[], ""));
+    let seven = delete("7");
+    for other in ["07", "+7", "7.0", "007.json"].map(delete) {
+        assert!(other.other_workspaces.contains(&seven.workspace_id), "{other:?}");
+        assert!(other.other_denial_hashes.contains(&seven.denial_hash), "{other:?}");
+    }
+    assert_eq!(delete("70").other_workspaces, []);
+}
+
+#[test]
+fn read_with_a_body_needs_a_named_route() {
+    let policy = policy(&(ROUTES.to_owned() + &allowing("GET /_search")));
+    assert_eq!(brief(&policy, ("GET /orders", &[JSON], "{}")), "403");
+    assert_eq!(brief(&policy, ("GET /_search", &[JSON], "{}")), "allow");
+}
+
+#[test]
+fn header_that_selects_the_operation_cannot_be_ignored() {
+    for name in ["X-Amz-Target", "x-amz-*"] {
+        let errors = file::parse(&format!("ignore = [\"header:{name}\"]\n{ROUTES}")).unwrap_err();
+        assert!(format!("{errors:?}").contains("selects the operation"), "{errors:?}");
+    }
+}

@@ -1,0 +1,140 @@
+//! `{request}` in a title. Queries, gRPC calls, GraphQL fields and tools all read as
+//! `name(path.to.field: value, …)`.
+
+use approval_api::json;
+use approval_core::approval::Operation;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{Detail, MAX_VALUE_CHARS, abbreviate};
+use crate::{
+    context_fields,
+    routes::{
+        HttpRequest, REQUEST_FIELD, field_names, read::form_fields::Field, without_hidden_values,
+    },
+};
+
+/// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
+const MAX_PATH_CHARS: usize = 180;
+
+const MAX_ARGUMENTS: usize = 3;
+
+/// How the fields end that say what an operation acts on.
+const TARGET_ENDINGS: [&str; 7] = ["id", "ids", "key", "name", "names", "namespace", "path"];
+
+const OMITTED: &str = "…";
+
+/// The request of an operation that a route or a tool has made. What it lacks is empty.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct RequestLine {
+    pub(crate) backend: String,
+    pub(crate) method: String,
+    pub(crate) path: String,
+    query: String,
+    /// The type and the top-level field of a GraphQL operation.
+    field: String,
+    tool: String,
+    #[serde(rename = "content-type")]
+    content_type: String,
+    arguments: String,
+    arguments_sha256: String,
+    body: String,
+}
+
+impl RequestLine {
+    pub(crate) fn of(operation: &Operation) -> Option<Self> {
+        Self::deserialize(context_fields(operation).get(REQUEST_FIELD)?).ok()
+    }
+
+    /// Each part is shortened separately, so that padding in one hides nothing of another.
+    pub(super) fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
+        let word = |text| abbreviate(text, MAX_VALUE_CHARS, name);
+        let subject = match self.field.split_once(' ') {
+            Some((kind, field)) => format!("{} {}", word(kind), word(field)),
+            None if !self.tool.is_empty() => word(&self.tool),
+            None if self.path.is_empty() => return OMITTED.to_owned(),
+            None => {
+                format!("{} {}", word(&self.method), abbreviate(&self.path, MAX_PATH_CHARS, name))
+            }
+        };
+        let Arguments { mut fields, has_more } = self.arguments();
+        fields.sort_by_cached_key(|(path, _)| {
+            let path = path.to_ascii_lowercase();
+            !TARGET_ENDINGS.iter().any(|ending| path.ends_with(ending))
+        });
+        let mut shown: Vec<String> = match detail {
+            Detail::All => {
+                let argument = |(path, value): &Field| {
+                    let value = match without_hidden_values(value) == *value {
+                        true if value.is_empty() => "\"\"".to_owned(),
+                        true => abbreviate(value, MAX_VALUE_CHARS, name),
+                        false => OMITTED.to_owned(),
+                    };
+                    format!("{}: {value}", name(path))
+                };
+                fields.iter().take(MAX_ARGUMENTS).map(argument).collect()
+            }
+            Detail::QueryNames | Detail::Workspace => {
+                let target = format!("?{}", self.query);
+                let names = field_names(&HttpRequest { target: &target, ..HttpRequest::default() });
+                names
+                    .query
+                    .iter()
+                    .take(MAX_ARGUMENTS)
+                    .map(|field| format!("{}: {OMITTED}", name(field)))
+                    .collect()
+            }
+        };
+        if has_more || shown.len() < fields.len() {
+            shown.push(OMITTED.to_owned());
+        }
+        if shown.is_empty() { subject } else { format!("{subject}({})", shown.join(", ")) }
+    }
+
+    fn arguments(&self) -> Arguments {
+        let is_grpc = self.content_type.starts_with("application/grpc");
+        let mut arguments = Arguments::default();
+        match json::written(if is_grpc { &self.body } else { &self.arguments }.as_bytes()) {
+            Ok(value) if value.get() == "{}" => {}
+            Ok(value) => arguments.add_json(String::new(), value),
+            Err(_) => arguments.has_more = is_grpc || !self.arguments_sha256.is_empty(),
+        }
+        for (name, value) in form_urlencoded::parse(self.query.as_bytes()).into_owned() {
+            arguments.add(name, value);
+        }
+        arguments
+    }
+}
+
+#[derive(Default)]
+struct Arguments {
+    /// Each scalar with its whole path.
+    fields: Vec<Field>,
+    has_more: bool,
+}
+
+impl Arguments {
+    /// A long path is omitted, never shortened: its middle could be a `NOT`.
+    fn add(&mut self, path: String, value: String) {
+        match path.len() <= MAX_VALUE_CHARS {
+            true => self.fields.push((path, value)),
+            false => self.has_more = true,
+        }
+    }
+
+    fn add_json(&mut self, path: String, value: &RawValue) {
+        let members = json::members(value).unwrap_or_default();
+        let items = json::items(value).unwrap_or_default();
+        if members.is_empty() && items.is_empty() || path.len() > MAX_VALUE_CHARS {
+            return self.add(path, json::text(value).unwrap_or_else(|| value.get().to_owned()));
+        }
+        let dot = if path.is_empty() { "" } else { "." };
+        for (name, member) in members {
+            self.add_json(format!("{path}{dot}{name}"), member);
+        }
+        for item in items {
+            self.add_json(path.clone(), item);
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Recognises secrets by their names, in commands and in HTTP requests.
+
+/// Where a name occurs. `token` is a credential in a query, but often names the target in a body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// A variable or an option.
+    Command,
+    Header,
+    Query,
+    /// A field of JSON or of a form, or an argument of a call.
+    Body,
+}
+
+/// How the name of a secret ends in any place. All lists are in the form of [`letters`].
+const ENDINGS: [&str; 7] = [
+    "accesstoken",
+    "apikey",
+    "authtoken",
+    "clientsecret",
+    "password",
+    "refreshtoken",
+    "secretaccesskey",
+];
+
+const COMMAND_ENDINGS: [&str; 3] = ["secret", "secretkey", "token"];
+
+/// In a command, these usually name a file.
+const FIELD_ENDINGS: [&str; 2] = ["passphrase", "privatekey"];
+
+/// Only complete names match, because approvers need to see `secret_name` and `from_token`.
+const QUERY_NAMES: [&str; 9] = [
+    "apitoken",
+    "privatetoken",
+    "secret",
+    "sig",
+    "signature",
+    "token",
+    "xamzcredential",
+    "xamzsecuritytoken",
+    "xamzsignature",
+];
+
+/// These match anywhere in a name.
+const HEADER_WORDS: [&str; 8] =
+    ["auth", "cred", "key", "pass", "secret", "session", "sign", "token"];
+
+/// What forms append to the name of a secret that is typed twice, besides a number.
+const REPETITIONS: [&str; 4] = ["again", "confirm", "confirmation", "repeat"];
+
+const SWITCH_VALUES: [&str; 9] = ["", "0", "1", "false", "no", "off", "on", "true", "yes"];
+
+/// Whether a value with this name is a secret. A name with a slash is a path, whose content an
+/// approver must see.
+pub fn is_secret(place: Place, name: &str) -> bool {
+    if name.contains('/') {
+        return false;
+    }
+    let name = letters(name);
+    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let stem = REPETITIONS.iter().find_map(|word| stem.strip_suffix(word)).unwrap_or(stem);
+    let has_ending = |endings: &[&str]| endings.iter().any(|ending| stem.ends_with(ending));
+    has_ending(&ENDINGS)
+        || match place {
+            Place::Command => has_ending(&COMMAND_ENDINGS),
+            Place::Header => HEADER_WORDS.iter().any(|word| name.contains(word)),
+            Place::Query => has_ending(&FIELD_ENDINGS) || QUERY_NAMES.contains(&name.as_str()),
+            Place::Body => has_ending(&FIELD_ENDINGS),
+        }
+}
+
+/// Whether a value turns something on or off, as in `require_password=0`, or removes it.
+pub fn is_switch(value: &str) -> bool {
+    SWITCH_VALUES.iter().any(|switch| switch.eq_ignore_ascii_case(value))
+}
+
+/// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.
+pub fn letters(name: &str) -> String {
+    name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
