@@ -71,7 +71,7 @@ impl Compiler<'_> {
     fn term(&self, term: &str) -> String {
         let variant = |name: &str, term: &str| format!("{name}(&{:?})", self.alternatives(term));
         if let Some(rest) = term.strip_prefix("!@") {
-            variant("Term::NoMention", rest)
+            variant("Term::NoEnvironment", rest)
         } else if let Some(rest) = term.strip_prefix('@') {
             variant("Term::Mention", rest)
         } else if let Some(rest) = term.strip_prefix('!') {

@@ -6,6 +6,10 @@ use std::collections::BTreeSet;
 const TEXT_OPTIONS: [&str; 8] =
     ["-e", "-m", "-o", "--exclude", "--include", "--message", "--description", "--push-option"];
 
+/// Options and variables whose value names an environment, in lower case and without dashes.
+const ENVIRONMENT_SETTINGS: [&str; 7] =
+    ["*env", "d", "destination", "e", "environment", "s", "stage"];
+
 pub(crate) struct Pattern {
     pub(super) programs: &'static [&'static str],
     pub(super) terms: &'static [Term],
@@ -18,7 +22,7 @@ pub(crate) enum Term {
     Option(&'static [&'static str]),
     Absent(&'static [&'static str]),
     Mention(&'static [&'static str]),
-    NoMention(&'static [&'static str]),
+    NoEnvironment(&'static [&'static str]),
 }
 
 /// A program with its arguments.
@@ -100,8 +104,35 @@ impl<'a> Call<'a> {
                 Term::Option(options) => options.iter().any(|option| self.may_have(option)),
                 Term::Absent(arguments) => !arguments.iter().any(|one| self.surely_has(one)),
                 Term::Mention(parts) => mentions(parts),
-                Term::NoMention(parts) => !mentions(parts),
+                Term::NoEnvironment(parts) => !self.names_environment(parts),
             })
+    }
+
+    /// Reads strictly, because it exempts the command: `/usr/local/bin/fly` is not `local`.
+    fn names_environment(&self, names: &[&str]) -> bool {
+        let is_script = self.program.starts_with("deploy");
+        let has_suffix = |task: &str| {
+            let suffix =
+                task.strip_prefix("deploy").and_then(|rest| rest.strip_prefix([':', '-', '_']));
+            suffix.is_some_and(|suffix| names.contains(&suffix))
+        };
+        let sets = |name: &str, value: &str| {
+            any_glob(&ENVIRONMENT_SETTINGS, name) && names.contains(&value)
+        };
+        let in_option = |option: &CallOption<'_>| {
+            let name = option.name.trim_start_matches('-');
+            sets(name, option.value.unwrap_or(option.next))
+                || is_script && names.contains(&name) && self.surely_has(option.name)
+        };
+        let in_operand = |Operand { lowercase, may_be_value }: &Operand| {
+            !may_be_value
+                && (has_suffix(lowercase)
+                    || is_script && names.contains(&lowercase.as_str())
+                    || lowercase.split_once('=').is_some_and(|(name, value)| sets(name, value)))
+        };
+        self.program.split('.').next().is_some_and(has_suffix)
+            || self.options.iter().any(in_option)
+            || self.operands.iter().any(in_operand)
     }
 
     fn has_operands(&self, terms: &[Term]) -> bool {
@@ -174,6 +205,8 @@ impl<'a> Call<'a> {
         self.options.iter().rfind(is_option).is_some_and(|option| {
             option.matches(pattern)
                 && (pattern.contains('=') || option.value.is_none())
+                // With a value, it selects a version instead of printing one.
+                && (pattern != "--version" || option.next.is_empty())
                 && !TEXT_OPTIONS.contains(&option.previous)
                 && (pattern.ends_with("=0") || !is_revoked(option))
         })
