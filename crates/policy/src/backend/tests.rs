@@ -135,7 +135,7 @@ fn invalid_backend_is_reported_with_its_line() {
         (format!("[[routes]]\n{route}"), "unknown field `routes`"),
         (format!("[[backends.\"a/b\".routes]]\n{route}"), "a-z, 0-9, '_' and '-'"),
         (
-            format!("[backends.a]\nignore = [\"query:x\"]\n[[backends.a.routes]]\n{route}"),
+            format!("[backends.a]\nignore = [\"body:/x\"]\n[[backends.a.routes]]\n{route}"),
             "line 1: ignore in the backend a can only list headers",
         ),
         (
