@@ -310,7 +310,9 @@ async fn subscribers_get_only_events_that_survive_a_failover() {
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let mut stream = alice.watch(from(WatchStart::Unspecified)).await.expect("a stream");
+    let mut stream = alice.watch(from(WatchStart::Oldest)).await.expect("a stream");
+    // A bookmark can precede the tailer's first read. Cancelling that read would end the stream.
+    assert_eq!(revision(&next(&mut stream).await), 0);
     let last = next(&mut stream).await;
     assert_eq!(revision(&last), 1);
 

@@ -83,6 +83,8 @@ impl Session<'_> {
         };
         let offered: Vec<&str> = offered.filter(is_route).collect();
         let enforced = read("draft.toml").replace("mode = \"observe\"", "");
+        // The approver decides only after the client has returned.
+        let enforced = enforced.replace("wait = \"50s\"", "");
         let reviewed = enforced + &offered.join("\n").replace("[[", "\n[[") + "\n";
         assert!(reviewed.lines().count() <= 150, "{reviewed}");
         fs::write(home.path().join("gate/policy.toml"), read("base.toml") + &reviewed).unwrap();
