@@ -11,7 +11,7 @@ trap 'rm -rf "$dir"' EXIT
 cd "$dir"
 
 cargo init --quiet --vcs none --name probe
-cargo add --quiet mime@=0.3.17
+echo 'mime = "=0.3.17"' >>Cargo.toml
 cat >src/main.rs <<'RUST'
 fn main() {
     for text in std::env::args().skip(1) {

@@ -22,7 +22,7 @@ import (
 // Fake holds every operation until the test decides. It has no policy, quorums, expiry or
 // subscriptions.
 type Fake struct {
-	// Gate is what you pass to your code.
+	// Gate replaces the real gate in the code under test.
 	Gate *approvals.Gate
 
 	t         testing.TB
@@ -141,7 +141,7 @@ func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
 	return &pb.ReportResultResponse{}, err
 }
 
-// operation is what the requests of RequireApproval and PrepareApproval have in common.
+// operation has the fields that RequireApproval and PrepareApproval share.
 type operation interface {
 	GetNamespace() string
 	GetWorkspaceId() string

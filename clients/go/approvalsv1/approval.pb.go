@@ -615,8 +615,8 @@ type Approval struct {
 	Series *SeriesStatus `protobuf:"bytes,36,opt,name=series,proto3" json:"series,omitempty"`
 	// Hints for showing the request to approvers.
 	Display *DisplayHints `protobuf:"bytes,37,opt,name=display,proto3" json:"display,omitempty"`
-	// Only in the responses of GetApproval and ListApprovals: what the caller may
-	// do with it, and what they should know first.
+	// Only in the responses of GetApproval and ListApprovals: the caller's
+	// permissions, and the notices to show.
 	ReaderView    *ReaderView `protobuf:"bytes,38,opt,name=reader_view,json=readerView,proto3" json:"reader_view,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1394,7 +1394,7 @@ func (x *DisplayHints) GetShellWarnings() []*ShellWarning {
 	return nil
 }
 
-// What an approval means for the caller who reads it. It draws only on approvals
+// The caller's own view of an approval. It draws only on approvals
 // and workspaces that the caller may list.
 type ReaderView struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1482,7 +1482,7 @@ func (x *ReaderView) GetRepetition() *Repetition {
 // Something that an approver should read before deciding.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it is about. Show notices of unknown kinds too.
+	// The kind of notice. Show notices of unknown kinds too.
 	Kind NoticeKind `protobuf:"varint,1,opt,name=kind,proto3,enum=approvals.v1.NoticeKind" json:"kind,omitempty"`
 	// In English, with times in UTC. The wording can change. It can quote the
 	// requester: control characters are escaped, but HTML is not.

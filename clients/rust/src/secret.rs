@@ -7,7 +7,7 @@ use crate::ConfigError;
 const LABEL: &str = "approval-authority secret v1";
 const MIN_KEY_BYTES: usize = 32;
 
-/// What to put into a context in place of a secret's value: an HMAC-SHA-256 (RFC 2104) in hex.
+/// Returns a digest that replaces a secret in a context: an HMAC-SHA-256 (RFC 2104) in hex.
 ///
 /// `key` must be random, the same on all your servers, and unknown to the authority and to agents.
 ///

@@ -26,7 +26,7 @@ use crate::{
 pub struct FakeGate(Arc<FakeAuthority>);
 
 impl FakeGate {
-    /// What you pass to your code.
+    /// The gate for the code under test.
     ///
     /// # Panics
     ///

@@ -14,7 +14,7 @@ export interface Secret {
 }
 
 /**
- * What to put into a context in place of a secret's value: an HMAC-SHA-256 (RFC 2104) in hex.
+ * Returns a digest that replaces a secret in a context: an HMAC-SHA-256 (RFC 2104) in hex.
  *
  * `key` must be random, the same on all your servers, and unknown to the authority and to agents.
  * Throws if it has fewer than 32 bytes, or if a string has no UTF-8 form.

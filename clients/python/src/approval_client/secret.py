@@ -7,7 +7,7 @@ MIN_KEY_BYTES = 32
 
 
 def secret_digest(key: bytes, *, namespace: str, workspace_id: str, name: str, value: str | bytes) -> str:
-    """What to put into a context in place of a secret's value: an HMAC-SHA-256 (RFC 2104) in hex.
+    """Returns a digest that replaces a secret in a context: an HMAC-SHA-256 (RFC 2104) in hex.
 
     `key` must be random, the same on all your servers, and unknown to the authority and to agents.
     Raises ValueError if it has fewer than 32 bytes.

@@ -260,7 +260,7 @@ pub struct Caller {
     pub call: CallState,
     /// Its bindings in that policy, looked up once for the call.
     bindings: Vec<usize>,
-    /// Those that its groups have through placeholders.
+    /// The bindings whose placeholders match the caller's groups.
     captured_bindings: Vec<Binding>,
 }
 

@@ -53,7 +53,7 @@ enum End {
     AtRevision(i64),
 }
 
-/// What follows a subscriber's position.
+/// The result of advancing a subscriber's position.
 enum Next {
     Event(Arc<LoggedEvent>),
     /// Only events of other topics so far.

@@ -1,4 +1,4 @@
-//! What a server knows about one log while somebody follows it.
+//! The in-memory state of a log that has subscribers or waiting calls.
 
 use std::sync::{Mutex, MutexGuard};
 

@@ -95,7 +95,7 @@ mod tests {
         let [one, two] = [(); 2].map(|()| Waiter::new(tail.clone(), &operation));
         assert_eq!(known(&tail), 1);
         drop(one);
-        assert_eq!(known(&tail), 1, "the other goes on waiting");
+        assert_eq!(known(&tail), 1, "the other is still waiting");
         drop(two);
         assert_eq!(known(&tail), 0);
     }
