@@ -165,6 +165,12 @@ async fn one_day(database: &Database, [backend, alice]: [&Caller; 2], days_ago: 
                     approver.stop(stop).await.expect("stopped").into_inner().stop.unwrap().id;
                 let resume = ResumeRequest { stop_id, reason, ..Default::default() };
                 approver.resume(resume).await.expect("resumed");
+                // The sweep runs in the background. If the clock jumped to the next day first, the
+                // request would expire instead of being cancelled.
+                let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
+                while database.count(unswept).await > 0 {
+                    crate::poll::pause().await;
+                }
             }
             5 => {
                 let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
@@ -232,8 +238,8 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     }
     // Requests of yesterday expire now, and nothing else for an hour.
     database.move_clock("10 minutes").await;
-    let unsettled = "SELECT (SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept) + count(*)
-        FROM approval_authority.approvals WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
+    let unsettled = "SELECT count(*) FROM approval_authority.approvals
+        WHERE state IN ('PENDING', 'APPROVED') AND expire_time <= approval_authority.clock()";
     while database.count(unsettled).await > 0 {
         crate::poll::pause().await;
     }
