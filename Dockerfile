@@ -1,5 +1,5 @@
 # The service in a small image. Build it: docker build -t approval-authority .
-# Run it with a configuration that is mounted at /etc/approval-authority: see docs/production.md.
+# Run it with a configuration that is mounted at /etc/approval-authority: see docs/guides/production.md.
 # A release replaces the stages `build` and `base`: see scripts/dist/images.
 
 FROM rust:1.95.0-bookworm AS build

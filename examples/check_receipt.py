@@ -3,7 +3,7 @@
 
 usage: check_receipt.py FILE PUBLIC_KEY... [--passkeys FILE]
 
-Exit codes: 0 verified, 1 altered, 2 cannot verify. docs/evidence.md describes the formats.
+Exit codes: 0 verified, 1 altered, 2 cannot verify. docs/guides/evidence.md describes the formats.
 """
 
 import json

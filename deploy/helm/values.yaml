@@ -1,5 +1,5 @@
 # helm install approvals approval-authority-VERSION.tgz --values values.yaml --set-file policy=policy.toml
-# Create the Secrets below first. docs/production.md has the steps.
+# Create the Secrets below first. docs/guides/production.md has the steps.
 
 image:
   repository: ""                      # required; the chart of a release names the published image
@@ -25,12 +25,12 @@ tokens:
 tls:
   secret: approval-authority-tls      # tls.crt and tls.key, as cert-manager creates them; "" if a mesh terminates TLS
 
-# Signed proofs of all events; see docs/evidence.md.
+# Signed proofs of all events; see docs/guides/evidence.md.
 evidence:
   secret: ""                          # evidence.key: the key from `approval-authority key new`; "" for no proofs
   claim: ""                           # a PersistentVolumeClaim that all servers can write to; required with a secret
 
-# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals. docs/runbook.md has the steps.
+# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals. docs/guides/runbook.md has the steps.
 newHistory: false
 # With newHistory: start with every namespace stopped, because the backup lacks the latest stops.
 startStopped: false

@@ -1,4 +1,4 @@
-# Prometheus alerts. docs/runbook.md has a section for each, with what to do.
+# Prometheus alerts. docs/guides/runbook.md has a section for each, with what to do.
 # Tested by alerts_test.yml.
 groups:
   - name: approval-authority
@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: No server is ready; everything that needs an approval is held.
-          runbook: docs/runbook.md#approvalauthoritynoserverready
+          runbook: docs/guides/runbook.md#approvalauthoritynoserverready
       - alert: ApprovalAuthorityDatabaseUnreachable
         expr: sum(rate(approval_authority_database_connection_failures_total[2m])) > 0
         for: 1m
@@ -18,7 +18,7 @@ groups:
           severity: critical
         annotations:
           summary: Servers cannot connect to the database.
-          runbook: docs/runbook.md#approvalauthoritydatabaseunreachable
+          runbook: docs/guides/runbook.md#approvalauthoritydatabaseunreachable
       - alert: ApprovalAuthorityCallsFail
         expr: sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code=~"Unavailable|Unknown|DataLoss"}[5m])) / sum(rate(grpc_server_handled_total{grpc_service=~"approvals[.].+"}[5m])) > 0.05
         for: 5m
@@ -26,21 +26,21 @@ groups:
           severity: critical
         annotations:
           summary: More than 5% of calls fail with UNAVAILABLE.
-          runbook: docs/runbook.md#approvalauthoritycallsfail
+          runbook: docs/guides/runbook.md#approvalauthoritycallsfail
       - alert: ApprovalAuthorityInternalErrors
         expr: sum by (grpc_method) (increase(grpc_server_handled_total{grpc_service=~"approvals[.].+",grpc_code="Internal"}[15m])) > 0
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.grpc_method }} fails with INTERNAL, which indicates a bug in the service."
-          runbook: docs/runbook.md#approvalauthorityinternalerrors
+          runbook: docs/guides/runbook.md#approvalauthorityinternalerrors
       - alert: ApprovalAuthorityCommitOutcomeUnknown
         expr: sum(increase(approval_authority_unconfirmed_commits_total{outcome="unresolved"}[15m])) > 0
         labels:
           severity: critical
         annotations:
           summary: The outcome of a COMMIT is unknown and could not be determined.
-          runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
+          runbook: docs/guides/runbook.md#approvalauthoritycommitoutcomeunknown
       - alert: ApprovalAuthorityBackgroundJobStuck
         expr: time() - max by (task) (approval_authority_background_job_last_run_timestamp_seconds) > 120
         for: 1m
@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: "No server has completed the background job {{ $labels.task }} for two minutes."
-          runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
+          runbook: docs/guides/runbook.md#approvalauthoritybackgroundjobstuck
       - alert: ApprovalAuthorityFeedLags
         expr: max by (instance) (approval_authority_feed_lag_seconds) > 10
         for: 1m
@@ -56,7 +56,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is slow to deliver events."
-          runbook: docs/runbook.md#approvalauthorityfeedlags
+          runbook: docs/guides/runbook.md#approvalauthorityfeedlags
       - alert: ApprovalAuthorityPoolExhausted
         expr: approval_authority_database_pool_waiting > 0 and approval_authority_database_pool_in_use >= approval_authority_database_pool_limit
         for: 5m
@@ -64,7 +64,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has exhausted its database connection pool."
-          runbook: docs/runbook.md#approvalauthoritypoolexhausted
+          runbook: docs/guides/runbook.md#approvalauthoritypoolexhausted
       - alert: ApprovalAuthorityRefusesCalls
         expr: sum by (limit) (rate(approval_authority_refused_calls_total[5m])) > 0
         for: 5m
@@ -72,14 +72,14 @@ groups:
           severity: warning
         annotations:
           summary: "Calls are being refused by the limits of the {{ $labels.limit }}."
-          runbook: docs/runbook.md#approvalauthorityrefusescalls
+          runbook: docs/guides/runbook.md#approvalauthorityrefusescalls
       - alert: ApprovalAuthorityCredentialExpires
         expr: min by (credential) (approval_authority_expires_timestamp_seconds) - time() < 14 * 86400
         labels:
           severity: warning
         annotations:
           summary: "A {{ $labels.credential }} expires within two weeks, or has expired."
-          runbook: docs/runbook.md#approvalauthoritycredentialexpires
+          runbook: docs/guides/runbook.md#approvalauthoritycredentialexpires
       - alert: ApprovalAuthorityNobodyDecides
         expr: max(approval_authority_pending_oldest_seconds) > 14400
         for: 15m
@@ -87,21 +87,21 @@ groups:
           severity: warning
         annotations:
           summary: A request has been pending for more than four hours.
-          runbook: docs/runbook.md#approvalauthoritynobodydecides
+          runbook: docs/guides/runbook.md#approvalauthoritynobodydecides
       - alert: ApprovalAuthorityNotificationsLate
         expr: max by (endpoint) (time() - (approval_authority_notify_waiting_since_timestamp_seconds > 0)) > 600
         labels:
           severity: warning
         annotations:
           summary: "{{ $labels.endpoint }} has not been notified of an event for ten minutes."
-          runbook: docs/runbook.md#approvalauthoritynotificationslate
+          runbook: docs/guides/runbook.md#approvalauthoritynotificationslate
       - alert: ApprovalAuthorityEventsLost
         expr: max(approval_authority_lost_histories_total) > 0
         labels:
           severity: critical
         annotations:
           summary: The database has lost events; a consumed approval may be open again.
-          runbook: docs/runbook.md#approvalauthorityeventslost
+          runbook: docs/guides/runbook.md#approvalauthorityeventslost
       - alert: ApprovalAuthorityComponentFailing
         # An unreachable database and the endpoints have their own alerts.
         expr: max by (instance, component) (approval_authority_failing{component!~"database|notify_endpoint"}) > 0
@@ -110,4 +110,4 @@ groups:
           severity: warning
         annotations:
           summary: "On {{ $labels.instance }}, the component {{ $labels.component }} is failing."
-          runbook: docs/runbook.md#approvalauthoritycomponentfailing
+          runbook: docs/guides/runbook.md#approvalauthoritycomponentfailing

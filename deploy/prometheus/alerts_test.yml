@@ -22,7 +22,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: 'No server is ready; everything that needs an approval is held.'
-              runbook: docs/runbook.md#approvalauthoritynoserverready
+              runbook: docs/guides/runbook.md#approvalauthoritynoserverready
   - name: the database is gone
     interval: 1m
     input_series:
@@ -39,7 +39,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: 'Servers cannot connect to the database.'
-              runbook: docs/runbook.md#approvalauthoritydatabaseunreachable
+              runbook: docs/guides/runbook.md#approvalauthoritydatabaseunreachable
   - name: calls fail
     interval: 1m
     input_series:
@@ -58,7 +58,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: 'More than 5% of calls fail with UNAVAILABLE.'
-              runbook: docs/runbook.md#approvalauthoritycallsfail
+              runbook: docs/guides/runbook.md#approvalauthoritycallsfail
   - name: a fault of ours
     interval: 1m
     input_series:
@@ -78,7 +78,7 @@ tests:
               grpc_method: Decide
             exp_annotations:
               summary: "Decide fails with INTERNAL, which indicates a bug in the service."
-              runbook: docs/runbook.md#approvalauthorityinternalerrors
+              runbook: docs/guides/runbook.md#approvalauthorityinternalerrors
   - name: what became of a commit is not known
     interval: 1m
     input_series:
@@ -97,7 +97,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: 'The outcome of a COMMIT is unknown and could not be determined.'
-              runbook: docs/runbook.md#approvalauthoritycommitoutcomeunknown
+              runbook: docs/guides/runbook.md#approvalauthoritycommitoutcomeunknown
   - name: a background job is stuck on every server
     interval: 1m
     input_series:
@@ -119,7 +119,7 @@ tests:
               task: deadlines
             exp_annotations:
               summary: 'No server has completed the background job deadlines for two minutes.'
-              runbook: docs/runbook.md#approvalauthoritybackgroundjobstuck
+              runbook: docs/guides/runbook.md#approvalauthoritybackgroundjobstuck
   - name: a feed lags
     interval: 1m
     input_series:
@@ -139,7 +139,7 @@ tests:
               instance: a
             exp_annotations:
               summary: 'a is slow to deliver events.'
-              runbook: docs/runbook.md#approvalauthorityfeedlags
+              runbook: docs/guides/runbook.md#approvalauthorityfeedlags
   - name: a pool is exhausted
     interval: 1m
     input_series:
@@ -167,7 +167,7 @@ tests:
               instance: a
             exp_annotations:
               summary: 'a has exhausted its database connection pool.'
-              runbook: docs/runbook.md#approvalauthoritypoolexhausted
+              runbook: docs/guides/runbook.md#approvalauthoritypoolexhausted
   - name: limits are reached
     interval: 1m
     input_series:
@@ -187,7 +187,7 @@ tests:
               limit: principal
             exp_annotations:
               summary: 'Calls are being refused by the limits of the principal.'
-              runbook: docs/runbook.md#approvalauthorityrefusescalls
+              runbook: docs/guides/runbook.md#approvalauthorityrefusescalls
   - name: a certificate and a token end
     interval: 1m
     input_series:
@@ -207,7 +207,7 @@ tests:
               credential: certificate
             exp_annotations:
               summary: 'A certificate expires within two weeks, or has expired.'
-              runbook: docs/runbook.md#approvalauthoritycredentialexpires
+              runbook: docs/guides/runbook.md#approvalauthoritycredentialexpires
   - name: nobody decides
     interval: 1m
     input_series:
@@ -224,7 +224,7 @@ tests:
               severity: warning
             exp_annotations:
               summary: 'A request has been pending for more than four hours.'
-              runbook: docs/runbook.md#approvalauthoritynobodydecides
+              runbook: docs/guides/runbook.md#approvalauthoritynobodydecides
   - name: an endpoint refuses its notifications
     interval: 1m
     input_series:
@@ -246,7 +246,7 @@ tests:
               endpoint: on-call
             exp_annotations:
               summary: 'on-call has not been notified of an event for ten minutes.'
-              runbook: docs/runbook.md#approvalauthoritynotificationslate
+              runbook: docs/guides/runbook.md#approvalauthoritynotificationslate
   - name: the database is restored under a running server
     interval: 1m
     input_series:
@@ -263,7 +263,7 @@ tests:
               severity: critical
             exp_annotations:
               summary: 'The database has lost events; a consumed approval may be open again.'
-              runbook: docs/runbook.md#approvalauthorityeventslost
+              runbook: docs/guides/runbook.md#approvalauthorityeventslost
   - name: the disk is full, and most calls only read
     interval: 1m
     input_series:
@@ -279,7 +279,7 @@ tests:
               component: database_writes
             exp_annotations:
               summary: 'On a, the component database_writes is failing.'
-              runbook: docs/runbook.md#approvalauthoritycomponentfailing
+              runbook: docs/guides/runbook.md#approvalauthoritycomponentfailing
   - name: a renewed certificate cannot be used
     interval: 1m
     input_series:
@@ -302,4 +302,4 @@ tests:
               component: certificate_reload
             exp_annotations:
               summary: 'On a, the component certificate_reload is failing.'
-              runbook: docs/runbook.md#approvalauthoritycomponentfailing
+              runbook: docs/guides/runbook.md#approvalauthoritycomponentfailing

@@ -351,7 +351,7 @@ approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 approvalctl approve w1
 approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
 
-To hold Claude Code's dangerous commands, such as git reset --hard, run this. For other agents, see docs/coding-agents.md.
+To hold Claude Code's dangerous commands, such as git reset --hard, run this. For other agents, see docs/guides/coding-agents.md.
 
 {ctl} hook install claude --server {address} --token-file {token} --workspace w1
 

@@ -278,7 +278,7 @@ mod tests {
     /// The status tests check that every reason is listed here.
     #[test]
     fn documented_exit_codes_match_the_code() {
-        let text = include_str!("../../../docs/errors.md");
+        let text = include_str!("../../../docs/reference/errors.md");
         let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
         let mut reached = BTreeSet::from([0, Exit::Held as u8]);

@@ -6,7 +6,7 @@ from pathlib import Path
 from servers import RUN
 
 ROOT = Path(__file__).parents[3]
-FRAMEWORKS, README = ROOT / "docs/agent-frameworks.md", ROOT / "clients/python/README.md"
+FRAMEWORKS, README = ROOT / "docs/guides/agent-frameworks.md", ROOT / "clients/python/README.md"
 
 
 def snippets(page: Path, heading: str = "") -> list[str]:

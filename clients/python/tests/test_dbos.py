@@ -1,4 +1,4 @@
-"""The DBOS module in docs/agent-frameworks.md, run in processes that get killed."""
+"""The DBOS module in docs/guides/agent-frameworks.md, run in processes that get killed."""
 
 import os
 import signal

@@ -1,5 +1,5 @@
-"""Each snippet of docs/agent-frameworks.md and of the README runs verbatim. Those of the large
-frameworks run in large/.
+"""Each snippet of docs/guides/agent-frameworks.md and of the README runs verbatim.
+Those of the large frameworks run in large/.
 """
 
 import subprocess

@@ -61,7 +61,7 @@ pub(in crate::commands) fn config(settings: &Settings) -> String {
         format!("data_dir = \"{DATA_DIR}\"")
     };
     let mut config = format!(
-        r#"# docs/configuration.md lists every key. Restart the server after a change.
+        r#"# docs/reference/configuration.md lists every key. Restart the server after a change.
 
 [server]
 listen = "{listen}"
@@ -116,7 +116,7 @@ pub(in crate::commands) fn policy(approvers: &[Approver]) -> String {
     let principals = approvers.iter().map(|name| format!("passkeys:{name}"));
     let principals = toml::Value::from(principals.collect::<Vec<String>>());
     let policy = format!(
-        r#"# What needs an approval, and who can request, approve and view. docs/policy.md explains every key.
+        r#"# What needs an approval, and who can request, approve and view. docs/reference/policy.md explains every key.
 # After a change, run `approval-authority reload`.
 version = 1
 

@@ -12,6 +12,13 @@ fn page(path: impl AsRef<Path>) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("a page")
 }
 
+/// All files in a directory and its subdirectories.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
 fn join_errors(errors: Vec<impl ToString>) -> String {
     errors.iter().map(|error| error.to_string() + "\n").collect()
 }
@@ -42,7 +49,7 @@ fn keys_below(section: &str) -> Vec<String> {
 fn every_key_is_documented() {
     let keys = [keys_below(""), keys_below("auth.jwt.NAME.")].concat();
     assert!(keys.len() > 20, "{keys:?}");
-    let documented = page("docs/configuration.md");
+    let documented = page("docs/reference/configuration.md");
     for key in keys {
         // `auth.jwt` is documented by the keys of an issuer, and `notify` by those of an endpoint.
         assert!(
@@ -58,7 +65,7 @@ fn every_key_is_documented() {
         assert!(documented.contains(&format!("`notify.{key}`")), "{key}");
     }
 
-    let documented = page("docs/policy.md");
+    let documented = page("docs/reference/policy.md");
     for section in ["", "[defaults]\n", "[actions.deploy]\n", "[[bindings]]\n", "[backends.a]\n"] {
         let text = format!("{section}surely_none = 1\n");
         let error = join_errors(policy::file::parse(&text).expect_err("an unknown key"));
@@ -104,9 +111,8 @@ fn example_policies_have_no_warnings() {
 #[test]
 fn every_example_is_valid() {
     let mut examples = 0;
-    let docs =
-        fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).expect("a directory");
-    let docs = docs.map(|page| page.expect("a page").path()).filter(|page| page.is_file());
+    let docs = files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs")).into_iter();
+    let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     for path in docs.chain([PathBuf::from("README.md")]) {
         for block in page(&path).split("```toml").skip(1) {
             let (mark, text) = block.split_once('\n').expect("a block");

@@ -307,7 +307,7 @@ fn errors_with_different_remedies_have_different_reasons() {
     }
 }
 
-/// `docs/errors.md` has exactly one row for each existing code and reason.
+/// `docs/reference/errors.md` has exactly one row for each existing code and reason.
 #[test]
 fn error_documentation_matches_the_code() {
     let name = |code: Code| {
@@ -329,7 +329,7 @@ fn error_documentation_matches_the_code() {
             [name(code), reason.to_owned(), metadata, retry.to_owned()]
         })
         .collect();
-    let text = include_str!("../../../docs/errors.md");
+    let text = include_str!("../../../docs/reference/errors.md");
     let rows = text.lines().filter(|line| line.starts_with("| `"));
     let described: BTreeSet<[String; 4]> = rows
         .map(|row| {

@@ -21,9 +21,9 @@ use crate::{
 
 pub(super) const HELD_MESSAGE: &str = "Waiting for approval: ";
 
-/// The actions as `docs/coding-agents.md` defines them.
+/// The actions as `docs/guides/coding-agents.md` defines them.
 pub(super) fn actions() -> String {
-    let page = read("docs/coding-agents.md");
+    let page = read("docs/guides/coding-agents.md");
     let start = page.find("[actions.run_command]").expect("the actions");
     page[start..].split("[[bindings]]").next().expect("a part").to_owned()
 }

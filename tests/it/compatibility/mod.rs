@@ -1,4 +1,5 @@
-//! The promises of docs/compatibility.md: this version reads what earlier releases have written.
+//! The promises of docs/reference/compatibility.md: this version reads what earlier releases have
+//! written.
 //!
 //! If a test here fails, fix the code. The fixtures of a release never change.
 

@@ -19,9 +19,15 @@ pub fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_else(|why| panic!("{path}: {why}"))
 }
 
+/// All files in a directory and its subdirectories.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("a directory");
+    let paths = entries.map(|entry| entry.expect("an entry").path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
 fn pages() -> Vec<PathBuf> {
-    let docs = fs::read_dir(root().join("docs")).expect("the folder");
-    let docs = docs.map(|page| page.expect("a page").path());
+    let docs = files(&root().join("docs")).into_iter();
     let docs = docs.filter(|page| page.extension().is_some_and(|extension| extension == "md"));
     let clients = fs::read_dir(root().join("clients")).expect("the folder");
     let clients = clients.map(|client| client.expect("a client").path().join("README.md"));
@@ -52,18 +58,16 @@ pub fn recipe(heading: &str) -> String {
 fn the_diagram_of_states_has_every_event() {
     let diagram = section("States");
     for kind in EventKind::ALL {
-        assert!(diagram.contains(kind.as_str()), "{kind:?} is missing in docs/architecture.md");
+        assert!(
+            diagram.contains(kind.as_str()),
+            "{kind:?} is missing in docs/explanation/architecture.md"
+        );
     }
 }
 
 /// All texts below a directory.
 pub fn texts(dir: &Path) -> String {
-    let entries = fs::read_dir(dir).expect("a directory").map(|entry| entry.unwrap().path());
-    let texts = entries.map(|path| match path.is_dir() {
-        true => texts(&path),
-        false => fs::read_to_string(path).unwrap_or_default(),
-    });
-    texts.collect()
+    files(dir).into_iter().map(|path| fs::read_to_string(path).unwrap_or_default()).collect()
 }
 
 /// Tests move, too, and the comments, pages and scripts that name their files do not notice.

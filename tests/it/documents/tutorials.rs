@@ -83,13 +83,13 @@ async fn quick_start_works() {
 
 #[tokio::test]
 async fn first_tutorial_works() {
-    follow("docs/try-it.md").await;
+    follow("docs/tutorials/try-it.md").await;
 }
 
 #[tokio::test]
 #[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_works() {
-    let page = read("docs/gate-your-backend.md");
+    let page = read("docs/tutorials/gate-your-backend.md");
     let dev = Dev::start_fresh().await;
     let (script, output) = transcript(&page);
     let mut terminal = shell(&dev, &script);
@@ -101,7 +101,7 @@ async fn grpc_tutorial_works() {
 #[tokio::test]
 #[ignore = "needs grpcurl and jq"]
 async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
-    let page = read("docs/gate-your-backend.md");
+    let page = read("docs/tutorials/gate-your-backend.md");
     let dev = Dev::start_fresh().await;
     let (script, _) = transcript(&page);
     let (functions, _) = script.split_once("\ndelete_workspace\n").expect("the first call");
@@ -127,7 +127,7 @@ async fn pipeline_applies_only_an_approved_plan() {
     const FAKE_TERRAFORM: &str = r#"terraform() {
         case $1 in plan) echo saved >plan ;; show) echo '1 to add' ;; apply) echo "applied $2" ;; esac
     }"#;
-    let page = read("docs/pipelines.md");
+    let page = read("docs/guides/pipelines.md");
     let script = page.split("```").find_map(|block| block.strip_prefix("sh\n")).expect("a script");
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");

@@ -75,7 +75,7 @@ impl Client {
 async fn deletion_is_held_with_its_id_and_runs_once() {
     let backend = unused_address();
     let _backend = listening(&mut node("server.mjs", &backend.port().to_string()), backend).await;
-    let guide = read("docs/grpc-and-graphql.md");
+    let guide = read("docs/guides/grpc-and-graphql.md");
     let (_, section) = guide.split_once("\n## GraphQL").expect("the section");
     let policy = section.split("```").find_map(|block| block.strip_prefix("toml")).expect("TOML");
     let database = Database::new().await;

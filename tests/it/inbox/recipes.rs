@@ -1,4 +1,4 @@
-//! The recipes of `docs/deployments.md`, as an approver meets them on a phone.
+//! The recipes of `docs/guides/deployments.md`, as an approver meets them on a phone.
 
 use approval_client::proto::{
     Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,

@@ -28,7 +28,8 @@ mod transport;
 /// Ends a test that would otherwise hang.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The policy of `docs/mcp.md`: it allows reads, such as `read_*`, and holds all other tools.
+/// The policy of `docs/guides/mcp.md`: it allows reads, such as `read_*`, and holds all other
+/// tools.
 fn policy() -> String {
     policy_text() + &recipe("List the tools")
 }

@@ -1,4 +1,4 @@
-//! The official client and the reference servers, with the settings of `docs/mcp.md`.
+//! The official client and the reference servers, with the settings of `docs/guides/mcp.md`.
 
 use std::{fs, path::Path};
 
@@ -16,7 +16,7 @@ use crate::{
 /// A client of the documented settings. `server` replaces `npx` and its arguments.
 fn client(scene: &Scene, server: &str, dir: &TempDir, options: &[&str]) -> Peer {
     let modules = tool("node-tests");
-    let page = read("docs/mcp.md");
+    let page = read("docs/guides/mcp.md");
     let settings = page.split("```").find_map(|block| block.strip_prefix("json")).expect("a block");
     let settings = settings
         .replace("127.0.0.1:50051", &scene.server.address.to_string())

@@ -246,7 +246,7 @@ async fn high_severity_request_has_the_highest_priority() {
     assert!(message["text"].as_str().expect("a text").starts_with(alarm), "{message}");
 }
 
-/// The quick start of docs/notifications.md, with a receiver in the place of ntfy.
+/// The quick start of docs/guides/notifications.md, with a receiver in the place of ntfy.
 #[tokio::test]
 #[ignore = "slow"]
 async fn dev_sends_ntfy_notifications() {
@@ -254,7 +254,7 @@ async fn dev_sends_ntfy_notifications() {
     let topic = format!("http://{}/approvals-1", phone.address);
     let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
     let ask = "approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
-    assert!(read("docs/notifications.md").contains(ask));
+    assert!(read("docs/guides/notifications.md").contains(ask));
     let socket = dev.dir.join("postgres/socket");
     let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
     let database = Database { url: String::new(), owner_url, name: String::new() };

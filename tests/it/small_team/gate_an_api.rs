@@ -1,4 +1,5 @@
-//! Follows `docs/gate-an-api.md` with a real Gitea, `tea` and `git`. Only the ports differ.
+//! Follows `docs/tutorials/gate-an-api.md` with a real Gitea, `tea` and `git`. Only the ports
+//! differ.
 
 use std::{fs, path::Path};
 
@@ -99,7 +100,7 @@ async fn gate_an_api_guide_works() {
     let [authority, inbox, proxy] = [(); 3].map(|()| unused_address());
     let gitea = Gitea::start(proxy).await;
     let home = private_home();
-    let guide = read("docs/gate-an-api.md")
+    let guide = read("docs/tutorials/gate-an-api.md")
         .replace("127.0.0.1:3000", &gitea.address.to_string())
         .replace("127.0.0.1:8081", &proxy.to_string())
         .replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/small-team.md` with a real Caddy, ntfy and browser.
+//! Runs the commands of `docs/tutorials/small-team.md` with a real Caddy, ntfy and browser.
 //!
 //! The server's name is `localhost`, so Caddy uses its internal CA. Beyond that, only the ports
 //! differ from the guide, and `connect` gets the token on stdin.
@@ -32,7 +32,7 @@ const COMMAND: &str = "rm -r drafts";
 
 /// The shell blocks below a heading of the guide.
 fn blocks(heading: &str) -> Vec<String> {
-    let page = read("docs/small-team.md");
+    let page = read("docs/tutorials/small-team.md");
     let (_, below) = page.split_once(&format!("\n## {heading}\n")).expect(heading);
     let section = below.split("\n## ").next().expect("a section");
     let blocks = section.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());

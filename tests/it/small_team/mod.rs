@@ -1,4 +1,5 @@
-//! One small server: `init`, the private PostgreSQL, and the guide in `docs/small-team.md`.
+//! One small server: `init`, the private PostgreSQL, and the guide in
+//! `docs/tutorials/small-team.md`.
 
 use std::{
     fs,

@@ -100,12 +100,13 @@ async fn promtool(arguments: &[&str], input: &str) -> String {
 async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     let page = used_page().await;
     let exposed = metrics_in(&page);
-    let documented = read("docs/metrics.md");
+    let documented = read("docs/reference/metrics.md");
     let table = reference_table(&page);
     let (prose, _) = documented.split_once(GENERATED).expect("the notice");
     let generated = format!("{prose}{GENERATED}{table}");
     if std::env::var_os("UPDATE_DOCS").is_some() {
-        std::fs::write(crate::documents::root().join("docs/metrics.md"), generated).unwrap();
+        std::fs::write(crate::documents::root().join("docs/reference/metrics.md"), generated)
+            .unwrap();
     } else {
         assert_eq!(documented, generated, "run `make update-docs`");
     }
@@ -125,10 +126,13 @@ async fn every_alert_fires_when_it_should_and_is_in_the_runbook() {
     promtool(&["test", "rules", "deploy/prometheus/alerts_test.yml"], "").await;
     let rules = read("deploy/prometheus/alerts.yml");
     let tested = values(&read("deploy/prometheus/alerts_test.yml"), "alertname:");
-    let runbook = read("docs/runbook.md");
+    let runbook = read("docs/guides/runbook.md");
     for name in values(&rules, "alert:") {
         assert!(tested.contains(&name), "{name} is not tested");
         assert!(runbook.contains(&format!("\n### {name}\n")), "{name} is not in the runbook");
-        assert!(rules.contains(&format!("docs/runbook.md#{}\n", name.to_lowercase())), "{name}");
+        assert!(
+            rules.contains(&format!("docs/guides/runbook.md#{}\n", name.to_lowercase())),
+            "{name}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The differences between the coding agents. `docs/coding-agents.md` names the tested versions.
+//! The differences between the coding agents. `docs/guides/coding-agents.md` names the tested
+//! versions.
 
 use std::{
     path::{Path, PathBuf},

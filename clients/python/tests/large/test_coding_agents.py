@@ -16,7 +16,7 @@ from approval_client import proto
 from coding_agents import Claude, Codex, Copilot, Gemini, Kimi, Opencode, Qwen, write
 from servers import RUN, Approver
 
-PAGE = (Path(__file__).parents[4] / "docs/coding-agents.md").read_text()
+PAGE = (Path(__file__).parents[4] / "docs/guides/coding-agents.md").read_text()
 AGENTS = [Claude, Codex, Gemini, Copilot, Qwen, Kimi]
 # Called by its path, because some agents reset PATH, and a real `terraform` must never run.
 SCRIPT = "./fake-terraform"

@@ -1,4 +1,4 @@
-"""The Temporal module in docs/agent-frameworks.md, run against Temporal's server."""
+"""The Temporal module in docs/guides/agent-frameworks.md, run against Temporal's server."""
 
 import asyncio
 import os

@@ -33,7 +33,7 @@ macro_rules! rpcs {
         }
 
         impl Rpc {
-            /// In the order of the table in `docs/permissions.md`.
+            /// In the order of the table in `docs/reference/permissions.md`.
             pub const ALL: &[Self] = &[$($(Self::$method,)+)+];
 
             /// The HTTP/2 path, such as `/approvals.v1.ApprovalService/Decide`.

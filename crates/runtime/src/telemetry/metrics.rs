@@ -1,5 +1,5 @@
 //! The metrics, except for the state of the connection pool, which the store reads when the page is
-//! requested. `docs/metrics.md` explains them.
+//! requested. `docs/reference/metrics.md` explains them.
 //!
 //! All are registered together, so each counter is exported before its first increment: an alert on
 //! its rate needs the initial 0. No label holds a name that callers choose, such as a principal or

@@ -117,7 +117,7 @@ fn reference_page_is_current() {
     )
     .unwrap();
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/shell-rules.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/shell-rules.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let current = format!("{}{MARKER}{generated}", page.split_once(MARKER).unwrap().0);
     if std::env::var_os("UPDATE_DOCS").is_some() {

@@ -176,8 +176,8 @@ fn one<'m>(members: &'m [(&str, Value)], name: &str) -> Option<&'m Value> {
     members.iter().find(|(known, _)| *known == name).map(|(_, value)| value)
 }
 
-/// An independent implementation of the rules of RFC 7519 and `docs/configuration.md` for a token
-/// with a valid signature.
+/// An independent implementation of the rules of RFC 7519 and `docs/reference/configuration.md` for
+/// a token with a valid signature.
 fn should_be_admitted(header: &[(&str, Value)], claims: &[(&str, Value)]) -> bool {
     let once = |members: &[(&str, Value)]| {
         members
