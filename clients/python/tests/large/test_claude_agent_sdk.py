@@ -1,6 +1,6 @@
 """The Claude Agent SDK snippets in docs/guides/agent-frameworks.md.
-"""
 The SDK bundles its own Claude Code.
+"""
 
 import os
 import signal
