@@ -14,6 +14,7 @@ use crate::{
 };
 
 /// A page's `bash` blocks and the commands of its `console` blocks, with the output that it shows.
+/// A leading `…` stands for text that varies, such as a time.
 fn transcript(page: &str) -> (String, Vec<&str>) {
     let mut script = String::new();
     let mut output = Vec::new();
@@ -25,7 +26,7 @@ fn transcript(page: &str) -> (String, Vec<&str>) {
             match line.strip_prefix("$ ") {
                 Some(command) => script += &format!("{command}\n"),
                 None if line.is_empty() => {}
-                None => output.push(line),
+                None => output.push(line.trim_start_matches('…')),
             }
         }
     }
@@ -64,26 +65,51 @@ fn assert_shown_in_order(screen: &str, lines: &[&str]) {
     }
 }
 
-async fn follow(path: &str) {
-    let page = read(path);
-    let dev = Dev::start_fresh().await;
-    let (script, output) = transcript(&page);
-    let mut terminal = shell(&dev, &script);
+/// Answers the questions that a page's output shows.
+async fn confirm(terminal: &mut Terminal, output: &[&str]) {
     for question in output.iter().filter_map(|line| line.strip_suffix("[y/N] y")) {
         terminal.shows(&format!("{question}[y/N] ")).await;
         terminal.types("y\n");
     }
-    assert_shown_in_order(&terminal.ends().await.1, &output);
+}
+
+async fn follow_quick_start(page: &str) {
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(page);
+    // The last command runs until it is interrupted. With `exec`, dropping the terminal kills it.
+    let (steps, watch) = script.trim_end().rsplit_once('\n').expect("several commands");
+    let mut terminal = shell(&dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
+    confirm(&mut terminal, &output).await;
+    terminal.shows("  used  ").await;
+    if !terminal.screen.ends_with('\n') {
+        terminal.shows("\n").await;
+    }
+    assert_shown_in_order(&terminal.screen, &output);
 }
 
 #[tokio::test]
+#[ignore = "needs grpcurl"]
 async fn quick_start_works() {
-    follow("README.md").await;
+    follow_quick_start(&read("README.md")).await;
+}
+
+#[tokio::test]
+async fn quick_start_works_without_grpcurl() {
+    let page = read("README.md");
+    let (_, rest) = page.split_once("Without grpcurl, run `").expect("the alternative");
+    let (command, _) = rest.split_once('`').expect("its end");
+    let grpcurl = rest.split("```").nth(1).expect("the block that it replaces");
+    follow_quick_start(&page.replace(grpcurl, &format!("console\n$ {command}\n[y/N] y\n"))).await;
 }
 
 #[tokio::test]
 async fn first_tutorial_works() {
-    follow("docs/tutorials/try-it.md").await;
+    let page = read("docs/tutorials/try-it.md");
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    confirm(&mut terminal, &output).await;
+    assert_shown_in_order(&terminal.ends().await.1, &output);
 }
 
 #[tokio::test]
