@@ -1,7 +1,7 @@
 //! The `context_extensions` of a check: what the proxy itself states about a request.
 //!
 //! Clients cannot set them through headers, so they are trusted as far as the proxy's credential
-//! is. `docs/guides/proxy.md` describes the keys.
+//! is. `docs/reference/proxy.md` describes the keys.
 
 use std::collections::HashMap;
 
