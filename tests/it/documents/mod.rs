@@ -95,6 +95,6 @@ fn every_test_named_in_security_md_is_in_the_linked_file() {
     for name in named {
         let (_, link) = page.split_once(&format!("\n[`{name}`]: ")).expect(name);
         let path = link.lines().next().expect("a path");
-        assert!(read(path).contains(&format!("fn {name}()")), "{name} is not in {path}");
+        assert!(read(path).contains(&format!("fn {name}(")), "{name} is not in {path}");
     }
 }
