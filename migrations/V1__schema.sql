@@ -95,6 +95,7 @@ CREATE TABLE approval_authority.approvals (
     deny_cooldown_ms   bigint      NOT NULL,
     escalate_after_ms  jsonb       NOT NULL DEFAULT '[]',
     policy_digest      text        NOT NULL,
+    display_digest     text,
     recent_denials     integer     NOT NULL,
     create_time        timestamptz NOT NULL,
     approvers_from     jsonb       NOT NULL DEFAULT '[]',
@@ -177,6 +178,8 @@ COMMENT ON COLUMN approval_authority.approvals.deny_cooldown_ms IS
 COMMENT ON COLUMN approval_authority.approvals.escalate_after_ms IS
     'Milliseconds from create_time to each escalation while pending, rising';
 COMMENT ON COLUMN approval_authority.approvals.policy_digest IS 'SHA-256 (hex) of the policy at the request';
+COMMENT ON COLUMN approval_authority.approvals.display_digest IS
+    'Identifies the title, money and diff of its action at the request. After a change, it is shown with raw values';
 COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
     'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
@@ -216,13 +219,16 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
 -- Updates of an approval stay within its page and write no index entries (HOT), because indexes
--- hold only immutable columns. The one exception is the idempotency key, which is written once.
+-- hold only immutable columns. The exceptions are written once, when it is consumed or cancelled.
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
 CREATE INDEX approvals_runs_idx ON approval_authority.approvals
     (request_hash, namespace, consume_time) WHERE consume_time IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_runs_idx IS 'Finds the earlier runs of an operation';
+CREATE INDEX approvals_restored_idx ON approval_authority.approvals (request_hash, namespace)
+    WHERE cancellation = '{"cause": "RESTORE"}';
+COMMENT ON INDEX approval_authority.approvals_restored_idx IS 'Finds the approvals of an operation that may have run after a backup';
 CREATE UNIQUE INDEX approvals_idempotency_key ON approval_authority.approvals
     (namespace, requested_by, consumed_key) WHERE consumed_key IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_idempotency_key IS
@@ -415,7 +421,6 @@ COMMENT ON COLUMN approval_authority.events.salt IS
     'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); null: written without [evidence], or erased';
 COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private part, once that was erased';
 COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
--- An index on approvals.consume_time would keep the update that sets it from being HOT.
 CREATE INDEX events_consume_time_idx ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
 COMMENT ON INDEX approval_authority.events_consume_time_idx IS 'Finds the approvals that ran in a period but were requested before it';
 
@@ -505,6 +510,7 @@ CREATE TABLE approval_authority.passkeys (
     expire_time     timestamptz NOT NULL,
     credential_id   bytea,
     credential      jsonb,
+    name            text        NOT NULL DEFAULT '',
     register_time   timestamptz,
     sign_count      bigint      NOT NULL DEFAULT 0,
     use_time        timestamptz,
@@ -512,6 +518,7 @@ CREATE TABLE approval_authority.passkeys (
     CONSTRAINT passkeys_pkey PRIMARY KEY (id),
     CONSTRAINT passkeys_credential_id_key UNIQUE (credential_id),
     CONSTRAINT passkeys_invitation_hash_check CHECK (octet_length(invitation_hash) = 32),
+    CONSTRAINT passkeys_name_length_check CHECK (char_length(name) <= 40),
     CONSTRAINT passkeys_registration_check CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
 );
 COMMENT ON TABLE approval_authority.passkeys IS
@@ -524,6 +531,7 @@ COMMENT ON COLUMN approval_authority.passkeys.invite_time IS 'When the invitatio
 COMMENT ON COLUMN approval_authority.passkeys.expire_time IS 'When the invitation expires. A passkey does not expire';
 COMMENT ON COLUMN approval_authority.passkeys.credential_id IS 'WebAuthn''s id of the passkey; null: the invitation is unused';
 COMMENT ON COLUMN approval_authority.passkeys.credential IS 'The public key and its flags, as webauthn-rs serialises them';
+COMMENT ON COLUMN approval_authority.passkeys.name IS 'Chosen at the registration, so that people can tell their passkeys apart';
 COMMENT ON COLUMN approval_authority.passkeys.register_time IS 'When the invitation was used';
 COMMENT ON COLUMN approval_authority.passkeys.sign_count IS 'The last signature counter. Synced passkeys always send 0';
 COMMENT ON COLUMN approval_authority.passkeys.use_time IS 'The last accepted signature; null: none';
@@ -589,14 +597,16 @@ COMMENT ON COLUMN approval_authority.sessions.create_time IS 'When the session b
 COMMENT ON COLUMN approval_authority.sessions.use_time IS 'The last request, to the minute';
 
 CREATE TABLE approval_authority.endpoints (
-    name      text COLLATE "C" NOT NULL,
-    holder    uuid        NOT NULL,
-    lease_end timestamptz NOT NULL,
+    name        text COLLATE "C" NOT NULL,
+    holder      uuid        NOT NULL,
+    lease_end   timestamptz NOT NULL,
+    create_time timestamptz NOT NULL,
     CONSTRAINT endpoints_pkey PRIMARY KEY (name)
 );
 COMMENT ON TABLE approval_authority.endpoints IS
     'The receivers of notifications. One server at a time delivers to each';
 COMMENT ON COLUMN approval_authority.endpoints.name IS 'As in the configuration';
+COMMENT ON COLUMN approval_authority.endpoints.create_time IS 'Its first lease. Older passkeys are not announced to it';
 COMMENT ON COLUMN approval_authority.endpoints.holder IS 'The lease of the server that delivers';
 COMMENT ON COLUMN approval_authority.endpoints.lease_end IS
     'When another server may take over. The holder moves it while it works';
@@ -743,7 +753,7 @@ COMMENT ON FUNCTION approval_authority.clock() IS
 -- that never expires.
 ALTER TABLE approval_authority.sessions ALTER COLUMN create_time SET DEFAULT approval_authority.clock();
 
-CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, credential_id_ bytea, credential_ jsonb) RETURNS boolean
+CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, credential_id_ bytea, credential_ jsonb, name_ text) RETURNS boolean
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -753,7 +763,7 @@ BEGIN
     -- In one order, or two registrations of a person could deadlock.
     PERFORM p.id FROM approval_authority.passkeys AS p
     WHERE p.principal = principal_ AND p.register_time IS NULL AND p.remove_time IS NULL ORDER BY p.id FOR NO KEY UPDATE;
-    UPDATE approval_authority.passkeys AS p SET credential_id = credential_id_, credential = credential_, register_time = time_
+    UPDATE approval_authority.passkeys AS p SET credential_id = credential_id_, credential = credential_, name = name_, register_time = time_
     WHERE p.id = id_ AND p.invitation_hash = sha256(convert_to(secret, 'UTF8'))
         AND p.register_time IS NULL AND p.remove_time IS NULL AND p.expire_time > time_;
     IF NOT FOUND THEN
@@ -764,7 +774,7 @@ BEGIN
     RETURN true;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) IS
+COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text) IS
     'Uses an invitation and ends the person''s others; false if it is not open. It takes the secret, not the hash, which a thief of the service''s password can read';
 
 -- Retention. The service deletes events and approvals through one function only.

@@ -24,7 +24,7 @@ GRANT SELECT,
     INSERT (namespace, id, workspace_id, action, context, request_hash, requested_by, requester_alias,
         on_behalf_of, reason, approvals_required, self_approval, approved_ttl_ms, deny_cooldown_ms, escalate_after_ms,
         policy_digest, recent_denials, create_time, approvers_from, condition, state, version, expire_time, escalated_to, escalate_time, denial_hash,
-        series_hash, first_request_time, budget_excess, stale_time),
+        series_hash, first_request_time, budget_excess, stale_time, display_digest),
     UPDATE (state, version, verdicts, additional_reasons, expire_time, decide_time, consume_time, consumed_by, consumed_key,
         cooldown_end, result, close_time, closed_by, close_reason, cancellation, escalated_to, escalate_time, stale_time)
     ON approval_authority.approvals TO approval_authority_service;
@@ -51,7 +51,7 @@ GRANT SELECT, INSERT (key_hash, principal, groups, alias, may_approve, login_tim
 -- The service cannot invite anyone, replace a public key or restore a removed one. It adds a key
 -- only with an invitation's secret.
 GRANT SELECT, UPDATE (sign_count, use_time) ON approval_authority.passkeys TO approval_authority_service;
-GRANT EXECUTE ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb) TO approval_authority_service;
+GRANT EXECUTE ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text) TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.passkey_announcements TO approval_authority_service;
 GRANT SELECT ON approval_authority.challenge_key TO approval_authority_service;
 GRANT SELECT, INSERT, DELETE ON approval_authority.used_challenges TO approval_authority_service;

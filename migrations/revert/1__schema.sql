@@ -40,7 +40,7 @@ DROP FUNCTION approval_authority.prune_log(text, bigint, integer);
 DROP FUNCTION approval_authority.prune_workspaces(integer);
 DROP FUNCTION approval_authority.tag(uuid);
 DROP FUNCTION approval_authority.check_age(bigint);
-DROP FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb);
+DROP FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text);
 DROP FUNCTION approval_authority.clock();
 DROP TABLE approval_authority.new_history;
 DROP TABLE approval_authority.schema_compatibility;

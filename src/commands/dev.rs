@@ -196,10 +196,14 @@ fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> R
             write(&name, &content)?;
         }
     }
-    for NewFile { name, content } in templates::keys("localhost")? {
-        if is_missing(&name) {
-            write(&name, &content)?;
-        }
+    let redaction_key = templates::redaction_key();
+    if is_missing(&redaction_key.name) {
+        write(&redaction_key.name, &redaction_key.content)?;
+    }
+    let [private_key, public_key] = templates::evidence_keys("localhost")?;
+    if is_missing(&private_key.name) {
+        write(&public_key.name, &public_key.content)?;
+        write(&private_key.name, &private_key.content)?;
     }
     if is_missing(POLICY_FILE) {
         write(POLICY_FILE, &(templates::policy(&approvers) + &sample_policy()))?;

@@ -22,6 +22,7 @@ use approval_core::evidence::{
     receipt::Receipt,
 };
 use approval_display::record::parse_time;
+use approval_policy::Policy;
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -29,7 +30,8 @@ use uuid::Uuid;
 use crate::{
     commands::{
         files::read_policy,
-        open_store::{open_as_owner, open_store},
+        open_store::{open_as_owner, open_store, start_existing},
+        removals::{self, Removal},
     },
     config::Config,
     inbox::auth::passkeys::public_keys,
@@ -66,8 +68,8 @@ pub(super) struct AuditArgs {
     /// The passkeys to trust, from `passkeys list --export` [default: those in the database]
     #[arg(long, value_name = "FILE")]
     passkeys: Option<PathBuf>,
-    /// Require signatures only from this date on, for an action that got `confirm` later, or for
-    /// all; can be repeated.
+    /// Require signatures and known budgets only from this date on, for an action whose `confirm`
+    /// or budgets changed then, or for all; can be repeated.
     #[arg(long, value_name = "[ACTION=]DATE", value_parser = parse_since)]
     signed_since: Vec<(Option<Action>, Timestamp)>,
     /// The configuration file.
@@ -106,7 +108,7 @@ impl From<AuditOutcome> for ExitCode {
 impl From<&VerifyError> for AuditOutcome {
     fn from(error: &VerifyError) -> Self {
         match error {
-            VerifyError::Altered(_) => Self::Altered,
+            VerifyError::Altered(_) | VerifyError::Unconfirmed(_) => Self::Altered,
             VerifyError::CannotVerify(_) => Self::CannotVerify,
         }
     }
@@ -121,6 +123,7 @@ fn cannot_verify(error: &anyhow::Error) -> ExitCode {
 pub(super) async fn receipt(arguments: ReceiptArgs) -> Result<()> {
     let ReceiptArgs { id, namespace, output, config } = arguments;
     let config = Config::load(&config).map_err(|why| anyhow!(why))?;
+    let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(Some(&namespace)).await?;
     let tree = trees.first().with_context(|| format!("the namespace {namespace} has no events"))?;
@@ -155,6 +158,7 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
         .collect::<Result<Vec<Checkpoint>>>()?;
     let passkeys = passkeys.as_deref().map(read_passkeys).transpose()?;
     let requirements = requirements(&config, signed_since)?;
+    let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(namespace.as_ref()).await?;
     let mut worst = None;
@@ -211,14 +215,12 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
 
 /// Which verdicts need a signature, according to the files and not the database.
 fn requirements(config: &Config, since: Vec<(Option<Action>, Timestamp)>) -> Result<Requirements> {
-    let confirms = match &config.policy.file {
-        Some(path) => read_policy(path)?.confirmations(),
-        None => Default::default(),
-    };
+    let policy = config.policy.file.as_deref().map(read_policy).transpose()?;
     let has_passkeys = config.inbox.as_ref().is_some_and(|inbox| inbox.has_passkeys());
     Ok(Requirements {
         passkeys: PasskeyList::default(),
-        confirms,
+        confirms: policy.as_ref().map(Policy::confirmations).unwrap_or_default(),
+        budgets: policy.as_ref().map(Policy::budget_names).unwrap_or_default(),
         since: since.into_iter().collect(),
         other_logins: has_passkeys.then(|| config.auth.jwt.keys().cloned().collect()),
     })
@@ -307,7 +309,12 @@ fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
 pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
     let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let owner = open_as_owner(&config).await?;
-    match owner.store.erase(namespace, id).await {
+    let erased = owner.store.erase(namespace, id).await;
+    // An earlier command may have ended before it had recorded the erasure.
+    if let Ok(Ok(()) | Err(NotErased::Already)) = erased {
+        removals::record(&config, vec![Removal::Erasure { namespace: namespace.clone(), id }]);
+    }
+    match erased {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => {
             bail!("the namespace {namespace} has no approval or budget use {id}")

@@ -31,17 +31,22 @@ macro_rules! print_line {
 
 mod backup;
 mod dev;
+mod edit;
 mod evidence;
 mod files;
 mod health;
 mod init;
+mod installation;
 mod migrate;
+mod new_history;
 mod notify;
 mod open_store;
 mod owner_stops;
 mod passkeys;
 mod person;
+mod qr_code;
 mod reload;
+mod removals;
 mod serve;
 mod token;
 
@@ -139,8 +144,8 @@ Examples:
         after_help = "Examples:\n  approval-authority receipt 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Receipt(evidence::ReceiptArgs),
-    /// Verify that no event or approval was altered. Exit codes: 0 verified, 1 altered, 2 cannot
-    /// verify, 3 verified with limits.
+    /// Verify that no event or approval was altered. Exit codes: 0 verified, 1 altered or
+    /// unsigned, 2 cannot verify, 3 verified with limits.
     #[command(
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]

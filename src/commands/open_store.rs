@@ -21,6 +21,15 @@ pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
     open(config, config.database.url.clone())
 }
 
+/// Starts the private PostgreSQL, if there is one and no server is running it. It stops when the
+/// result is dropped.
+pub(super) async fn start_existing(config: &Config) -> Result<Option<PrivateDatabase>> {
+    match &config.database.data_dir {
+        Some(dir) => PrivateDatabase::start(dir, IfMissing::Refuse).await,
+        None => Ok(None),
+    }
+}
+
 /// Opens the database for one of the owner's commands.
 pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
     let database = match &config.database.data_dir {

@@ -50,6 +50,7 @@ pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
     };
     store.resume(stop, &owner, &[], reason).await?;
     print_line!("resumed: {}", describe(stop));
+    print_line!("{}", list(&store.active_stops().await?));
     Ok(())
 }
 

@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeSet,
-    io::{IsTerminal, stdout},
     path::{Path, PathBuf},
 };
 
@@ -25,12 +24,16 @@ use approval_store::{
     removed_passkeys::PasskeyEffect,
 };
 use jiff::Timestamp;
-use qrcode::{EcLevel, QrCode, render::unicode::Dense1x2};
 use uuid::Uuid;
 
 use super::{
+    edit::apply,
     files::read_policy,
+    init::print_topics,
+    installation::{Installation, NOT_RELOADED, NewTopic},
     open_store::{OwnerStore, open_as_owner},
+    qr_code::qr_code,
+    removals::{self, Removal},
 };
 use crate::{
     config::{Config, PublicUrl},
@@ -68,7 +71,7 @@ Examples:
         config: PathBuf,
     },
     /// Remove a passkey, close its sessions, void its approvals and list what was done with it; or
-    /// cancel an invitation. Needs the schema owner's login.
+    /// cancel an invitation. Replaces its owner's ntfy topic. Needs the schema owner's login.
     #[command(after_help = "\
 Examples:
   approval-authority passkeys remove 6f1c0a52-93d4-4b7e-8a15-2c9e7d40b3f8
@@ -78,6 +81,9 @@ Examples:
         /// person.
         #[arg(value_name = "ID|NAME")]
         target: String,
+        /// Keep the person's ntfy topic, because no device that subscribes to it was lost.
+        #[arg(long)]
+        keep_topic: bool,
         /// The configuration file.
         #[arg(long, default_value = "approval-authority.toml")]
         config: PathBuf,
@@ -120,9 +126,8 @@ pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
             print_line!("{}", serde_json::to_string_pretty(&keys)?);
             Ok(())
         }
-        PasskeysCommand::Remove { target, config } => {
-            let (config, owner) = open(&config).await?;
-            remove(&owner.store, &config, &target).await
+        PasskeysCommand::Remove { target, keep_topic, config } => {
+            remove(&config, &target, keep_topic).await
         }
     }
 }
@@ -141,10 +146,11 @@ async fn list(store: &Store) -> Result<()> {
     Ok(())
 }
 
-async fn remove(owner: &Store, config: &Config, target: &str) -> Result<()> {
+async fn remove(config_file: &Path, target: &str, keep_topic: bool) -> Result<()> {
+    let (config, owner) = open(config_file).await?;
     let id = Uuid::try_parse(target).ok();
     let person = principal(target).ok();
-    let mut records = owner.passkeys(None).await?;
+    let mut records = owner.store.passkeys(None).await?;
     // Keys that are already removed count, too, so that an interrupted command can be repeated.
     records.retain(|record| {
         (Some(record.id) == id || Some(&record.principal) == person.as_ref())
@@ -159,18 +165,45 @@ async fn remove(owner: &Store, config: &Config, target: &str) -> Result<()> {
     // A broken policy file must not delay the removal. It only affects titles, and who counts as
     // one person, which servers check again.
     let policy = config.policy.file.as_ref().and_then(|path| read_policy(path).ok());
-    remove_records(owner, &records, policy.as_ref()).await
+    remove_records(&owner.store, &config, &records, policy.as_ref()).await?;
+    // `person` locks the files before the database.
+    drop(owner);
+    let has_topics = config.notify.iter().any(|endpoint| endpoint.topics_file.is_some());
+    match records.iter().find(|record| record.register_time.is_some()) {
+        Some(key) if has_topics && !keep_topic => replace_topic(config_file, &key.principal)
+            .await
+            .context("the passkey is removed, but its device still gets notifications"),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// A lost phone would otherwise keep receiving the person's notifications.
+async fn replace_topic(config_file: &Path, person: &Principal) -> Result<()> {
+    let installation = Installation::open(config_file)?;
+    let name = person.subject();
+    let principals = std::slice::from_ref(person);
+    let topics = installation.replace_topics(name, principals, NewTopic::IfOneWasRemoved)?;
+    if topics.removed.is_empty() {
+        return Ok(());
+    }
+    removals::record(&installation.config, topics.removed);
+    apply(topics.edits)?;
+    let reloaded = installation.reload().await.context(NOT_RELOADED);
+    print_topics(name, &topics.added);
+    reloaded
 }
 
 /// Removes passkeys and invitations, voids their approving verdicts, and prints what was done with
 /// them.
 pub(super) async fn remove_records(
     owner: &Store,
+    config: &Config,
     records: &[PasskeyRecord],
     policy: Option<&Policy>,
 ) -> Result<()> {
     let ids: Vec<Uuid> = records.iter().map(|record| record.id).collect();
     owner.remove_passkeys(&ids).await.map_err(as_owner)?;
+    removals::record(config, ids.iter().map(|id| Removal::Passkey { id: *id }).collect());
     for record in records {
         let done = if is_usable(record) { "removed" } else { "already removed" };
         print_line!("{done} {}  {}  {}", record.id, record.principal.subject(), describe(record));
@@ -207,7 +240,7 @@ async fn describe_effect(
         _ => "other event",
     };
     let title = match (store.approval(namespace, *id).await?, policy) {
-        (Some(approval), Some(policy)) => policy.title_alone(&approval.request.operation),
+        (Some(approval), Some(policy)) => policy.title(&approval.request.operation),
         (Some(approval), None) => {
             format!("{} in {}", approval.request.operation.action, quoted(workspace_id.as_str()))
         }
@@ -233,7 +266,8 @@ fn describe(record: &PasskeyRecord) -> String {
     match record.register_time {
         Some(registered) => {
             let used = record.use_time.unwrap_or(registered);
-            format!("passkey, registered {}, last used {}", time(registered), time(used))
+            let name = quoted(&record.name);
+            format!("passkey {name}, registered {}, last used {}", time(registered), time(used))
         }
         None => format!("invitation, expires {}", time(record.expire_time)),
     }
@@ -276,17 +310,4 @@ fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
         "{} gives {principal} no role; add it to the principals of a binding{others}",
         path.display()
     )
-}
-
-/// Draws the light modules, which suits a dark background. On a terminal, escape codes select one.
-fn qr_code(link: &str) -> Result<String> {
-    let code = QrCode::with_error_correction_level(link, EcLevel::L)
-        .map_err(|error| anyhow!("the link is too long for a QR code: {error}"))?;
-    let code =
-        code.render::<Dense1x2>().dark_color(Dense1x2::Light).light_color(Dense1x2::Dark).build();
-    if !stdout().is_terminal() {
-        return Ok(code);
-    }
-    let lines: Vec<String> = code.lines().map(|line| format!("\x1b[97;40m{line}\x1b[0m")).collect();
-    Ok(lines.join("\n"))
 }

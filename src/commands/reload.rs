@@ -81,8 +81,17 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
             file.display()
         );
     }
-    print_line!("reloaded {}: policy digest {digest}{}", file.display(), modes(&policy));
+    print_line!("reloaded {}: policy digest {digest}{}", reloaded_files(&config), modes(&policy));
     Ok(())
+}
+
+/// The configuration itself is not among them, because it needs a restart.
+fn reloaded_files(config: &Config) -> String {
+    let tokens = config.auth.tokens.iter().map(|tokens| &tokens.file);
+    let topics = config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref());
+    let files = config.policy.file.iter().chain(tokens).chain(topics);
+    let names: Vec<String> = files.map(|file| file.display().to_string()).collect();
+    if names.is_empty() { "the issuers' keys".to_owned() } else { names.join(", ") }
 }
 
 /// A line for each backend. Each begins with a line feed.

@@ -28,6 +28,9 @@ pub struct DatabaseConfig {
     /// The directory of a private PostgreSQL that `serve` runs, instead of `url`. After loading, it
     /// is absolute, and `url` points to it.
     pub data_dir: Option<PathBuf>,
+    /// Where the owner's commands record removals and erasures, so that a restore repeats them.
+    #[serde(default = "default_removals_file")]
+    pub removals_file: PathBuf,
     /// The URL for LISTEN, if `url` points to a pooler in transaction mode. Defaults to `url` if
     /// empty.
     #[serde(default)]
@@ -52,6 +55,10 @@ impl std::fmt::Debug for DatabaseConfig {
             .field("migrate_on_start", &self.migrate_on_start)
             .finish_non_exhaustive()
     }
+}
+
+fn default_removals_file() -> PathBuf {
+    PathBuf::from("removals.jsonl")
 }
 
 fn default_pool_size() -> usize {
@@ -95,6 +102,7 @@ impl DatabaseConfig {
             }
             *url = read_url(key, file)?;
         }
+        self.removals_file = dir.join(&self.removals_file);
         self.owner_url_file = self.owner_url_file.map(|file| dir.join(file));
         if let Some(data_dir) = &mut self.data_dir {
             if !self.url.is_empty() || !self.notify_url.is_empty() || self.owner_url_file.is_some()

@@ -1,5 +1,6 @@
 //! The reads behind the pages, made with the current user's rights.
 
+use approval_engine::feed::cursor::Cursor;
 use std::cmp::Reverse;
 
 use approval_api::names::WorkspaceId;
@@ -16,6 +17,7 @@ use super::{
     Inbox,
     auth::session::CurrentUser,
     pages::stop,
+    pending::{MAX_PENDING, PendingRequests},
     view::{
         card::{Card, OperationDetails, as_of},
         difference::distinguish,
@@ -27,10 +29,6 @@ use crate::{
     proto::{convert, links::link},
     rpc::read::ApprovalQuery,
 };
-
-/// The maximum number of requests in the inbox. The oldest ones expire first, so a page should list
-/// all of them.
-pub(super) const MAX_PENDING: usize = 1_000;
 
 /// The maximum number of other namespaces that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
@@ -81,19 +79,48 @@ impl Inbox {
         size: usize,
     ) -> Result<Page, Error> {
         let caller = user.caller.calling(Rpc::ListApprovals);
+        let _turn = self.service.store.page_turn(&caller.principal).await?;
         self.service.find(&caller, &user.namespace, search, before, size).await
     }
 
-    /// The unexpired requests as cards: those of high severity first, then those that expire first.
+    /// The requests that `matches` selects among the next [`MAX_PENDING`]. The store ends a page
+    /// early if its requests are large, so this can take several.
+    pub(super) async fn find_pending(
+        &self,
+        user: &CurrentUser,
+        search: ApprovalQuery,
+        before: Option<Uuid>,
+        matches: impl Fn(&Approval) -> bool,
+    ) -> Result<PendingRequests, Error> {
+        let mut left = MAX_PENDING;
+        let mut page = self.find(user, search.clone(), before, left).await?;
+        let mut found = PendingRequests::new(Cursor::at_end(&user.namespace, &page.log).encode());
+        loop {
+            let count = page.approvals.len();
+            left -= count;
+            found.add(page.approvals.into_iter().filter(&matches), &user.caller.policy);
+            found.rest = page.rest;
+            if found.rest.is_none() || left == 0 || count == 0 {
+                return Ok(found);
+            }
+            page = self.find(user, search.clone(), found.rest, left).await?;
+        }
+    }
+
+    /// The unexpired requests as cards: those of high severity first, then the person's own, then
+    /// by expiry. A requester can name anybody as its owner, so that does not outrank severity.
     pub(super) async fn pending_cards(
         &self,
         user: &CurrentUser,
         mut pending: Vec<Approval>,
     ) -> Result<Vec<Card>, Error> {
         let policy = &user.caller.policy;
+        let actor = user.caller.actor();
         pending.retain(|one| !one.has_expired(user.now));
         pending.sort_by_cached_key(|one| {
-            (Reverse(policy.severity(&one.request)), one.status.expire_time)
+            let owner = one.request.operation.on_behalf_of.as_ref();
+            let is_own = owner.is_some_and(|name| policy.people().is_name_of(name, &actor));
+            (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
         });
         self.cards(user, &pending).await
     }
@@ -115,7 +142,7 @@ impl Inbox {
     /// that shows them in its sidebar is useful without them.
     pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
         let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
-        let Ok(found) = self.find(user, search, None, MAX_PENDING).await else {
+        let Ok(found) = self.find_pending(user, search, None, |_| true).await else {
             return Queue::default();
         };
         let mut cards = self.pending_cards(user, found.approvals).await.unwrap_or_default();
@@ -157,11 +184,19 @@ impl Inbox {
         }
         let denied = self.service.previous_denial(&caller, &approval).await?;
         card.previous_denial = denied.map(|denied| reader.summary(&denied));
+        let summary = card.summary.clone();
         let shown = approval.clone();
         let policy = caller.policy.clone();
         // A requester can make each diff run until its timeout, and the gate shares these threads.
         let details = tokio::task::spawn_blocking(move || {
-            OperationDetails::new(&shown, earlier.as_ref(), breadcrumbs, has_receipt, &policy)
+            OperationDetails::new(
+                &shown,
+                &summary,
+                earlier.as_ref(),
+                breadcrumbs,
+                has_receipt,
+                &policy,
+            )
         });
         let mut details = details.await.map_err(Error::internal)?;
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));

@@ -34,6 +34,7 @@ pub mod auth;
 mod form;
 mod lookup;
 mod pages;
+mod pending;
 mod person_limit;
 mod search;
 mod view;

@@ -26,12 +26,12 @@ fn operation_matches<'a>(
     policy: &Policy,
     words: &str,
 ) -> bool {
-    let rule = presentation(policy.rule(&operation.action));
-    let mut texts = vec![
-        policy.title(operation),
-        operation.workspace_id.to_string(),
-        operation.requested_by.to_string(),
-    ];
+    let rule = presentation(&policy.display_rule(operation));
+    // The fields have the whole command, so it need not be analysed for the title.
+    let has_command = rule.fields.values().any(|kind| kind == "shell");
+    let title = if has_command { policy.title_alone(operation) } else { policy.title(operation) };
+    let mut texts =
+        vec![title, operation.workspace_id.to_string(), operation.requested_by.to_string()];
     texts.extend(operation.on_behalf_of.iter().map(ToString::to_string));
     texts.extend(reasons.map(ToString::to_string));
     texts.extend(fields(&operation.context, &rule).into_iter().flat_map(<[String; 2]>::from));

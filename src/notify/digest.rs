@@ -269,7 +269,9 @@ impl EndpointWorker {
             event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
         let recipient = self.endpoint.recipient.as_ref();
         let is_wanted = self.endpoint.subscribes_to(event, logged)
-            && recipient.is_none_or(|person| person.gets(event, &logged.origin, &policy));
+            && recipient.is_none_or(|person| {
+                person.gets(event, &logged.origin, &self.team.borrow(), &policy)
+            });
         if !is_wanted && !is_outdated {
             if needs_follow_up {
                 // If the queue is full, the chat is not notified of this decision.

@@ -17,14 +17,15 @@
 //! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
 //! | `delivery` | HTTP requests and retry backoff |
 
-use std::{mem, sync::Arc};
+use approval_api::names::OnBehalfOf;
+use std::{collections::HashMap, mem, sync::Arc};
 
 use approval_engine::auth::Access;
 use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
 use approval_store::Store;
-use futures_util::future::join_all;
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::PublicUrl;
 
@@ -87,31 +88,48 @@ impl Notifier {
         join_all(groups.into_iter().map(|group| self.run_group(group))).await;
     }
 
-    /// Replaces the group's workers whenever a reload changes its topics.
+    /// Starts and stops workers whenever a reload changes the group's topics. The others keep
+    /// running, because only they know which notifications they have to clear.
     async fn run_group(&self, mut group: EndpointGroup) {
         let mut reloads = self.access.clone();
+        let team = watch::Sender::default();
+        let mut running: HashMap<String, DropGuard> = HashMap::new();
+        let mut workers = FuturesUnordered::new();
         loop {
-            let running = group.names();
-            let stop = self.draining.child_token();
-            let endpoints = mem::take(&mut group.endpoints).into_iter();
-            let workers: Vec<_> = endpoints.map(|one| self.worker(one, stop.clone())).collect();
-            let delivering =
-                join_all(workers.iter().map(|one| restart_on_panic("notifying", || one.run())));
-            let changed = async {
-                let next = stop.run_until_cancelled(group.changed(&running, &mut reloads)).await;
-                stop.cancel();
-                next
+            let names = group.names();
+            team.send_replace(group.team());
+            running.retain(|name, _| names.contains(name));
+            for endpoint in mem::take(&mut group.endpoints) {
+                running.entry(endpoint.name.clone()).or_insert_with(|| {
+                    let stop = self.draining.child_token();
+                    let worker = self.worker(endpoint, team.subscribe(), stop.clone());
+                    workers
+                        .push(async move { restart_on_panic("notifying", || worker.run()).await });
+                    stop.drop_guard()
+                });
+            }
+            let delivering = async {
+                while workers.next().await.is_some() {}
+                self.draining.cancelled().await;
             };
-            let (_, Some(next)) = tokio::join!(delivering, changed) else { return };
-            group = next;
+            group = tokio::select! {
+                next = group.changed(&names, &mut reloads) => next,
+                () = delivering => return,
+            };
         }
     }
 
-    fn worker(&self, endpoint: Endpoint, draining: CancellationToken) -> EndpointWorker {
+    fn worker(
+        &self,
+        endpoint: Endpoint,
+        team: watch::Receiver<Vec<OnBehalfOf>>,
+        draining: CancellationToken,
+    ) -> EndpointWorker {
         EndpointWorker {
             metrics: EndpointMetrics::new(&endpoint.name),
             outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
             endpoint,
+            team,
             store: self.store.clone(),
             changed: self.store.announcer().changed_logs(),
             access: self.access.clone(),

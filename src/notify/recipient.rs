@@ -1,7 +1,5 @@
 //! Who is notified of a request, when each person has their own topic.
 
-use std::sync::Arc;
-
 use approval_api::names::{OnBehalfOf, WorkspaceId};
 use approval_core::approval::{Event, EventKind};
 use approval_policy::Policy;
@@ -10,14 +8,18 @@ use approval_policy::Policy;
 #[derive(Debug)]
 pub(super) struct Recipient {
     pub(super) person: OnBehalfOf,
-    /// Everybody who has a topic, including this person.
-    pub(super) team: Arc<[OnBehalfOf]>,
 }
 
 impl Recipient {
     /// Whether the person is notified of an event. `path` is the request's workspace and its
-    /// ancestors. Others are spared only while somebody with a topic can decide it alone.
-    pub(super) fn gets(&self, event: &Event, path: &[WorkspaceId], policy: &Policy) -> bool {
+    /// ancestors. Others are spared only while somebody in `team` can decide it alone.
+    pub(super) fn gets(
+        &self,
+        event: &Event,
+        path: &[WorkspaceId],
+        team: &[OnBehalfOf],
+        policy: &Policy,
+    ) -> bool {
         // A new request goes to its workspace's parent at once, which says nothing about its owner.
         if event.kind == EventKind::Escalated && event.time > event.approval.request.create_time {
             return true;
@@ -29,6 +31,6 @@ impl Recipient {
         }
         let Some(owner) = policy.self_approver(&event.approval, path) else { return true };
         let is_owner = |person: &OnBehalfOf| policy.people().is_name_of(person, &owner);
-        is_owner(&self.person) || !self.team.iter().any(is_owner)
+        is_owner(&self.person) || !team.iter().any(is_owner)
     }
 }

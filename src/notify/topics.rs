@@ -68,6 +68,12 @@ impl EndpointGroup {
         self.endpoints.iter().map(|endpoint| endpoint.name.clone()).collect()
     }
 
+    /// Everybody who has a topic.
+    pub(super) fn team(&self) -> Vec<OnBehalfOf> {
+        let recipients = self.endpoints.iter().filter_map(|endpoint| endpoint.recipient.as_ref());
+        recipients.map(|recipient| recipient.person.clone()).collect()
+    }
+
     /// Waits for a reload after which the endpoints have other names than `running`.
     pub(super) async fn changed(
         &self,
@@ -87,7 +93,6 @@ impl EndpointGroup {
 
 fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Vec<Endpoint>> {
     let server = read(&config.url_file, "url_file")?;
-    let team: Arc<[OnBehalfOf]> = topics.iter().map(|entry| entry.person.clone()).collect();
     let endpoint = |TopicEntry { person, topic }: &TopicEntry| -> Result<Endpoint> {
         // A person who is removed would still read a shared topic.
         let uses = topics.iter().filter(|other| other.topic == *topic).count();
@@ -99,7 +104,7 @@ fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Ve
         // With a new topic, a person who returns gets a new cursor instead of all old stops.
         // A new URL or access token keeps the cursor, so that the backlog is still delivered.
         let name = format!("{}/{person}/{}", config.name, &sha256_hex(topic)[..6]);
-        let recipient = Recipient { person: person.clone(), team: team.clone() };
+        let recipient = Recipient { person: person.clone() };
         Ok(Endpoint::with_receiver(config, name, Receiver::People(channel), Some(recipient)))
     };
     topics.iter().map(endpoint).collect()
@@ -205,7 +210,9 @@ mod tests {
                 passkeys: Vec::new(),
             };
             let recipients = endpoints.iter().filter_map(|one| one.recipient.as_ref());
-            let gets: Vec<bool> = recipients.map(|one| one.gets(&event, &path, &policy)).collect();
+            let team = ["alice", "bob"].map(person);
+            let gets: Vec<bool> =
+                recipients.map(|one| one.gets(&event, &path, &team, &policy)).collect();
             assert_eq!(gets, expected, "{owner:?}");
         }
     }

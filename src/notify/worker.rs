@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use approval_api::{names::Namespace, selector::Selector};
+use approval_api::{
+    names::{Namespace, OnBehalfOf},
+    selector::Selector,
+};
 use approval_core::error::Error;
 use approval_engine::{auth::Access, retry::log_retry};
 use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
@@ -33,6 +36,8 @@ const PAGE_SIZE: i64 = 64;
 
 pub(super) struct EndpointWorker {
     pub(super) endpoint: Endpoint,
+    /// Everybody who has a topic in the endpoint's group.
+    pub(super) team: watch::Receiver<Vec<OnBehalfOf>>,
     pub(super) store: Store,
     pub(super) changed: Arc<ChangedLogs>,
     pub(super) access: watch::Receiver<Arc<Access>>,

@@ -47,7 +47,7 @@ pub(crate) fn with_context(
 /// Converts an approval without its context, which can be large.
 pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
     let operation = &approval.request.operation;
-    let highlights = match policy.rule(&operation.action) {
+    let highlights = match &*policy.display_rule(operation) {
         rule if rule.highlight.is_empty() => Highlights::default(),
         rule => Highlights::new(&operation.context, &presentation(rule)),
     };
@@ -58,13 +58,14 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
         command: warning.command,
         match_count: warning.count.try_into().unwrap_or(i32::MAX),
     });
-    let display = proto::DisplayHints {
+    let mut summary = without_highlights(approval, policy);
+    summary.display = Some(proto::DisplayHints {
         shell_warnings: warnings.collect(),
-        severity: severity(policy.severity(&approval.request)).into(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
         highlights: highlights.found,
-    };
-    proto::Approval { display: Some(display), ..without_highlights(approval, policy) }
+        ..summary.display.unwrap_or_default()
+    });
+    summary
 }
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
@@ -108,16 +109,16 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         series: series_status(approval, policy),
         display: Some(proto::DisplayHints {
             severity: severity(policy.severity(request)).into(),
+            raw_values: policy.display_has_changed(operation),
+            proxied: operation.own_denial_hash().is_some(),
             ..Default::default()
         }),
         reader_view: None,
         previous_denial_reason: name(approval.previous_denial.as_ref()),
-        budget_excess: request.excess.as_deref().map(|over| {
-            excess(
-                over,
-                policy.budget_unit(&operation.action, &operation.context, &over.budget).as_ref(),
-            )
-        }),
+        budget_excess: request
+            .excess
+            .as_deref()
+            .map(|over| excess(over, policy.budget_unit(operation, &over.budget).as_ref())),
         erase_time: approval.erase_time.map(timestamp),
         follow_up: approval.follow_up.as_ref().map(|follow_up| proto::FollowUp {
             actor: follow_up.actor.to_string(),
@@ -164,7 +165,8 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
 
 pub(crate) fn repetition(runs: &EarlierRuns) -> proto::Repetition {
     proto::Repetition {
-        last_run_time: Some(timestamp(runs.last_time)),
+        last_run_time: runs.last_time.map(timestamp),
+        restore_time: runs.restore_time.map(timestamp),
         result: runs.last_result.map_or(proto::OperationResult::Unspecified, result).into(),
         recent_count: runs.recent_count.cast_signed(),
     }
@@ -296,13 +298,15 @@ pub fn stop_of_event(namespace: &Namespace, event: &StopEvent) -> proto::Stop {
 /// Fails if its stored context is not JSON, which would be a bug.
 pub fn budget_use(event: &BudgetUseEvent, policy: &Policy) -> Result<proto::BudgetUse, Error> {
     let used = &event.used;
+    let operation = event.operation();
     let amount = event.used.amount.to_string();
-    let unit = policy.budget_unit(&used.action, &used.context, &used.budget);
+    let unit = policy.budget_unit(&operation, &used.budget);
     Ok(proto::BudgetUse {
         id: used.id.to_string(),
         workspace_id: event.workspace_id.to_string(),
         action: used.action.to_string(),
-        title: policy.title(&event.operation()),
+        title: policy.title(&operation),
+        raw_values: policy.display_has_changed(&operation),
         context: Some(proto::context::object(&used.context).map_err(Error::internal)?),
         request_hash: used.request_hash.clone(),
         requested_by: event.actor.to_string(),
@@ -403,6 +407,7 @@ fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
         CancelCause::Denial(_) => proto::CancellationCause::Denial,
         CancelCause::WorkspaceMoved => proto::CancellationCause::WorkspaceMoved,
         CancelCause::WorkspaceDeleted => proto::CancellationCause::WorkspaceDeleted,
+        CancelCause::RequesterRemoved => proto::CancellationCause::RequesterRemoved,
     };
     Some(proto::Cancellation {
         cause: kind.into(),

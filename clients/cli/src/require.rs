@@ -182,6 +182,12 @@ fn pending(approval: &Approval, obstacle: &str) -> String {
     format!("{}; {then}", operation(approval))
 }
 
+/// A line for each note that an approver has added.
+fn notes(approval: &Approval) -> String {
+    let noted = display::approvals(approval).filter(|line| !line.reason.is_empty());
+    noted.map(|line| format!("note from {}: {}\n", line.by, Visible(&line.reason))).collect()
+}
+
 /// Explains the outcome. An operation that may be executed has no failure.
 fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<Exit>, String) {
     let allowed = |approval: &Approval| format!("allowed: {}", operation(approval));
@@ -190,10 +196,10 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
         Answer::Permitted(None) if replayed => (None, format!("allowed: {already}\n")),
         Answer::Permitted(None) => (None, "allowed: no approval is required\n".to_owned()),
         Answer::Permitted(Some(approval)) if replayed => {
-            (None, format!("{}; {already}\n", allowed(&approval)))
+            (None, format!("{}; {already}\n{}", allowed(&approval), notes(&approval)))
         }
         Answer::Permitted(Some(approval)) => {
-            (None, format!("{}; execute it now, once\n", allowed(&approval)))
+            (None, format!("{}; execute it now, once\n{}", allowed(&approval), notes(&approval)))
         }
         Answer::Pending(approval) => {
             let denial = after(".", &display::previous_denial(&approval));

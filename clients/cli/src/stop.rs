@@ -21,8 +21,9 @@ const STOP_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(after_help = "\
-This blocks all matching operations, including those that need no approval. Their pending \
-requests and unused approvals expire.
+This blocks all matching operations that reach the authority, even if they need no approval. A \
+coding agent still runs the commands that its hook does not ask about. Matching pending \
+requests and unused approvals are cancelled.
 
 Examples:
   approvalctl stop --reason \"runaway agent\"
@@ -105,7 +106,13 @@ impl Resume {
         let resumed =
             authority.call(request, async |mut approvals, request| approvals.resume(request).await);
         let resumed = resumed.await?;
-        Ok(output.print(&resumed, || format!("resumed: {what}\n"))?)
+        let ended = format!("ended the stop of {what}");
+        let text = match authority.stops().await.map(|listed| listed.stops) {
+            Ok(stops) if stops.is_empty() => format!("resumed: {what}\n"),
+            Ok(stops) => format!("{ended}, but these stops remain:\n{}", table(&stops)),
+            Err(_) => format!("{ended}; run `approvalctl stops` to check for others\n"),
+        };
+        Ok(output.print(&resumed, || text)?)
     }
 }
 

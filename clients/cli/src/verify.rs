@@ -20,12 +20,12 @@ const CANNOT_VERIFY: u8 = 2;
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approvalctl verify receipt.json --key \"$(cat approvals.pub)\"
-  approvalctl verify receipt.json --key \"$(cat approvals.pub)\" --passkeys passkeys.json")]
+  approvalctl verify receipt.json --key \"$(cat evidence.pub)\"
+  approvalctl verify receipt.json --key \"$(cat evidence.pub)\" --passkeys passkeys.json")]
 pub(crate) struct Verify {
     /// The receipt, from the inbox page or `approval-authority receipt`.
     file: PathBuf,
-    /// A trusted public key, from `approval-authority key new`; can be repeated.
+    /// A trusted public key, from `approval-authority init` or `key new`; can be repeated.
     #[arg(long = "key", value_name = "KEY", required = true, value_parser = PublicKey::parse)]
     keys: Vec<PublicKey>,
     /// The approvers' public keys, from `approval-authority passkeys list --export`. Without them,
@@ -59,7 +59,7 @@ impl Verify {
             Ok(checked) => (checked.to_string(), 0),
             Err(error) => {
                 let code = match error {
-                    VerifyError::Altered(_) => ALTERED,
+                    VerifyError::Altered(_) | VerifyError::Unconfirmed(_) => ALTERED,
                     VerifyError::CannotVerify(_) => CANNOT_VERIFY,
                 };
                 (Sentence(&error.to_string()).to_string(), code)

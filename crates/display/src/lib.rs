@@ -103,7 +103,7 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
             let retry = allows_retry(approval).then_some("it can be requested again");
             Vec::from_iter(is_signed.then_some(SIGNED).into_iter().chain(retry)).join("; ")
         }
-        ApprovalState::Consumed => format!("result: {}", result(approval.result())),
+        ApprovalState::Consumed => format!("result: {}", result(approval, approval.result())),
         ApprovalState::Expired => why_expired(approval).to_owned(),
         ApprovalState::Cancelled => why_cancelled(approval).to_owned(),
         ApprovalState::Withdrawn | ApprovalState::Revoked | ApprovalState::Unspecified => {
@@ -191,9 +191,13 @@ pub fn previous_denial(approval: &Approval) -> String {
     }
 }
 
-/// A result as people read it.
-pub fn result(result: OperationResult) -> &'static str {
+/// The result of an approval's operation, or of an earlier run of it, as people read it.
+pub fn result(approval: &Approval, result: OperationResult) -> &'static str {
+    // A proxy sees only the status, and some APIs return errors in a successful response.
+    let is_from_proxy = approval.display.as_ref().is_some_and(|hints| hints.proxied)
+        && approval.follow_up.as_ref().is_none_or(|report| report.actor == approval.consumed_by);
     match result {
+        OperationResult::Succeeded if is_from_proxy => "the backend answered OK",
         OperationResult::Unspecified => "not reported",
         OperationResult::Succeeded => "succeeded",
         OperationResult::Failed => "failed",
@@ -216,6 +220,7 @@ pub fn why_cancelled(approval: &Approval) -> &'static str {
         Some(CancellationCause::Denial) => "the same operation was denied",
         Some(CancellationCause::WorkspaceMoved) => "its workspace was moved",
         Some(CancellationCause::WorkspaceDeleted) => "its workspace was deleted",
+        Some(CancellationCause::RequesterRemoved) => "its requester was removed",
         Some(CancellationCause::Unspecified) | None => "",
     }
 }

@@ -11,6 +11,10 @@ use approval_api::{
 use jiff::tz::TimeZone;
 use prost_types::Timestamp;
 
+/// Why a record is shown without its action's `title`, `money` and `diff`.
+pub const RAW_VALUES: &str =
+    "Shown with raw values, because the policy has changed how this action is displayed";
+
 /// A sentence that contains a time, which each front end formats in its own way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
@@ -50,8 +54,12 @@ impl Notice {
 
 /// The notices about an approval, the most important first.
 pub fn notices(approval: &Approval) -> Vec<Notice> {
+    let raw_values = has_raw_values(approval).then(|| Notice {
+        is_warning: false,
+        ..Notice::warning(NoticeKind::RawValues, format!("{RAW_VALUES}."))
+    });
     if approval.state() != ApprovalState::Pending {
-        return approval.erase_time.map(erased).into_iter().collect();
+        return approval.erase_time.map(erased).or(raw_values).into_iter().collect();
     }
     let no_series = SeriesStatus::default();
     let series = approval.series.as_ref().unwrap_or(&no_series);
@@ -98,10 +106,11 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
     let commands = approval.display.iter().flat_map(|hints| &hints.shell_warnings).map(command);
     commands
         .chain(stale)
-        .chain(restored)
+        .chain(may_have_run(approval).or(restored))
         .chain(excess.map(beyond_budget))
         .chain(already_ran(approval))
         .chain(earlier)
+        .chain(raw_values)
         .collect()
 }
 
@@ -116,8 +125,9 @@ fn command(warning: &proto::ShellWarning) -> Notice {
 
 /// Says that a pending request repeats an operation. That is routine only for a shell command.
 pub fn already_ran(approval: &Approval) -> Option<Notice> {
+    let recorded = approval.repetition().filter(|runs| runs.last_run_time.is_some());
     let in_series = approval.last_run().filter(|run| run.same_operation);
-    let (time, result, count) = match (approval.repetition(), in_series) {
+    let (time, result, count) = match (recorded, in_series) {
         (Some(runs), _) => (runs.last_run_time, runs.result(), runs.recent_count),
         (None, Some(run)) => (run.time, run.result(), 0),
         (None, None) => return None,
@@ -130,9 +140,26 @@ pub fn already_ran(approval: &Approval) -> Option<Notice> {
     };
     let after = match result {
         proto::OperationResult::Unspecified if is_command => ".".to_owned(),
-        result => format!("; result: {}.", super::result(result)),
+        result => format!("; result: {}.", super::result(approval, result)),
     };
     Some(Notice { kind: NoticeKind::AlreadyRan, before, time, after, is_warning: !is_command })
+}
+
+/// Whether the action's display settings have changed since the request.
+pub fn has_raw_values(approval: &Approval) -> bool {
+    approval.display.as_ref().is_some_and(|hints| hints.raw_values)
+}
+
+/// Warns that an earlier request for the operation was still open in a restored backup.
+pub fn may_have_run(approval: &Approval) -> Option<Notice> {
+    Some(Notice {
+        kind: NoticeKind::Restored,
+        before: "This may already have run: a restore at ".to_owned(),
+        time: Some(approval.repetition()?.restore_time?),
+        after: " cancelled an earlier request for it. Runs after that backup are not recorded."
+            .to_owned(),
+        is_warning: true,
+    })
 }
 
 /// The sentence of one kind among the notices that the server has sent. Empty if there is none.

@@ -1,7 +1,7 @@
 //! Checks whether there are enough approvers. This is only possible if the policy names all of
 //! them, because a group may have any number of members.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::{Action, Namespace, Principal, WorkspaceId};
 use approval_core::approval::{
@@ -27,6 +27,19 @@ pub(super) fn named<'a>(
 }
 
 impl Policy {
+    /// The roles of each principal that a binding names. A distrusted one is no approver.
+    pub fn named_roles(&self) -> BTreeMap<&Principal, BTreeSet<Role>> {
+        let mut roles: BTreeMap<&Principal, BTreeSet<Role>> = BTreeMap::new();
+        for binding in self.bindings() {
+            for principal in &binding.principals {
+                if binding.role != Role::Approver || !self.people().distrusted.contains(principal) {
+                    roles.entry(principal).or_default().insert(binding.role);
+                }
+            }
+        }
+        roles
+    }
+
     /// Why a pending request cannot be approved, as far as the policy can tell: it names too few
     /// people besides the requester.
     pub fn obstacle(&self, approval: &Approval) -> Option<String> {

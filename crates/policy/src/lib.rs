@@ -27,6 +27,7 @@ mod binding;
 mod binding_index;
 mod case;
 pub mod condition;
+mod display_settings;
 pub mod draft;
 pub mod file;
 pub mod frequent;
@@ -303,7 +304,16 @@ impl Policy {
         self.rule(action).confirm
     }
 
-    /// Whether each listed action requires such a step, and under `None` whether all others do.
+    /// The names of each listed action's budgets.
+    pub fn budget_names(&self) -> BTreeMap<Action, Vec<String>> {
+        let names = |rule: &Rule| {
+            let budgets = rule.cases.iter().filter_map(|case| case.budget.as_ref());
+            budgets.map(|case| case.budget.name.clone()).collect()
+        };
+        self.actions.iter().map(|(action, rule)| (action.clone(), names(rule))).collect()
+    }
+
+    /// Whether each listed action has `confirm`, and under `None` whether all others do.
     pub fn confirmations(&self) -> BTreeMap<Option<Action>, bool> {
         let listed = self.actions.iter().map(|(name, rule)| (Some(name.clone()), rule));
         let all = listed.chain([(None, &self.defaults)]);
@@ -399,6 +409,7 @@ impl Policy {
                 Arc::new(Membership { series, title: self.message_title(operation) })
             }),
             policy_digest: self.digest.clone(),
+            display_digest: Some(rule.display_digest().into()),
         }
     }
 }

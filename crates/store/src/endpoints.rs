@@ -27,8 +27,8 @@ SELECT e.name FROM approval_authority.endpoints AS e
 WHERE e.name = $1 AND e.lease_end > approval_authority.clock()";
 
 const TAKE: &str = "-- take_endpoint(): if its server is gone, or in any case
-INSERT INTO approval_authority.endpoints AS e (name, holder, lease_end)
-SELECT $1, $2, c.now + $3 * interval '1 millisecond' FROM (SELECT approval_authority.clock() AS now) AS c
+INSERT INTO approval_authority.endpoints AS e (name, holder, lease_end, create_time)
+SELECT $1, $2, c.now + $3 * interval '1 millisecond', c.now FROM (SELECT approval_authority.clock() AS now) AS c
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, lease_end = excluded.lease_end
 WHERE $4 OR e.lease_end <= excluded.lease_end - $3 * interval '1 millisecond'";
 

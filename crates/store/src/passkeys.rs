@@ -17,6 +17,9 @@ use super::{
 /// How long an invitation can be used.
 pub const INVITATION_TTL: Duration = Duration::from_hours(24);
 
+/// The maximum length of a passkey's name, as in the schema.
+pub const MAX_NAME_CHARS: usize = 40;
+
 /// An invitation, and the passkey that was registered with it.
 #[derive(Clone, Debug)]
 pub struct PasskeyRecord {
@@ -34,6 +37,8 @@ pub struct PasskeyRecord {
     /// The public key and its flags.
     pub credential: Option<Value>,
     pub register_time: Option<Timestamp>,
+    /// Chosen by whoever registered it, so escape it. Empty for an invitation.
+    pub name: String,
     /// The last accepted signature.
     pub use_time: Option<Timestamp>,
     pub remove_time: Option<Timestamp>,
@@ -77,7 +82,7 @@ macro_rules! select_passkeys {
             $label,
             "
 SELECT p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time, p.credential_id, p.credential,
-    p.register_time, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock()
+    p.register_time, p.name, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock()
 FROM approval_authority.passkeys AS p ",
             $rest
         )
@@ -95,8 +100,8 @@ const LIST: &str = select_passkeys!(
 );
 
 const UNANNOUNCED: &str = select_passkeys!(
-    "-- unannounced_passkey(): of the last week, so that a new endpoint does not get them all",
-    "WHERE p.register_time > approval_authority.clock() - interval '7 days' AND NOT EXISTS (
+    "-- unannounced_passkey(): a new endpoint gets no older ones",
+    "WHERE p.register_time > (SELECT e.create_time FROM approval_authority.endpoints AS e WHERE e.name = $1) AND NOT EXISTS (
     SELECT a.passkey FROM approval_authority.passkey_announcements AS a WHERE a.passkey = p.id AND a.endpoint = $1)
 ORDER BY p.register_time LIMIT 1"
 );
@@ -112,7 +117,7 @@ SELECT $1, $2,
 FROM (SELECT approval_authority.clock() AS now) AS c";
 
 const REGISTER: &str = "-- register_passkey()
-SELECT approval_authority.register_passkey($1, $2, $3, $4)";
+SELECT approval_authority.register_passkey($1, $2, $3, $4, $5)";
 
 const REMOVE: &str = "-- remove_passkeys(): their sessions end with them, see find_session()
 UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
@@ -157,7 +162,7 @@ impl Store {
         self.read_passkeys(LIST, &of.map(Principal::as_str)).await
     }
 
-    /// The oldest passkey of the last week that an endpoint was not notified of.
+    /// The oldest passkey that is newer than an endpoint, and was not announced to it.
     pub async fn unannounced_passkey(
         &self,
         endpoint: &str,
@@ -198,10 +203,11 @@ impl Store {
         secret: &str,
         credential_id: &[u8],
         credential: &Value,
+        name: &str,
     ) -> Result<bool, StoreError> {
         let tx = self.begin_as_reader().await?;
-        let parameters: [&(dyn ToSql + Sync); 4] =
-            [&invitation, &secret, &credential_id, credential];
+        let parameters: [&(dyn ToSql + Sync); 5] =
+            [&invitation, &secret, &credential_id, credential, &name];
         let register = async {
             match tx.query_one(REGISTER, &parameters).await {
                 Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Ok(false),
@@ -266,6 +272,7 @@ fn record(row: &Row) -> Result<PasskeyRecord, StoreError> {
         credential_id: columns.next()?,
         credential: columns.next()?,
         register_time: columns.next()?,
+        name: columns.next()?,
         use_time: columns.next()?,
         remove_time: columns.next()?,
         state: PasskeyState::Removed,

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use jiff::Timestamp;
 use tempfile::NamedTempFile;
 
 /// The output of `pg_dump --format=custom`.
@@ -38,6 +39,14 @@ impl SavedFile {
         Ok(Self { path, mode: fs::metadata(file)?.permissions().mode(), content: fs::read(file)? })
     }
 
+    /// Its path in the archive.
+    pub(super) fn entry_name(&self) -> PathBuf {
+        match self.path.strip_prefix("/") {
+            Ok(relative) => Path::new(OUTSIDE_DIR).join(relative),
+            Err(_) => Path::new(INSIDE_DIR).join(&self.path),
+        }
+    }
+
     /// Creates the file atomically. It fails if the file exists.
     pub(super) fn create(&self, path: &Path) -> io::Result<()> {
         let dir = path.parent().unwrap_or(path);
@@ -54,12 +63,14 @@ impl SavedFile {
 pub(super) struct Archive {
     /// A temporary file without a name.
     dump: File,
+    /// When the dump began. The file has it in whole seconds.
+    pub(super) time: Timestamp,
     pub(super) files: Vec<SavedFile>,
 }
 
 impl Archive {
-    pub(super) fn new(dump: File, files: Vec<SavedFile>) -> Self {
-        Self { dump, files }
+    pub(super) fn new(dump: File, time: Timestamp, files: Vec<SavedFile>) -> Self {
+        Self { dump, time, files }
     }
 
     /// Reads an entire archive and verifies its checksum. The dump is unpacked in `temp_dir`.
@@ -74,9 +85,11 @@ impl Archive {
                 bail!("it has the unexpected entry {name:?}");
             }
             let path = if name == Path::new(DUMP_ENTRY) {
-                let unpacked = tempfile::tempfile_in(temp_dir)
+                let mut unpacked = tempfile::tempfile_in(temp_dir)
                     .with_context(|| format!("cannot write in {}", temp_dir.display()))?;
-                io::copy(&mut entry, dump.insert(unpacked))?;
+                io::copy(&mut entry, &mut unpacked)?;
+                dump =
+                    Some((unpacked, Timestamp::from_second(entry.header().mtime()?.try_into()?)?));
                 continue;
             } else if let Ok(relative) = name.strip_prefix(INSIDE_DIR) {
                 relative.to_owned()
@@ -91,13 +104,14 @@ impl Archive {
         }
         // The checksum follows the last entry.
         io::copy(&mut tar.into_inner(), &mut io::sink())?;
-        Ok(Self { dump: dump.with_context(|| format!("it has no {DUMP_ENTRY}"))?, files })
+        let (dump, time) = dump.with_context(|| format!("it has no {DUMP_ENTRY}"))?;
+        Ok(Self { dump, time, files })
     }
 
     pub(super) fn write(self, to: &File) -> Result<()> {
         // The dump is compressed already.
         let mut tar = tar::Builder::new(GzEncoder::new(to, Compression::fast()));
-        let time = jiff::Timestamp::now().as_second().cast_unsigned();
+        let time = self.time.as_second().cast_unsigned();
         let header = |size, mode| {
             let mut header = tar::Header::new_gnu();
             header.set_size(size);
@@ -105,12 +119,9 @@ impl Archive {
             header.set_mtime(time);
             header
         };
-        for SavedFile { path, mode, content } in &self.files {
-            let name = match path.strip_prefix("/") {
-                Ok(relative) => Path::new(OUTSIDE_DIR).join(relative),
-                Err(_) => Path::new(INSIDE_DIR).join(path),
-            };
-            tar.append_data(&mut header(content.len() as u64, mode & 0o777), name, &content[..])?;
+        for file in &self.files {
+            let mut header = header(file.content.len() as u64, file.mode & 0o777);
+            tar.append_data(&mut header, file.entry_name(), &file.content[..])?;
         }
         let dump = self.dump()?;
         tar.append_data(&mut header(dump.metadata()?.len(), 0o600), DUMP_ENTRY, dump)?;

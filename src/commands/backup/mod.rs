@@ -9,24 +9,23 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use approval_command::files::path_beside;
 use approval_policy::file::named_files;
-use approval_store::{
-    postgres::{IfMissing, PrivateDatabase},
-    schema::MigrationState,
-};
+use approval_store::{postgres::PrivateDatabase, schema::MigrationState};
 
 use self::{
     archive::{Archive, SavedFile},
     dump::Programs,
 };
 use super::{
-    init::templates::{CADDYFILE, TOKEN_EXTENSION},
+    init::templates::{CADDYFILE, PUBLIC_KEY_FILE, TOKEN_EXTENSION},
     migrate::explain_denied,
-    open_store::OwnerStore,
+    open_store::{OwnerStore, start_existing},
+    removals::{self, Removal},
 };
 use crate::config::Config;
 
 mod archive;
 mod dump;
+mod existing_files;
 pub(super) mod restore;
 
 /// Arguments of `backup`.
@@ -62,15 +61,13 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     // There it could replace a file of PostgreSQL, and would be lost with the database.
     let has_target = |dir: &PathBuf| fs::canonicalize(dir).is_ok_and(|it| real_dir.starts_with(it));
     let is_in_database = config.database.data_dir.as_ref().is_some_and(has_target);
-    if target.exists() && !target.is_file() || paths.iter().any(is_target) || is_in_database {
+    let is_own_file = paths.iter().any(is_target)
+        || is_target(&std::path::absolute(&config.database.removals_file)?);
+    if target.exists() && !target.is_file() || is_own_file || is_in_database {
         bail!("it is not a regular file, or belongs to the installation; choose another name");
     }
 
-    let database = match &config.database.data_dir {
-        Some(data_dir) => PrivateDatabase::start(data_dir, IfMissing::Refuse).await?,
-        None => None,
-    };
-    let owner = OwnerStore::new(&config, database)?;
+    let owner = OwnerStore::new(&config, start_existing(&config).await?)?;
     if owner.store.migrations().await?.iter().all(|it| it.state == MigrationState::Missing) {
         bail!("the database has no schema");
     }
@@ -79,12 +76,16 @@ async fn back_up(file: &Path, config_file: &Path) -> Result<Vec<PathBuf>> {
     }
     let programs = Programs::find(&config.database)?;
     let dump = tempfile::tempfile_in(&target_dir).with_context(cannot_write)?;
+    if !config.database.removals_file.exists() {
+        removals::record(&config, vec![Removal::Start]);
+    }
+    let time = jiff::Timestamp::now();
     programs.dump(&dump)?;
     drop(owner);
 
     // Only its owner can read it, and it is removed after an error.
     let new = tempfile::Builder::new().prefix(".backup-").tempfile_in(&target_dir)?;
-    Archive::new(dump, files).write(new.as_file()).with_context(cannot_write)?;
+    Archive::new(dump, time, files).write(new.as_file()).with_context(cannot_write)?;
     let written = Archive::read(new.path(), &target_dir).context("cannot read the new archive")?;
     programs.check(written.dump()?).context("cannot read the new dump")?;
     new.persist(&target)?;
@@ -105,7 +106,7 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     }
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
-    let mut optional = BTreeSet::from([dir.join(CADDYFILE)]);
+    let mut optional = BTreeSet::from([dir.join(CADDYFILE), dir.join(PUBLIC_KEY_FILE)]);
     optional.extend(checkpoint_file.into_iter().chain(used_marker));
     for entry in fs::read_dir(dir).with_context(|| format!("cannot read {}", dir.display()))? {
         let path = entry?.path();

@@ -1,23 +1,20 @@
 //! `restore`: loads a backup into an empty database, and starts a new history.
 
-use std::{
-    fs,
-    io::ErrorKind,
-    path::{Path, PathBuf},
-};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_store::postgres::{IfMissing, PrivateDatabase};
 
 use super::{
-    archive::{Archive, SavedFile},
+    archive::Archive,
     directory_of,
     dump::Programs,
-    list,
+    existing_files::{check_evidence_key, create_missing},
 };
 use crate::{
     commands::{
-        migrate::{begin_histories, explain_denied, refuse_pooler},
+        migrate::explain_denied,
+        new_history::{begin_histories, refuse_pooler},
         open_store::OwnerStore,
     },
     config::{self, Config},
@@ -32,6 +29,9 @@ pub(in crate::commands) struct RestoreArgs {
     /// missing from the backup.
     #[arg(long)]
     stopped: bool,
+    /// Sign with this directory's evidence key, although the backup's log was signed with another.
+    #[arg(long)]
+    change_evidence_key: bool,
     /// The configuration file. The archive's files are created in its directory, unless they exist.
     #[arg(long, default_value = "approval-authority.toml")]
     config: PathBuf,
@@ -42,18 +42,22 @@ pub(in crate::commands) async fn run(arguments: RestoreArgs) -> Result<()> {
 }
 
 async fn restore(arguments: &RestoreArgs) -> Result<()> {
-    let RestoreArgs { file, stopped, config: config_file } = arguments;
+    let RestoreArgs { file, stopped, change_evidence_key, config: config_file } = arguments;
     let archive = Archive::read(file, &config::temp_dir())
         .with_context(|| format!("cannot read {} as an archive from `backup`", file.display()))?;
     let dir = directory_of(config_file)?;
     let last_step = format!("migrate --new-history{}", if *stopped { " --stopped" } else { "" });
+    let existing = Config::load(config_file).ok();
+    if !change_evidence_key {
+        check_evidence_key(&archive, existing.as_ref(), &dir)?;
+    }
     // If the configuration is there already, a refused restore creates no files.
-    let (config, owner) = if let Ok(config) = Config::load(config_file) {
+    let (config, owner) = if let Some(config) = existing {
         let owner = open_empty(&config, &last_step).await?;
-        create_missing(&archive.files, &dir)?;
+        create_missing(&archive, &dir)?;
         (config, owner)
     } else {
-        create_missing(&archive.files, &dir)?;
+        create_missing(&archive, &dir)?;
         let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
         let owner = open_empty(&config, &last_step).await?;
         (config, owner)
@@ -66,7 +70,7 @@ async fn restore(arguments: &RestoreArgs) -> Result<()> {
         if let Some(newer) = owner.store.needs_newer_server().await? {
             bail!("the backup needs version {newer} or newer");
         }
-        begin_histories(&config, &owner.store, *stopped).await
+        begin_histories(&config, &owner.store, *stopped, Some(archive.time)).await
     };
     finish
         .await
@@ -108,38 +112,4 @@ async fn open_empty(config: &Config, last_step: &str) -> Result<OwnerStore> {
     }
     refuse_pooler(&owner.store).await?;
     Ok(owner)
-}
-
-/// Creates the files that are missing in the configuration's directory, and reports the others. An
-/// existing file may be newer, such as a policy from which somebody was removed.
-fn create_missing(files: &[SavedFile], dir: &Path) -> Result<()> {
-    let mut created = Vec::new();
-    let mut differing = Vec::new();
-    let mut outside = Vec::new();
-    for file in files {
-        let path = dir.join(&file.path);
-        match fs::read(&path) {
-            Ok(content) if content == file.content => {}
-            Ok(_) => differing.push(file.path.clone()),
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                bail!("cannot read {}: {error}", path.display());
-            }
-            // An archive must not choose where on this machine we write.
-            Err(_) if file.path.is_absolute() => outside.push(path),
-            Err(_) => {
-                file.create(&path).with_context(|| format!("cannot write {}", path.display()))?;
-                created.push(file.path.clone());
-            }
-        }
-    }
-    for (heading, paths) in [
-        ("Created", created),
-        ("Kept these files, which differ from the archive", differing),
-        ("Missing outside this directory; unpack them from the archive with tar", outside),
-    ] {
-        if !paths.is_empty() {
-            print_line!("{heading}: {}", list(&paths));
-        }
-    }
-    Ok(())
 }

@@ -21,9 +21,10 @@ use self::{
     names::{Approver, passkey_url},
     templates::{
         CADDYFILE, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DATABASE_URL_FILE, NTFY_FILE, NewFile,
-        OWNER_URL_FILE, POLICY_FILE, Settings, TOPICS_FILE,
+        OWNER_URL_FILE, POLICY_FILE, PUBLIC_KEY_FILE, Settings, TOPICS_FILE,
     },
 };
+use super::qr_code::qr_code;
 use crate::config::PublicUrl;
 
 pub(super) mod names;
@@ -73,10 +74,12 @@ pub(super) async fn run(arguments: InitArgs) -> Result<()> {
         NewFile::new(CADDYFILE, &templates::caddyfile(&url, listen, inbox)),
     ];
     files.extend(templates::tokens(&approvers, &[])?);
-    files.extend(templates::keys(host(&url))?);
+    files.push(templates::redaction_key());
+    files.extend(templates::evidence_keys(host(&url))?);
     if let Some(server) = &ntfy {
         let entries = approvers.iter().zip(&topics);
-        let entries: Vec<String> = entries.map(|(name, id)| templates::topic(name, id)).collect();
+        let entries: Vec<String> =
+            entries.map(|(name, id)| templates::topic(&name.to_string(), id)).collect();
         files.push(NewFile::new(NTFY_FILE, server.as_str()));
         files.push(NewFile::new(TOPICS_FILE, &entries.join("\n")));
     }
@@ -146,7 +149,9 @@ fn create_all(files: &[NewFile]) -> Result<()> {
         let mode = if name == CADDYFILE { 0o644 } else { 0o600 };
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(name)?;
         created.push(name.clone());
-        writeln!(file, "{content}")?;
+        // Some verifiers refuse a public key with a final newline.
+        let end = if name == PUBLIC_KEY_FILE { "" } else { "\n" };
+        write!(file, "{content}{end}")?;
         file.sync_all()
     };
     let written = files
@@ -192,22 +197,32 @@ pub(super) fn print_setup(
     topics: &[(Url, String)],
     token: &Path,
 ) {
-    for (server, topic) in topics {
-        // Without the token that the URL may hold.
-        let origin = server.origin().ascii_serialization();
-        let path = server.path();
-        print_line!(
-            "\nSubscribe to this topic in the ntfy app on {name}'s phone, and keep it secret:\n\n  \
-             {origin}{}/{topic}",
-            path.trim_end_matches('/')
-        );
-    }
+    print_topics(&name.to_string(), topics);
     print_line!(
         "\nSend {name} the token in {} privately. This asks for it on {name}'s laptop:\n\n  \
          approvalctl connect {} --workspace {name} --user {name}",
         token.display(),
         url.join("")
     );
+}
+
+/// Prints the links to each topic, and a QR code. Only the Android app opens `ntfy:` links.
+pub(super) fn print_topics(name: &str, topics: &[(Url, String)]) {
+    for (server, topic) in topics {
+        // Without the token that the URL may hold.
+        let origin = server.origin().ascii_serialization();
+        let link = format!("{origin}{}/{topic}", server.path().trim_end_matches('/'));
+        print_line!(
+            "\nSubscribe to this topic in the ntfy app on {name}'s phone, and keep it secret:\n\n  \
+             {link}"
+        );
+        if let Some(address) = link.strip_prefix("https://") {
+            print_line!("  ntfy://{address}  (opens the Android app)");
+        }
+        if let Ok(code) = qr_code(&link) {
+            print_line!("\n{code}");
+        }
+    }
 }
 
 #[cfg(test)]

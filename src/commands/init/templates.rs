@@ -24,6 +24,8 @@ pub(in crate::commands) const TOKEN_EXTENSION: &str = "token";
 pub(super) const DATABASE_URL_FILE: &str = "database_url";
 pub(super) const OWNER_URL_FILE: &str = "owner_url";
 const EVIDENCE_KEY_FILE: &str = "evidence.key";
+/// For `approvalctl verify`.
+pub(in crate::commands) const PUBLIC_KEY_FILE: &str = "evidence.pub";
 const REDACTION_KEY_FILE: &str = "redaction-key";
 
 /// A file to write. It may hold a secret, so it has no `Debug`.
@@ -179,8 +181,9 @@ workspaces = ["{name}"]
 }
 
 /// An entry of the topics file.
-pub(in crate::commands) fn topic(name: &Approver, topic: &str) -> String {
-    format!("[[topics]]\nperson = \"{name}\"\ntopic = \"{topic}\"\n")
+pub(in crate::commands) fn topic(name: &str, topic: &str) -> String {
+    let name = toml::Value::from(name);
+    format!("[[topics]]\nperson = {name}\ntopic = \"{topic}\"\n")
 }
 
 /// A file for each token, followed by the file with their hashes. `others` are additional subjects,
@@ -208,12 +211,17 @@ pub(in crate::commands) fn token_file(subject: &str) -> String {
     format!("{subject}.{TOKEN_EXTENSION}")
 }
 
-/// The keys for hidden values and for evidence. `authority` is the name in signed checkpoints.
-pub(in crate::commands) fn keys(authority: &str) -> Result<[NewFile; 2]> {
-    let (_, evidence_key) = random_key(authority)?;
+/// The key for hidden values.
+pub(in crate::commands) fn redaction_key() -> NewFile {
+    NewFile::new(REDACTION_KEY_FILE, &tokens::new_token())
+}
+
+/// The private and the public key for evidence. `authority` is the name in signed checkpoints.
+pub(in crate::commands) fn evidence_keys(authority: &str) -> Result<[NewFile; 2]> {
+    let (key, text) = random_key(authority)?;
     Ok([
-        NewFile::new(REDACTION_KEY_FILE, &tokens::new_token()),
-        NewFile::new(EVIDENCE_KEY_FILE, &evidence_key),
+        NewFile::new(EVIDENCE_KEY_FILE, &text),
+        NewFile::new(PUBLIC_KEY_FILE, &key.public().to_string()),
     ])
 }
 

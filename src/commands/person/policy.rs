@@ -8,7 +8,7 @@ use approval_core::approval::people::{Actor, Person};
 use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
 use approval_policy::{Policy, Role, file};
 
-use super::edit::{self, string, strings};
+use crate::commands::edit::toml_text::{self, string, strings};
 use crate::commands::init::{names::Approver, templates};
 
 /// Reads a file that the policy names.
@@ -30,7 +30,7 @@ fn bound(policy: &Policy) -> impl Iterator<Item = &Principal> {
     policy.bindings().iter().flat_map(|binding| &binding.principals)
 }
 
-pub(super) fn actor(principal: &Principal) -> Actor {
+fn actor(principal: &Principal) -> Actor {
     Actor { principal: principal.clone(), alias: None }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
         );
     }
     let prefix = format!("{PASSKEYS}:");
-    let text = edit::add_principal(text, principals[0].as_str(), |binding| {
+    let text = toml_text::add_principal(text, principals[0].as_str(), |binding| {
         string(binding, "role") == Role::Approver.as_str()
             && strings(binding, "principals").iter().any(|one| one.starts_with(&prefix))
     })?;
@@ -66,28 +66,49 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
         "it must have exactly one [[bindings]] table for approvers with passkeys, or else it is \
          unclear what the person may approve",
     )?;
-    let text = edit::append(&text, &templates::person(name));
+    let text = toml_text::append(&text, &templates::person(name));
     parse(&text, read).context("the result would be invalid")?;
     Ok(text)
 }
 
-/// The policy without the person, and all principals of the person and their agent. `holders` are
-/// the principals with a token, whose groups can have roles.
+/// Whether somebody else issues the principal's credentials, so that only the policy can take its
+/// rights away.
+pub(super) fn is_external(principal: &Principal) -> bool {
+    ![PASSKEYS, AUTHENTICATOR].contains(&principal.authenticator())
+}
+
+/// The result of [`remove`].
+#[derive(Debug)]
+pub(super) struct Removed {
+    /// A valid policy with the same quorums.
+    pub(super) text: String,
+    /// All principals of the person and their agent.
+    pub(super) principals: Vec<Principal>,
+    /// Why the policy still names the person.
+    pub(super) obstacle: Option<String>,
+    /// The rights that remain even without the person's passkeys and tokens.
+    pub(super) kept_rights: Vec<String>,
+}
+
+/// Removes a person as far as the policy stays valid. `holders` are the principals with a token,
+/// whose groups can have roles.
 pub(super) fn remove(
     text: &str,
     name: &Approver,
     holders: &[Principal],
     read: ReadFile<'_>,
-) -> Result<(String, Vec<Principal>)> {
+) -> Result<Removed> {
     let old = parse(text, read)?;
-    let mut principals = Vec::from(standard_principals(name)?);
+    let mut principals = BTreeSet::from(standard_principals(name)?);
     let name = name.to_string();
     let (own, others): (Vec<&Person>, Vec<&Person>) =
         old.people().listed.iter().partition(|person| person.name.as_str() == name);
-    principals.extend(own.iter().flat_map(|person| &person.principals).cloned());
+    let listed: Vec<&Principal> = own.iter().flat_map(|person| &person.principals).collect();
+    principals.extend(listed.iter().copied().cloned());
+    let mut kept_rights = Vec::new();
     for other in &others {
-        if let Some(shared) = other.principals.iter().find(|one| principals.contains(one)) {
-            bail!("it lists {shared} as a principal of {}", other.name.as_str());
+        for shared in other.principals.iter().filter(|one| principals.remove(one)) {
+            kept_rights.push(format!("{shared} was kept, because it belongs to {}", other.name));
         }
     }
     let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
@@ -95,40 +116,65 @@ pub(super) fn remove(
         let is_namesake = |own: &Principal| old.people().are_same_person(&actor(one), &actor(own));
         !principals.contains(one) && !is_listed(one) && principals.iter().any(is_namesake)
     };
-    if let Some(namesake) = bound(&old).chain(holders).find(is_unclear) {
-        bail!("{namesake} may be {name}; list it under its owner in [[people]]");
+    for namesake in bound(&old).chain(holders).filter(is_unclear).collect::<BTreeSet<_>>() {
+        kept_rights.push(format!(
+            "{namesake} may be {name} and keeps its rights, so list it under its owner in [[people]]"
+        ));
     }
 
+    let (mut text, obstacle) = match without_person(text, &name, &principals, read) {
+        Ok(text) => (text, None),
+        Err(why) => (text.to_owned(), Some(format!("{why:#}"))),
+    };
+    // Removing a passkey voids its verdicts. Those of other principals need the policy.
+    for principal in principals.iter().filter(|one| one.authenticator() != PASSKEYS) {
+        let may_have_approved =
+            listed.contains(&principal) || roles(&old, principal).contains(&Role::Approver);
+        if may_have_approved && !old.people().distrusted.contains(principal) {
+            let distrusting = toml_text::distrust(&text, principal.as_str())?;
+            match parse(&distrusting, read) {
+                Ok(_) => text = distrusting,
+                Err(_) => kept_rights.push(format!("the verdicts of {principal} still count")),
+            }
+        }
+    }
+    let new = parse(&text, read)?;
+    for login in principals.iter().filter(|one| is_external(one)) {
+        for role in roles(&new, login) {
+            kept_rights.push(format!("{login} keeps the role {}", role.as_str()));
+        }
+    }
+    Ok(Removed { text, principals: Vec::from_iter(principals), obstacle, kept_rights })
+}
+
+fn roles(policy: &Policy, principal: &Principal) -> BTreeSet<Role> {
+    policy.named_roles().remove(principal).unwrap_or_default()
+}
+
+fn without_person(
+    text: &str,
+    name: &str,
+    principals: &BTreeSet<Principal>,
+    read: ReadFile<'_>,
+) -> Result<String> {
     let names: Vec<&str> = principals.iter().map(Principal::as_str).collect();
-    let text = edit::remove_tables(text, "people", |person| string(person, "name") == name)?;
-    let text = edit::remove_tables(&text, "bindings", |binding| {
+    let text = toml_text::remove_tables(text, "people", |person| string(person, "name") == name)?;
+    let text = toml_text::remove_tables(&text, "bindings", |binding| {
         strings(binding, "groups").is_empty()
             && strings(binding, "principals").iter().all(|one| names.contains(one))
     })?;
-    let mut text = edit::remove_principals(&text, &names)?;
-    // Removing a passkey voids its approvals. Those of other principals need the policy.
-    let approvers = old.bindings().iter().filter(|binding| binding.role == Role::Approver);
-    let approvers = approvers.flat_map(|binding| &binding.principals);
-    let may_have_approved: BTreeSet<&Principal> = (own.iter().flat_map(|own| &own.principals))
-        .chain(approvers.filter(|one| principals.contains(one)))
-        .collect();
-    for principal in may_have_approved {
-        if principal.authenticator() != PASSKEYS && !old.people().distrusted.contains(principal) {
-            text = edit::distrust(&text, principal.as_str())?;
-        }
-    }
-
-    let new = parse(&text, read).context("the result would be invalid")?;
+    let text = toml_text::remove_principals(&text, &names)?;
+    let new = parse(&text, read).context("it would otherwise be invalid")?;
     ensure!(
-        new.people().listed.len() == others.len()
+        new.people().listed.iter().all(|person| person.name.as_str() != name)
             && !bound(&new).any(|one| principals.contains(one)),
         "its people and bindings must be written as [[people]] and [[bindings]] tables"
     );
     ensure!(
         new.bindings().iter().any(|binding| binding.role == Role::Approver),
-        "no approver would be left; add another person first"
+        "no approver would be left"
     );
-    Ok((text, principals))
+    Ok(text)
 }
 
 #[cfg(test)]
@@ -149,7 +195,29 @@ mod tests {
 
     fn without(text: &str, person: &str) -> Result<String> {
         let holders = [Principal::parse("tokens:dave").expect("a principal")];
-        remove(text, &name(person), &holders, &no_files).map(|(text, _)| text)
+        let removed = remove(text, &name(person), &holders, &no_files)?;
+        let problems: Vec<String> =
+            removed.obstacle.into_iter().chain(removed.kept_rights).collect();
+        ensure!(problems.is_empty(), problems.join("; "));
+        Ok(removed.text)
+    }
+
+    #[test]
+    fn login_that_a_quorum_needs_is_reported_and_the_quorum_stays() {
+        let text = team(&["alice", "bob"]) + "[actions.drop]\napprovals_required = 2\n";
+        let removed = remove(&text, &name("bob"), &[], &no_files).unwrap();
+        assert!(removed.text == text && removed.kept_rights.is_empty(), "{removed:?}");
+        assert!(removed.obstacle.unwrap().contains("drop: approvals_required is 2"));
+
+        // The passkey's name fills the quorum, so the other login can be distrusted.
+        let both = text.replace("\"passkeys:bob\"", "\"passkeys:bob\", \"corp:b\"");
+        let removed = remove(&both, &name("bob"), &[], &no_files).unwrap();
+        assert!(removed.text.starts_with("distrusted") && removed.kept_rights.is_empty());
+
+        let only_login = text.replace("passkeys:bob", "corp:b");
+        let removed = remove(&only_login, &name("bob"), &[], &no_files).unwrap();
+        assert_eq!(removed.text, only_login);
+        assert!(removed.kept_rights.contains(&"corp:b keeps the role approver".to_owned()));
     }
 
     #[test]
@@ -190,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn unclear_policy_is_refused() {
+    fn unclear_policy_is_reported() {
         let text = team(&["alice", "bob"]);
         let with_approver = |principal: &str| {
             format!(

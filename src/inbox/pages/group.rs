@@ -5,6 +5,7 @@
 
 use approval_api::{escape::exact, proto::ActionPolicy};
 use approval_display::groups::{self, Fields};
+use approval_display::parameters::rule_for;
 use askama::Template;
 use axum::{http::StatusCode, response::Response};
 
@@ -67,12 +68,14 @@ struct GroupPage {
     needs_passkey: bool,
 }
 
-/// `mine` are the requests that the person can approve, and `others` the rest.
+/// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
+/// those that were too large to list.
 pub(super) fn render_page(
     user: &CurrentUser,
     query: &FormFields,
     mut mine: Vec<Card>,
     others: Vec<Card>,
+    omitted: usize,
     links: Links,
 ) -> Response {
     mine.extend(others);
@@ -80,7 +83,7 @@ pub(super) fn render_page(
         return redirect(&user.layout("", "").waiting);
     };
     let title = groups::heading(&cards[0].summary, cards.len(), exact);
-    let omitted = cards.len().saturating_sub(MAX_GROUP_LINES);
+    let omitted = omitted + cards.len().saturating_sub(MAX_GROUP_LINES);
     cards.truncate(MAX_GROUP_LINES);
     let reason =
         Some(&cards[0].reason).filter(|first| cards.iter().all(|one| one.reason == **first));
@@ -91,7 +94,10 @@ pub(super) fn render_page(
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
     let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
-    let all: Vec<Fields> = cards.iter().map(|card| groups::fields(&card.context, &rule)).collect();
+    let all: Vec<Fields> = cards
+        .iter()
+        .map(|card| groups::fields(&card.context, &rule_for(&card.summary, &rule)))
+        .collect();
     let mut common = groups::common_fields(&all);
     if length(&common) > MAX_COMMON_CHARS {
         common.clear();

@@ -4,6 +4,8 @@
 //! Before `passkeys.js` submits such a form to `/PATH`, it posts the same fields to
 //! `/challenge/PATH`, opens the browser's prompt, and adds the answer to the form.
 
+use approval_api::escape::exact;
+use approval_store::passkeys::MAX_NAME_CHARS;
 use std::sync::Arc;
 
 use approval_api::names::Principal;
@@ -55,6 +57,7 @@ struct PasskeysPage {
 
 struct ListedPasskey {
     id: Uuid,
+    name: String,
     register_time: prost_types::Timestamp,
     use_time: prost_types::Timestamp,
     /// Whether this session signed in with it.
@@ -74,6 +77,7 @@ pub(in crate::inbox) async fn list(
             record.register_time.filter(|_| record.state == PasskeyState::Registered)?;
         Some(ListedPasskey {
             id: record.id,
+            name: exact(&record.name),
             register_time: convert::timestamp(registered),
             use_time: convert::timestamp(record.use_time.unwrap_or(registered)),
             is_current: user.caller.passkeys.contains(&record.id),
@@ -114,9 +118,22 @@ pub(in crate::inbox) async fn register(
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let invitation = check_invitation(&inbox, &form).await?;
-    passkeys.register(&inbox.sessions, &invitation, answer(&form)).await.map_err(not_registered)?;
+    let name = passkey_name(form.get("name"));
+    passkeys
+        .register(&inbox.sessions, &invitation, &name, answer(&form))
+        .await
+        .map_err(not_registered)?;
     let record = invitation.record;
     inbox.sign_in(identity(record.principal), Some(record.id), "/", false, &headers).await
+}
+
+/// The device has already created the passkey, so an unusable name is fixed instead of refused.
+fn passkey_name(typed: &str) -> String {
+    let name: String = typed.chars().filter(|c| !c.is_control()).take(MAX_NAME_CHARS).collect();
+    match name.trim() {
+        "" => "Unnamed".to_owned(),
+        name => name.to_owned(),
+    }
 }
 
 /// The invitation of a form. A name without a role gets no passkey, because it would become usable

@@ -7,7 +7,6 @@ use approval_core::{
     approval::{Approval, State as ApprovalState},
     error::Error,
 };
-use approval_engine::feed::cursor::Cursor;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 
@@ -20,7 +19,6 @@ use crate::{
         Inbox,
         auth::session::CurrentUser,
         form::FormFields,
-        lookup::MAX_PENDING,
         search,
         view::{
             layout::{Layout, Problem, redirect, render},
@@ -51,6 +49,8 @@ struct PendingListPage {
     others: Vec<ListRow>,
     /// Whether there is more than one request to select.
     can_select: bool,
+    /// How many large requests are not listed.
+    omitted: usize,
     /// The link to older requests, if there are more.
     older: Option<String>,
     /// Other namespaces in which something is pending, with their lists.
@@ -70,30 +70,28 @@ pub(in crate::inbox) async fn page(
     let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
-    let found = match inbox.find(&user, filter, before, MAX_PENDING).await {
+    let matches = |one: &Approval| {
+        is_of_requester(one, &query) && search::matches(one, policy, query.get("words"))
+    };
+    let found = match inbox.find_pending(&user, filter, before, matches).await {
         Ok(found) => found,
         Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
             return Ok(redirect(&other_namespaces[0].1));
         }
         Err(error) => return Err(problem(error)),
     };
-    let cursor = Cursor::at_end(namespace, &found.log).encode();
-    let changes = link("/changes", namespace, &[("after", &cursor)]);
-    let mut approvals = found.approvals;
-    approvals.retain(|one| {
-        is_of_requester(one, &query) && search::matches(one, policy, query.get("words"))
-    });
-    let cards = inbox.pending_cards(&user, approvals).await.map_err(problem)?;
+    let changes = link("/changes", namespace, &[("after", &found.cursor)]);
+    let cards = inbox.pending_cards(&user, found.approvals).await.map_err(problem)?;
     let (mine, others): (Vec<_>, Vec<_>) =
         cards.into_iter().partition(|card| card.buttons.is_mine());
     let is_set = |field: &&str| !query.get(field).is_empty();
     let is_filtered = FILTER_FIELDS.iter().any(is_set);
-    let title = match (mine.len(), found.rest) {
-        (0, None) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
-        (0, None) => "No requests to review".to_owned(),
-        (1, None) => "1 request to review".to_owned(),
-        (count, None) => format!("{count} requests to review"),
-        (count, Some(_)) => format!("{count}+ requests to review"),
+    let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {
+        (0, false) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
+        (0, false) => "No requests to review".to_owned(),
+        (1, false) => "1 request to review".to_owned(),
+        (count, false) => format!("{count} requests to review"),
+        (count, true) => format!("{count}+ requests to review"),
     };
     let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
     let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
@@ -106,7 +104,7 @@ pub(in crate::inbox) async fn page(
     let can_select = mine.len() > 1;
     if ["action", REQUESTER].iter().all(is_set) && mine.len() + others.len() > 0 {
         let links = group::Links { current_url, older, changes };
-        return Ok(group::render_page(&user, &query, mine, others, links));
+        return Ok(group::render_page(&user, &query, mine, others, found.omitted, links));
     }
     let page = PendingListPage {
         layout: user.layout(title, "/"),
@@ -118,6 +116,7 @@ pub(in crate::inbox) async fn page(
         mine: queue::rows(mine),
         others: queue::rows(others),
         can_select,
+        omitted: found.omitted,
         older,
         other_namespaces,
         changes,

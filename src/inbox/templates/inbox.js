@@ -33,7 +33,7 @@ function regroup(table) {
 // Saves what the user has selected and typed, so that it survives a refresh.
 function keep(main) {
   const checked = new Set([...main.querySelectorAll("input:checked")].map((input) => input.value));
-  const typed = main.querySelector("textarea")?.value;
+  const typed = new Map([...main.querySelectorAll("textarea")].map((area) => [area.id, area.value]));
   const open = [...main.querySelectorAll("details")].map((details) => details.open);
   const focused = main.contains(document.activeElement) ? document.activeElement : null;
   const place = focused && [...main.querySelectorAll("a, button, input, textarea, summary")].indexOf(focused);
@@ -45,8 +45,7 @@ function keep(main) {
   return (next) => {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
-    const area = next.querySelector("textarea");
-    if (area && typed) area.value = typed;
+    for (const area of next.querySelectorAll("textarea")) area.value = typed.get(area.id) || area.value;
     next.querySelectorAll("details").forEach((details, index) => (details.open = open[index] ?? false));
     if (!focused) return;
     const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
@@ -134,8 +133,8 @@ let last = -Infinity;
 addEventListener("click", (event) => {
   const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
   if (isHasty && event.target.closest(".buttons")) event.preventDefault();
-  // Choosing a reason loads no other page.
-  if (!event.target.closest(".common-reasons")) last = event.timeStamp;
+  // Opening the reasons or choosing one loads no other page.
+  if (!event.target.closest(".common-reasons, .deny:not([open]) > summary")) last = event.timeStamp;
 }, true);
 
 // Fills in a common reason without focusing the field, which would open a phone's keyboard.
@@ -168,7 +167,7 @@ function move(step) {
   const beside = [...document.querySelectorAll(".queue .requests a[href^='/approvals/']")];
   if (beside.length > 0) {
     // Leaving the page would lose a reason that the reader has started.
-    if (document.querySelector("textarea")?.value) return;
+    if ([...document.querySelectorAll("textarea")].some((area) => area.value)) return;
     const current = beside.findIndex((link) => link.pathname === location.pathname);
     return beside[current < 0 ? 0 : current + step]?.click();
   }

@@ -78,3 +78,7 @@ addEventListener("submit", (event) => {
 // Saves a tap on the way from a notification to the decision.
 const signIn = document.querySelector("[data-passkey=sign-in]");
 if (signIn) submit(signIn, null, true);
+
+// Most people keep the suggestion, and it is enough to recognize a lost phone.
+const passkeyName = document.getElementById("passkey-name");
+if (passkeyName) passkeyName.value ||= ["iPhone", "iPad", "Android", "Mac", "Windows", "Linux"].find((device) => navigator.userAgent.includes(device)) ?? "";

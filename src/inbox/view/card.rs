@@ -4,17 +4,22 @@ use approval_api::{
     digest::Context,
     escape::{exact, prose},
     names::WorkspaceId,
-    proto::{self, ApprovalState, BudgetExcessCause},
+    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
 };
 use approval_core::approval::Approval;
 use approval_display as display;
 use approval_display::{
     Line,
     comparison::Comparison,
-    notices::{Notice, already_ran, notices},
+    notices::{Notice, already_ran, has_raw_values, may_have_run, notices},
     parameters::Parameters,
 };
-use approval_policy::{Policy, severity::Severity, title::Title, unshown::Unshown};
+use approval_policy::{
+    Policy,
+    severity::Severity,
+    title::{Title, words},
+    unshown::Unshown,
+};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
@@ -113,6 +118,9 @@ impl Card {
             identifiers.insert(0, ("requester", exact(&summary.requested_by)));
             text::requester(&summary.requested_by, &summary.on_behalf_of)
         };
+        let mut notices = notices(&summary);
+        // The heading has their sentences, and the commands are marked.
+        notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
@@ -134,7 +142,7 @@ impl Card {
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
             previous_denial: None,
-            notices: notices(&summary),
+            notices,
             is_stale: summary.stale_time().is_some(),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
@@ -183,9 +191,8 @@ impl Card {
         }
     }
 
-    /// The letter in the requester's avatar.
-    pub(in crate::inbox) fn initial(&self) -> String {
-        text::initial(display::subject(&self.summary.requested_by))
+    pub(in crate::inbox) fn has_workspace_name(&self) -> bool {
+        self.summary.reader_view.iter().any(|view| !view.workspace_display_name.is_empty())
     }
 
     /// Whether the operation ran and was reported as failed.
@@ -206,6 +213,8 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
     let flags = [
         summary.stale_time().map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
+        may_have_run(summary).map(|_| "May have run".to_owned()),
+        has_raw_values(summary).then(|| "Raw values".to_owned()),
         summary.restore_time().map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)
             .then(|| format!("{} highlighted", display::highlight_count(summary))),
@@ -239,6 +248,11 @@ pub(in crate::inbox) struct OperationDetails {
     pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) parameters: Parameters,
     pub(in crate::inbox) unshown: Option<Unshown>,
+    /// For a shell command: the action's name, and the heading that replaces the title. The title
+    /// would repeat the command.
+    pub(in crate::inbox) command_heading: Option<(String, String)>,
+    /// Whether the parameters mark their differences from the last approved request.
+    pub(in crate::inbox) marks_changes: bool,
     /// The warning about highlighted lines. Empty if there are none.
     pub(in crate::inbox) highlights: String,
     pub(in crate::inbox) comparison: Option<Comparison>,
@@ -266,23 +280,39 @@ impl OperationDetails {
     /// Compares an approval with an earlier one.
     pub(in crate::inbox) fn new(
         approval: &Approval,
+        summary: &proto::Approval,
         earlier: Option<&Approval>,
         breadcrumbs: Vec<String>,
         has_receipt: bool,
         policy: &Policy,
     ) -> Self {
         let operation = &approval.request.operation;
-        let rule = presentation(policy.rule(&operation.action));
-        let summary = convert::summary(approval, policy);
-        let earlier =
-            earlier.map(|one| (convert::summary(one, policy), &one.request.operation.context));
-        let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
-        let comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
+        let rule = presentation(&policy.display_rule(operation));
+        let parameters = Parameters::new(&operation.context, &rule);
+        let is_command =
+            parameters.blocks().any(|(_, block)| block.lines().any(|it| it.is_command));
+        let mut marked = None;
+        let mut comparison = None;
+        let earlier = earlier.map(|one| (one, &one.request.operation.context));
+        if is_command && rule.diff.is_empty() && approval.request.series.is_none() {
+            marked = earlier.filter(|(_, context)| **context != operation.context).and_then(
+                |(_, context)| parameters.with_changes_marked(Parameters::new(context, &rule)),
+            );
+        } else {
+            // Both titles must be without the workspace's display name.
+            let summary = proto::Approval { title: policy.title(operation), ..summary.clone() };
+            let earlier = earlier.map(|(one, context)| (convert::summary(one, policy), context));
+            let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
+            comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
+        }
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
-            parameters: Parameters::new(&operation.context, &rule),
+            marks_changes: marked.is_some(),
+            parameters: marked.unwrap_or(parameters),
+            command_heading: is_command
+                .then(|| (words(&operation.action), command_heading(summary))),
             unshown: Unshown::of(&operation.context),
-            highlights: display::highlights(&summary),
+            highlights: display::highlights(summary),
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
@@ -292,6 +322,13 @@ impl OperationDetails {
             needs_passkey: false,
         }
     }
+}
+
+/// The sentence of every rule that matches.
+fn command_heading(summary: &proto::Approval) -> String {
+    let warnings = summary.display.iter().flat_map(|hints| &hints.shell_warnings);
+    let sentences: Vec<String> = warnings.map(|warning| format!("{}.", warning.sentence)).collect();
+    if sentences.is_empty() { "Runs a shell command.".to_owned() } else { sentences.join(" ") }
 }
 
 #[cfg(test)]

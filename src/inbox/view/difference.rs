@@ -1,6 +1,6 @@
 //! Tells apart the requests of a list that have the same title.
 
-use approval_display::{difference::differences, groups};
+use approval_display::{difference::differences, groups, parameters::rule_for};
 use approval_policy::Policy;
 
 use super::{
@@ -14,7 +14,7 @@ pub(in crate::inbox) fn distinguish(cards: &mut [Card], policy: &Policy) {
     let fields = |card: &Card| {
         let action = policy.actions().iter().find(|(name, _)| name.as_str() == card.summary.action);
         let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
-        groups::fields(&card.context, &rule)
+        groups::fields(&card.context, &rule_for(&card.summary, &rule))
     };
     let texts = differences(&*cards, |card| &card.summary, fields, isolated);
     for (card, text) in cards.iter_mut().zip(texts) {

@@ -24,7 +24,7 @@ impl ApprovalService {
         approval: &Approval,
     ) -> Result<Vec<Notice>, Error> {
         let operation = &approval.request.operation;
-        let rule = caller.policy.rule(&operation.action);
+        let rule = &caller.policy.display_rule(operation);
         let mut notices = Vec::new();
         if approval.state() == State::Pending
             && rule.diff.is_some()

@@ -98,6 +98,7 @@ const GRANTED: &str = "
     approvals.closed_by UPDATE; approvals.condition INSERT; approvals.consume_time UPDATE; approvals.consumed_by UPDATE;
     approvals.consumed_key UPDATE; approvals.context INSERT; approvals.cooldown_end UPDATE;
     approvals.create_time INSERT; approvals.decide_time UPDATE; approvals.denial_hash INSERT; approvals.deny_cooldown_ms INSERT;
+    approvals.display_digest INSERT;
     approvals.escalate_after_ms INSERT; approvals.escalate_time INSERT; approvals.escalate_time UPDATE;
     approvals.escalated_to INSERT; approvals.escalated_to UPDATE; approvals.expire_time INSERT;
     approvals.expire_time UPDATE; approvals.first_request_time INSERT; approvals.id INSERT; approvals.namespace INSERT;

@@ -183,7 +183,7 @@ fn approval_line(event: &Event, approval: &Approval) -> String {
         EventType::Escalated => format!("to {}", quoted(&event.workspace_id)),
         EventType::Cancelled => with_note(by(&event.actor), display::why_cancelled(approval)),
         EventType::ResultReported => {
-            let result = display::result(approval.result());
+            let result = display::result(approval, approval.result());
             with_note(format!("{result} {}", by(&event.actor)), &event.note)
         }
         _ => with_note(by(&event.actor), &event.note),

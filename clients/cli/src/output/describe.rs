@@ -45,7 +45,7 @@ pub(crate) fn full(
 ) -> Result<String, CommandFailure> {
     // The approval's own list also covers an unlisted action, whose rule is unknown here.
     let highlight = display::highlighted_strings(approval).to_vec();
-    let rule = &ActionPolicy { highlight, ..rule.clone() };
+    let rule = &ActionPolicy { highlight, ..display::parameters::rule_for(approval, rule) };
     let context = canonical(approval)?;
     let is_open = matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved);
     let mut lines = Lines(format!("{}\n\n", heading(approval)));

@@ -34,7 +34,10 @@ impl Listing {
         let unlisted = ActionPolicy::default();
         let fields = |one: &Approval| {
             let rule = rules.iter().find(|rule| rule.action == one.action);
-            groups::fields(&context_of(one), rule.unwrap_or(&unlisted))
+            groups::fields(
+                &context_of(one),
+                &approval_display::parameters::rule_for(one, rule.unwrap_or(&unlisted)),
+            )
         };
         let texts = differences(approvals, |one| one, fields, str::to_owned);
         let ids = approvals.iter().map(|one| one.id.clone());

@@ -234,6 +234,7 @@ impl Audit {
             *leaf_hash,
         );
         self.counts.erased += u64::from(event.private_hash.is_some());
+        self.verdicts.check_use(*revision, leaf);
         self.tables.add_event(*revision, leaf);
     }
 
@@ -375,24 +376,18 @@ impl Audit {
         if let Err(why) = self.tables.finish(SignedDuration::from_micros(MAX_DELAY_MICROS)) {
             self.record_error(AFTER_EVENTS, || why);
         }
+        if self.first_error.is_none() {
+            let mut checkpoints: Vec<&Checkpoint> = checkpoints.iter().collect();
+            checkpoints.sort_by_key(|checkpoint| checkpoint.size);
+            let mut proven = 0;
+            for checkpoint in checkpoints {
+                self.log.check(checkpoint, proven)?;
+                proven = checkpoint.size;
+            }
+        }
         // One malformed event must not hide which verdicts were forged.
-        let forged = self.verdicts.finish();
-        if let Some((_, why)) = self.first_error {
-            let all: Vec<String> = [why].into_iter().chain(forged).collect();
-            return Err(VerifyError::Altered(all.join("; ")));
-        }
-        let mut checkpoints: Vec<&Checkpoint> = checkpoints.iter().collect();
-        checkpoints.sort_by_key(|checkpoint| checkpoint.size);
-        let mut proven = 0;
-        for checkpoint in checkpoints {
-            self.log.check(checkpoint, proven)?;
-            proven = checkpoint.size;
-        }
-        if forged.is_empty() {
-            Ok(self.counts)
-        } else {
-            Err(VerifyError::Altered(forged.join("; ")))
-        }
+        self.verdicts.finish(self.first_error.map(|(_, why)| why))?;
+        Ok(self.counts)
     }
 }
 

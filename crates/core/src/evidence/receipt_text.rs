@@ -229,6 +229,8 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         deny_cooldown_ms,
         escalate_after_ms,
         policy_digest,
+        // A receipt always shows the raw values.
+        display_digest: _,
         recent_denials,
         approvers_from,
         condition,

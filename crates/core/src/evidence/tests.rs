@@ -72,6 +72,7 @@ fn events() -> Vec<Event> {
         escalate_after: [SignedDuration::from_hours(4)].into(),
         self_approval: false,
         policy_digest: "00ff".into(),
+        display_digest: None,
         recent_denials: 0,
         series: None,
         first_request_time: None,
@@ -239,7 +240,7 @@ fn vectors() -> Value {
 fn exit(checked: Result<impl Sized, VerifyError>) -> u8 {
     match checked {
         Ok(_) => 0,
-        Err(VerifyError::Altered(_)) => 1,
+        Err(VerifyError::Altered(_) | VerifyError::Unconfirmed(_)) => 1,
         Err(VerifyError::CannotVerify(_)) => 2,
     }
 }

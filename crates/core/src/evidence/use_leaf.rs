@@ -33,6 +33,8 @@ pub struct UseLeaf<'a> {
     /// The idempotency key of the call.
     pub key: Option<Cow<'a, str>>,
     pub policy_digest: Cow<'a, str>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub display_digest: Option<Cow<'a, str>>,
     pub event_time: i64,
     /// When the use stops counting.
     pub end_time: i64,
@@ -122,6 +124,7 @@ pub fn texts(
         amount: used.amount.clone(),
         key: used.key.as_ref().map(|key| key.as_str().into()),
         policy_digest: used.policy_digest.as_str().into(),
+        display_digest: used.display_digest.as_deref().map(Cow::Borrowed),
         event_time: event_time.as_microsecond(),
         end_time: used.end_time.as_microsecond(),
         batch_id: *batch_id,

@@ -54,6 +54,8 @@ pub struct Terms {
     pub series: Option<Arc<Membership>>,
     /// SHA-256 (hex) of the policy.
     pub policy_digest: Arc<str>,
+    /// Becomes [`Operation::display_digest`].
+    pub display_digest: Option<Arc<str>>,
 }
 
 /// The part of an approval that never changes.

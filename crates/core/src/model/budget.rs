@@ -113,6 +113,9 @@ pub struct Use {
     pub end_time: Timestamp,
     /// SHA-256 (hex) of the policy that allowed it.
     pub policy_digest: String,
+    /// As [`Operation::display_digest`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub display_digest: Option<String>,
 }
 
 fn serialize_context<S: Serializer>(context: &Context, serializer: S) -> Result<S::Ok, S::Error> {
@@ -137,13 +140,17 @@ impl BudgetUseEvent {
 
     /// The operation, for its title. After `erase`, its hash is not the recorded one.
     pub fn operation(&self) -> Operation {
-        Operation::new(
+        let operation = Operation::new(
             self.workspace_id.clone(),
             self.used.action.clone(),
             self.used.context.clone(),
             self.actor.clone(),
             self.on_behalf_of.clone(),
-        )
+        );
+        Operation {
+            display_digest: self.used.display_digest.as_deref().map(Into::into),
+            ..operation
+        }
     }
 
     /// The length of the context and the reason, in bytes.

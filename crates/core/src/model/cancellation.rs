@@ -19,6 +19,8 @@ pub enum CancelCause {
     /// Its workspace or an ancestor was moved, so other approvers and terms may apply.
     WorkspaceMoved,
     WorkspaceDeleted,
+    /// `person remove` has removed the principal that requested it.
+    RequesterRemoved,
 }
 
 impl CancelCause {
@@ -40,6 +42,7 @@ impl fmt::Display for CancelCause {
             Self::Denial(id) => write!(f, "the same operation was denied (request {id})"),
             Self::WorkspaceMoved => f.write_str("its workspace was moved"),
             Self::WorkspaceDeleted => f.write_str("its workspace was deleted"),
+            Self::RequesterRemoved => f.write_str("its requester was removed"),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Operations: what a backend wants to do.
 
+use std::sync::Arc;
+
 use approval_api::{
     digest::{Context, RequestHash},
     names::{Action, OnBehalfOf, Principal, WorkspaceId},
@@ -32,6 +34,9 @@ pub struct Operation {
     /// The denial hashes of such other spellings. No budget allows the operation while one of them
     /// is denied or blocked. Not stored.
     pub other_denial_hashes: Vec<RequestHash>,
+    /// Identifies the settings with which its action was displayed when it was recorded. `None`
+    /// for a call that is not recorded yet.
+    pub display_digest: Option<Arc<str>>,
     /// The calling principal.
     pub requested_by: Principal,
     /// The person or agent it acts for.
@@ -60,6 +65,7 @@ impl Operation {
             other_workspaces: Vec::new(),
             may_ignore_case: false,
             other_denial_hashes: Vec::new(),
+            display_digest: None,
             requested_by,
             on_behalf_of,
         }

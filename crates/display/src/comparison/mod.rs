@@ -12,7 +12,7 @@ use super::{
     block::Block,
     diff::{self, Diff},
     notices::Notice,
-    parameters::with_money,
+    parameters::{rule_for, with_money},
     tree::{self, Node},
 };
 
@@ -44,6 +44,7 @@ impl Comparison {
         if approval.erase_time.is_some() {
             return None;
         }
+        let rule = &rule_for(approval, rule);
         let is_pending = approval.state() == ApprovalState::Pending;
         let run = approval.last_run();
         let (heading, not_compared) = match run {
@@ -82,7 +83,7 @@ impl Comparison {
         if run.is_none() && rule.diff.is_empty() && approval.title != earlier.title {
             return skipped(&format!("That one was different: {}", Sentence(&earlier.title)));
         }
-        let changes = changes([earlier_context, context], rule);
+        let changes = changes([earlier_context, context], &rule_for(earlier, rule));
         let warning = unconfirmed_claim([earlier_context, context], rule).filter(|_| is_pending);
         Some(Self { heading, time, summary: changes.summary(), changes: Some(changes), warning })
     }

@@ -6,7 +6,12 @@ use std::{
     iter::once,
 };
 
-use approval_api::{digest::Context, escape::exact_line, money::Money, proto::ActionPolicy};
+use approval_api::{
+    digest::Context,
+    escape::exact_line,
+    money::Money,
+    proto::{ActionPolicy, Approval},
+};
 use approval_shell::field::{self, ShellLine};
 use serde_json::Value;
 
@@ -15,8 +20,11 @@ use super::{
     block::Block,
     diff::{self, Diff},
     highlight::Highlighter,
+    notices::has_raw_values,
     tree::{self, Fields, Label, Node, field_name},
 };
+
+mod changed_words;
 
 /// A longer list is a block, with a line for each item.
 const MAX_INLINE_LIST_BYTES: usize = 80;
@@ -145,6 +153,16 @@ impl Highlights {
         let found = rule.highlight.iter().filter(|text| found.contains(text.as_str()));
         Self { lines: in_rows + in_diff, found: found.cloned().collect() }
     }
+}
+
+/// The action's current rule, without the display settings if they are newer than the approval.
+pub fn rule_for(approval: &Approval, rule: &ActionPolicy) -> ActionPolicy {
+    let mut rule = rule.clone();
+    if has_raw_values(approval) {
+        rule.money.clear();
+        rule.diff.clear();
+    }
+    rule
 }
 
 /// A row before its layout.

@@ -134,6 +134,11 @@ pub fn namespaces_in(file: &Path) -> Result<BTreeSet<Namespace>, CheckpointFileE
     Ok(read(file).map_err(CheckpointFileError)?.into_keys().collect())
 }
 
+/// The histories in the text of a checkpoint file. Other text has none.
+pub fn epochs_in(text: &str) -> BTreeSet<Uuid> {
+    text.lines().filter_map(parse).map(|(_, checkpoint)| checkpoint.epoch).collect()
+}
+
 fn read(file: &Path) -> Result<BTreeMap<Namespace, Vec<SavedCheckpoint>>, String> {
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),

@@ -40,7 +40,7 @@ mod in_doubt;
 mod job;
 mod log_lengths;
 mod queue;
-mod removed_passkeys;
+mod removals;
 mod seen_operations;
 
 use job::{Effect, Job, Reply, Task, abandoned};

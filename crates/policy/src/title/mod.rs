@@ -48,6 +48,12 @@ impl Title {
         Self(format!("{} in {{{WORKSPACE_PLACEHOLDER}}}", words(action)))
     }
 
+    /// The default title, followed by this one's fields: `Refund in {workspace}, amount: {amount}`.
+    pub(super) fn without_wording(&self, action: &Action) -> Self {
+        let fields = self.placeholders().map(|name| format!(", {name}: {{{name}}}"));
+        Self(Self::of(action).0 + &fields.collect::<String>())
+    }
+
     /// The title with its placeholders, as in the policy.
     pub fn as_str(&self) -> &str {
         &self.0
@@ -179,24 +185,26 @@ impl Policy {
         workspace_name: &str,
         name: fn(&str) -> String,
     ) -> String {
-        let rule = Some(self.rule(&operation.action));
-        self.title_of(&operation.action).render(operation, workspace_name, rule, name, Detail::All)
+        let rule = self.display_rule(operation);
+        self.title_of(operation).render(operation, workspace_name, Some(&rule), name, Detail::All)
     }
 
     /// Like `title`, but without the values in the query of `{request}`. A message leaves the
     /// service, and a query can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
-        let rule = Some(self.rule(&operation.action));
-        self.title_of(&operation.action).render(operation, "", rule, quoted, Detail::QueryNames)
+        let rule = self.display_rule(operation);
+        self.title_of(operation).render(operation, "", Some(&rule), quoted, Detail::QueryNames)
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(&operation.action).render(operation, "", None, quoted, Detail::Workspace)
+        self.title_of(operation).render(operation, "", None, quoted, Detail::Workspace)
     }
 
-    fn title_of(&self, action: &Action) -> Title {
-        let title = self.actions.get(action).and_then(|rule| rule.title.clone());
+    fn title_of(&self, operation: &Operation) -> Title {
+        let action = &operation.action;
+        let title =
+            self.actions.get(action).and_then(|_| self.display_rule(operation).title.clone());
         title.unwrap_or_else(|| Title::of(action))
     }
 }

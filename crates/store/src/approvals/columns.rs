@@ -34,7 +34,7 @@ macro_rules! list {
 macro_rules! request {
     ($table:literal) => {
         $crate::approvals::columns::list!($table:
-            id namespace workspace_id action context request_hash denial_hash requested_by
+            id namespace workspace_id action context request_hash denial_hash display_digest requested_by
             on_behalf_of requester_alias reason approvals_required approved_ttl_ms deny_cooldown_ms
             escalate_after_ms self_approval policy_digest recent_denials create_time approvers_from
             condition series_hash budget_excess first_request_time)
@@ -146,10 +146,10 @@ INSERT INTO approval_authority.approvals (",
 SELECT ",
     new!(),
     "
-FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[], $8::text[], $9::text[],
-    $10::text[], $11::text[], $12::integer[], $13::bigint[], $14::bigint[], $15::jsonb[], $16::boolean[], $17::text[],
-    $18::integer[], $19::timestamptz[], $20::jsonb[], $21::text[], $22::bytea[], $23::jsonb[], $24::timestamptz[],
-    $25::text[], $26::integer[], $27::timestamptz[], $28::text[], $29::timestamptz[], $30::timestamptz[]
+FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[], $8::text[], $9::text[], $10::text[],
+    $11::text[], $12::text[], $13::integer[], $14::bigint[], $15::bigint[], $16::jsonb[], $17::boolean[], $18::text[],
+    $19::integer[], $20::timestamptz[], $21::jsonb[], $22::text[], $23::bytea[], $24::jsonb[], $25::timestamptz[],
+    $26::text[], $27::integer[], $28::timestamptz[], $29::text[], $30::timestamptz[], $31::timestamptz[]
 ) AS n (",
     new!(),
     ")"
@@ -227,6 +227,7 @@ fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
         other_workspaces: Vec::new(),
         may_ignore_case: false,
         other_denial_hashes: Vec::new(),
+        display_digest: columns.next::<Option<&str>>()?.map(Arc::from),
         requested_by: columns.name(Principal::parse)?,
         on_behalf_of: match columns.next()? {
             "" => None,
@@ -319,7 +320,7 @@ pub(crate) async fn insert(
     }
     let requests: Vec<&Request> = new.iter().map(|approval| &*approval.request).collect();
     let statuses: Vec<&ApprovalStatus> = new.iter().map(|approval| &approval.status).collect();
-    let parameters: [&(dyn ToSql + Sync); 30] = [
+    let parameters: [&(dyn ToSql + Sync); 31] = [
         &column(&requests, |r| r.id),
         &column(&requests, |r| r.namespace.as_str()),
         &column(&requests, |r| r.operation.workspace_id.as_str()),
@@ -329,6 +330,7 @@ pub(crate) async fn insert(
         &column(&requests, |r| {
             r.operation.own_denial_hash().map(|hash| hash.as_bytes().as_slice())
         }),
+        &column(&requests, |r| r.operation.display_digest.as_deref()),
         &column(&requests, |r| r.operation.requested_by.as_str()),
         &column(&requests, |r| r.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str)),
         &column(&requests, |r| r.requester_alias.as_ref().map(Alias::as_str)),
@@ -407,7 +409,7 @@ mod tests {
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
-            cancellation";
+            cancellation display_digest";
         for column in concat!(request!(""), ", ", status!("")).split(", ") {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);

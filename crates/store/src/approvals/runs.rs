@@ -18,9 +18,13 @@ SELECT q.ordinal, r.run_time, r.result, (
             WHERE a.request_hash = q.request_hash AND a.namespace = $1
                 AND a.consume_time > (SELECT approval_authority.clock() - interval '24 hours')
             ORDER BY a.consume_time DESC LIMIT 100
-        ) AS recent)
+        ) AS recent), (
+        SELECT max(c.close_time) FROM (
+            SELECT a.close_time FROM approval_authority.approvals AS a
+            WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.cancellation = '{\"cause\": \"RESTORE\"}'
+        ) AS c WHERE c.close_time > coalesce(r.run_time, '-infinity'))
 FROM unnest($2::bytea[]) WITH ORDINALITY AS q (request_hash, ordinal)
-CROSS JOIN LATERAL (
+LEFT JOIN LATERAL (
     (SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
         WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
         ORDER BY a.consume_time DESC LIMIT 1)
@@ -28,15 +32,17 @@ CROSS JOIN LATERAL (
     (SELECT u.use_time, NULL FROM approval_authority.budget_uses AS u
         WHERE u.request_hash = q.request_hash AND u.namespace = $1 ORDER BY u.use_time DESC LIMIT 1)
     ORDER BY run_time DESC LIMIT 1
-) AS r";
+) AS r ON true";
 
 /// The runs of one operation, by any requester.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierRuns {
-    pub last_time: Timestamp,
+    pub last_time: Option<Timestamp>,
     pub last_result: Option<OperationResult>,
     /// The approvals that it consumed in the last 24 hours, counted up to 100.
     pub recent_count: u32,
+    /// When a restore cancelled an open approval for it, unless it has run since.
+    pub restore_time: Option<Timestamp>,
 }
 
 impl Store {
@@ -59,8 +65,11 @@ impl Store {
                 last_time: columns.next()?,
                 last_result: columns.optional_name(str::parse)?,
                 recent_count: columns.count()?,
+                restore_time: columns.next()?,
             };
-            found.insert(operation, runs);
+            if runs.last_time.or(runs.restore_time).is_some() {
+                found.insert(operation, runs);
+            }
         }
         Ok(found)
     }

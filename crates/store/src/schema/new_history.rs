@@ -5,6 +5,7 @@
 //! command is interrupted. The lock shows which servers are running: each holds it in shared mode
 //! on the connection that listens for notifications.
 
+use jiff::Timestamp;
 use tokio_postgres::Client;
 
 use crate::{Store, StoreError};
@@ -58,6 +59,10 @@ UPDATE approval_authority.restores SET budgets_released = true";
 const RESTORED_REVISIONS: &str = "-- restored_revisions(): of one log, the oldest restore first
 SELECT coalesce((r.revisions ->> $1::text)::bigint, 0) FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
+const LAST_RESTORED_EVENT_TIME: &str = "-- last_restored_event_time()
+SELECT max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint))
+FROM jsonb_each_text((SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1)) AS l";
+
 pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
 SELECT count(*) > 0 FROM approval_authority.new_history AS h";
 
@@ -110,6 +115,11 @@ impl Store {
     pub async fn restored_revisions(&self, namespace: &str) -> Result<Vec<i64>, StoreError> {
         let rows = self.reading_connection().await?.rows(RESTORED_REVISIONS, &[&namespace]).await?;
         rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+    }
+
+    /// The time of the newest event in the backup that was restored last, if it has any.
+    pub async fn last_restored_event_time(&self) -> Result<Option<Timestamp>, StoreError> {
+        Ok(self.unpooled().await?.query_one(LAST_RESTORED_EVENT_TIME, &[]).await?.try_get(0)?)
     }
 
     async fn change_mark(&self, statement: &str) -> Result<(), StoreError> {

@@ -170,6 +170,7 @@ impl Passkeys {
         &self,
         store: &Store,
         invitation: &Invitation<'_>,
+        name: &str,
         answer: Answer<'_>,
     ) -> Result<(), PasskeyError> {
         let PasskeyRecord { id, principal, .. } = &invitation.record;
@@ -180,7 +181,7 @@ impl Passkeys {
         let key = self.0.finish_passkey_registration(&credential, &challenge.state)?;
         public_key(&key).ok_or(PasskeyError::InvalidResponse)?;
         let stored = serde_json::to_value(&key).map_err(PasskeyError::internal)?;
-        if !store.register_passkey(*id, invitation.secret, key.cred_id(), &stored).await? {
+        if !store.register_passkey(*id, invitation.secret, key.cred_id(), &stored, name).await? {
             open_invitation(store, &id.to_string()).await?;
             return Err(PasskeyError::AlreadyRegistered);
         }

@@ -119,7 +119,7 @@ async fn service_password_cannot_add_or_remove_a_passkey() {
     let thief = connect(url).await;
     let register = async |secret: &str| -> bool {
         let call = format!(
-            "SELECT approval_authority.register_passkey(id, {secret}, 'key', '{{}}') FROM approval_authority.passkeys"
+            "SELECT approval_authority.register_passkey(id, {secret}, 'key', '{{}}', '') FROM approval_authority.passkeys"
         );
         thief.query_one(&call, &[]).await.expect("a call").get(0)
     };

@@ -17,7 +17,10 @@ impl Site {
         let id = owner.invite(&principal, &Sha256::digest("secret").into()).await.expect("invited");
         let credential = serde_json::json!({});
         assert!(
-            owner.register_passkey(id, "secret", id.as_bytes(), &credential).await.expect("a key")
+            owner
+                .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
+                .await
+                .expect("a key")
         );
         let insert = format!(
             "INSERT INTO approval_authority.sessions (key_hash, principal, groups, may_approve, passkey, use_time)

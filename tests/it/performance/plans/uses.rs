@@ -220,7 +220,12 @@ async fn passkeys(database: &Database) {
     let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
     let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
     let credential = serde_json::json!({});
-    assert!(store.register_passkey(id, "secret", id.as_bytes(), &credential).await.expect("done"));
+    assert!(
+        store
+            .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
+            .await
+            .expect("done")
+    );
     assert!(store.passkey(id).await.expect("read").is_some());
     assert!(store.passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
     assert!(!store.passkeys(Some(&alice)).await.expect("read").is_empty());

@@ -20,7 +20,7 @@ pub(super) fn explain(
     let mut lines = String::new();
     let mut has_room = false;
     for charge in charges {
-        let unit = policy.budget_unit(&operation.action, &operation.context, &charge.budget.name);
+        let unit = policy.budget_unit(operation, &charge.budget.name);
         lines += &format!("\n{}", describe(&charge.budget, unit.as_ref()));
         // An unused budget has room for a call, so only its sum can be exceeded.
         match charge.excess(&Usage::default()) {

@@ -362,7 +362,10 @@ fn create_request(
     let request = Request {
         id: new_id,
         namespace: call.namespace.clone(),
-        operation: call.operation.clone(),
+        operation: super::Operation {
+            display_digest: terms.display_digest.clone(),
+            ..call.operation.clone()
+        },
         requester_alias: call.requester_alias.clone(),
         reason: call.reason.clone(),
         approvals_required: terms.approvals_required,

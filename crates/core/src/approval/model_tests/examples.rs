@@ -28,6 +28,7 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
             charges: Vec::new(),
             series: None,
             policy_digest: "".into(),
+            display_digest: None,
         },
     }
 }

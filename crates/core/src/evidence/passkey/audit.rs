@@ -1,8 +1,12 @@
-//! The part of an audit that finds forged verdicts.
+//! The part of an audit that finds forged verdicts and budget uses.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use approval_api::{digest::RequestHash, escape::quoted, names::Action};
+use approval_api::{
+    digest::RequestHash,
+    escape::quoted,
+    names::{Action, WorkspaceId},
+};
 use jiff::Timestamp;
 
 use super::{
@@ -10,16 +14,16 @@ use super::{
     verdicts::{NewVerdict, Proof, Subject, Verdicts},
 };
 use crate::{
-    approval::{Approval, EventKind, Operation},
+    approval::{Approval, EventKind, Operation, budget::Use},
     evidence::{
         VerifyError,
         counts::Counts,
-        leaf::{Leaf, Private},
+        leaf::{Leaf, PlainLeaf, Private},
     },
 };
 
-/// How many forged verdicts an audit names. It counts the others.
-const MAX_NAMED_VERDICTS: usize = 20;
+/// How many findings of each kind an audit names. It counts the others.
+const MAX_NAMED_FINDINGS: usize = 20;
 
 /// The keys that an audit trusts, and the verdicts that must be signed. Nothing here may come from
 /// a row that the service's login can write. The default requires no signature and trusts no key.
@@ -28,6 +32,8 @@ pub struct Requirements {
     pub passkeys: PasskeyList,
     /// Whether each action of the policy file has `confirm`. The entry `None` is its default.
     pub confirms: BTreeMap<Option<Action>, bool>,
+    /// The names of each action's budgets in the policy file.
+    pub budgets: BTreeMap<Action, Vec<String>>,
     /// When actions got `confirm`. The entry `None` applies to those without an entry of their own.
     pub since: BTreeMap<Option<Action>, Timestamp>,
     /// If people sign in with passkeys: the issuers of JWTs, whose logins are the only other
@@ -40,10 +46,14 @@ impl Requirements {
     pub(super) fn needs_signature(&self, action: &Action, approver: &str, time: i64) -> bool {
         let authenticator = approver.split_once(':').map_or("", |(authenticator, _)| authenticator);
         let is_unlisted = |issuers: &Vec<String>| issuers.iter().all(|name| name != authenticator);
+        self.has_confirm(action, time)
+            && (authenticator == PASSKEYS || self.other_logins.as_ref().is_some_and(is_unlisted))
+    }
+
+    fn has_confirm(&self, action: &Action, time: i64) -> bool {
         let action = Some(action.clone());
         let since = self.since.get(&action).or(self.since.get(&None));
         self.confirms.get(&action).or(self.confirms.get(&None)) == Some(&true)
-            && (authenticator == PASSKEYS || self.other_logins.as_ref().is_some_and(is_unlisted))
             && since.is_none_or(|since| since.as_microsecond() <= time)
     }
 }
@@ -55,16 +65,19 @@ pub(in crate::evidence) struct VerdictAudit {
     requirements: Arc<Requirements>,
     /// A revision, and what is wrong with it.
     forged: Vec<(u64, String)>,
+    /// The same for events that an earlier policy may have allowed.
+    unconfirmed: Vec<(u64, String)>,
 }
 
 impl VerdictAudit {
     pub(in crate::evidence) fn new(requirements: Arc<Requirements>) -> Self {
-        Self { requirements, forged: Vec::new() }
+        Self { requirements, forged: Vec::new(), unconfirmed: Vec::new() }
     }
 
     /// Merges another reader's results.
     pub(in crate::evidence) fn add_part(&mut self, part: Self) {
         self.forged.extend(part.forged);
+        self.unconfirmed.extend(part.unconfirmed);
     }
 
     /// Checks the verdicts in all events of an approval, oldest first, each with its revision.
@@ -103,36 +116,82 @@ impl VerdictAudit {
                 self.forged.push((revision, why));
             }
             for NewVerdict { verdict, time, proof } in new {
-                let why = match proof {
-                    Err(VerifyError::Altered(why) | VerifyError::CannotVerify(why)) => why,
-                    Ok(Proof::Confirmed { .. }) => {
-                        counts.signed_verdicts += 1;
-                        continue;
-                    }
+                let place = || format!("revision {revision} of approval {id}");
+                match proof {
+                    Err(
+                        VerifyError::Altered(why)
+                        | VerifyError::Unconfirmed(why)
+                        | VerifyError::CannotVerify(why),
+                    ) => self.forged.push((revision, format!("{}: {why}", place()))),
+                    Ok(Proof::Confirmed { .. }) => counts.signed_verdicts += 1,
                     Ok(Proof::Unsigned | Proof::NoContext | Proof::Claimed { .. }) => {
                         if !requirements.needs_signature(action, &verdict.approver, time) {
                             counts.unsigned_verdicts += 1;
                             continue;
                         }
-                        let approver = quoted(&verdict.approver);
-                        format!("the verdict of {approver} lacks the signature that {action} needs")
+                        let why = format!(
+                            "unsigned: {}: the verdict of {} lacks the signature that {action} needs",
+                            place(),
+                            quoted(&verdict.approver)
+                        );
+                        self.unconfirmed.push((revision, why));
                     }
-                };
-                self.forged
-                    .push((revision, format!("revision {revision} of approval {id}: {why}")));
+                }
             }
         }
     }
 
-    /// What is wrong with the forged verdicts, newest first. Empty if there are none.
-    pub(in crate::evidence) fn finish(mut self) -> Vec<String> {
-        self.forged.sort();
-        let older = self.forged.len().saturating_sub(MAX_NAMED_VERDICTS);
-        let named = self.forged.into_iter().skip(older).rev();
-        let mut named: Vec<String> = named.map(|(_, why)| why).collect();
-        if older > 0 {
-            named.push(format!("and {older} older verdicts"));
+    /// Checks an event if it is a budget use. The gate replays a use to a call with the same hash
+    /// and idempotency key, so a forged one lets an operation pass without any verdict.
+    pub(in crate::evidence) fn check_use(&mut self, revision: u64, event: &PlainLeaf<'_>) {
+        let Some(used) = event.budget_use.as_deref() else { return };
+        let Use { id, action, context, budget, request_hash, .. } = used;
+        // No call matches the hash of an erased use.
+        if *request_hash == hex::encode([0; 32]) {
+            return;
         }
-        named
+        let is_own_hash = WorkspaceId::parse(event.workspace_id).is_ok_and(|workspace| {
+            RequestHash::of(&workspace, action, context).to_string() == *request_hash
+        });
+        let budgets = self.requirements.budgets.get(action);
+        if !is_own_hash {
+            let why = format!("the request_hash of budget use {id} is not that of its operation");
+            self.forged.push((revision, why));
+        } else if self.requirements.has_confirm(action, event.event_time.as_microsecond())
+            && !budgets.is_some_and(|names| names.contains(budget))
+        {
+            let why = format!(
+                "unknown budget: revision {revision} allows {action} on the budget {}, which the \
+                 policy does not give it",
+                quoted(budget)
+            );
+            self.unconfirmed.push((revision, why));
+        }
     }
+
+    /// Reports all findings. `altered` is from the rest of the audit, and comes first.
+    pub(in crate::evidence) fn finish(self, altered: Option<String>) -> Result<(), VerifyError> {
+        let mut findings: Vec<String> = altered.into_iter().chain(newest(self.forged)).collect();
+        let is_altered = !findings.is_empty();
+        if !self.unconfirmed.is_empty() {
+            findings.extend(newest(self.unconfirmed));
+            findings.push(
+                "if the action's `confirm` or budgets changed later, pass --signed-since ACTION=DATE"
+                    .to_owned(),
+            );
+        }
+        match findings.join("; ") {
+            text if is_altered => Err(VerifyError::Altered(text)),
+            text if !text.is_empty() => Err(VerifyError::Unconfirmed(text)),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The findings with the highest revisions, and the number of the others.
+fn newest(mut findings: Vec<(u64, String)>) -> Vec<String> {
+    findings.sort();
+    let older = findings.len().saturating_sub(MAX_NAMED_FINDINGS);
+    let named = findings.into_iter().skip(older).rev().map(|(_, why)| why);
+    named.chain((older > 0).then(|| format!("and {older} older ones"))).collect()
 }

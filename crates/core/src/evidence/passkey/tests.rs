@@ -37,7 +37,7 @@ fn signatures_are_checked_as_in_the_vectors() {
             passkeys,
         ) {
             Ok(receipt) => (0, receipt.to_string()),
-            Err(VerifyError::Altered(why)) => (1, why),
+            Err(VerifyError::Altered(why) | VerifyError::Unconfirmed(why)) => (1, why),
             Err(VerifyError::CannotVerify(why)) => (2, why),
         };
         let name = &case["name"];

@@ -45,6 +45,7 @@ impl Require {
                 charges: Vec::new(),
                 series: None,
                 policy_digest: "ab".repeat(32).into(),
+                display_digest: None,
             },
         }
     }

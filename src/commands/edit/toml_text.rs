@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use toml_edit::{Array, Document, Item, Table, Value};
 
 /// The error omits the offending line, which can hold a secret.
-pub(super) fn parse(text: &str) -> Result<Document<&str>> {
+pub(in crate::commands) fn parse(text: &str) -> Result<Document<&str>> {
     Document::parse(text).map_err(|error| anyhow!("invalid TOML: {}", error.message()))
 }
 
@@ -18,11 +18,11 @@ fn tables<'a>(root: &'a Table, key: &str) -> Vec<&'a Table> {
     array.map(|array| array.iter().collect()).unwrap_or_default()
 }
 
-pub(super) fn string<'a>(table: &'a Table, key: &str) -> &'a str {
+pub(in crate::commands) fn string<'a>(table: &'a Table, key: &str) -> &'a str {
     table.get(key).and_then(Item::as_str).unwrap_or_default()
 }
 
-pub(super) fn strings<'a>(table: &'a Table, key: &str) -> Vec<&'a str> {
+pub(in crate::commands) fn strings<'a>(table: &'a Table, key: &str) -> Vec<&'a str> {
     values(table, key).into_iter().filter_map(Value::as_str).collect()
 }
 
@@ -36,15 +36,15 @@ fn splice(text: &str, range: Range<usize>, new: &str) -> String {
 }
 
 /// Adds entries at the end, after an empty line.
-pub(super) fn append(text: &str, entries: &str) -> String {
+pub(in crate::commands) fn append(text: &str, entries: &str) -> String {
     format!("{}\n\n{}\n", text.trim_end(), entries.trim())
 }
 
 /// Removes the matching `[[key]]` tables, each with the comment directly above it.
-pub(super) fn remove_tables(
+pub(in crate::commands) fn remove_tables(
     text: &str,
     key: &str,
-    matches: impl Fn(&Table) -> bool,
+    mut matches: impl FnMut(&Table) -> bool,
 ) -> Result<String> {
     let document = parse(text)?;
     let mut edited = text.to_owned();
@@ -74,7 +74,7 @@ fn line_start(text: &str, position: usize) -> usize {
 }
 
 /// Removes some strings from the `principals` of every binding.
-pub(super) fn remove_principals(text: &str, principals: &[&str]) -> Result<String> {
+pub(in crate::commands) fn remove_principals(text: &str, principals: &[&str]) -> Result<String> {
     let document = parse(text)?;
     let bindings = tables(&document, "bindings");
     let mut bound = bindings.into_iter().flat_map(|binding| values(binding, "principals"));
@@ -91,7 +91,7 @@ pub(super) fn remove_principals(text: &str, principals: &[&str]) -> Result<Strin
 }
 
 /// Adds a string to the `principals` of the matching binding. `None` unless exactly one matches.
-pub(super) fn add_principal(
+pub(in crate::commands) fn add_principal(
     text: &str,
     principal: &str,
     matches: impl Fn(&Table) -> bool,
@@ -106,7 +106,7 @@ pub(super) fn add_principal(
 }
 
 /// Adds a string to the policy's `distrusted`.
-pub(super) fn distrust(text: &str, principal: &str) -> Result<String> {
+pub(in crate::commands) fn distrust(text: &str, principal: &str) -> Result<String> {
     let document = parse(text)?;
     let principal = Value::from(principal);
     if let Some(list) = document.get("distrusted").and_then(Item::as_array).and_then(Array::span) {

@@ -1,0 +1,245 @@
+//! Makes a restored database safe to use, for `restore` and `migrate --new-history`.
+
+use std::{collections::BTreeSet, path::Path};
+
+use anyhow::{Result, anyhow, bail};
+use approval_api::{escape::quoted, names::Namespace, selector::Selector};
+use approval_command::files;
+use approval_engine::{
+    auth::{
+        PASSKEYS,
+        tokens::{AUTHENTICATOR, Tokens},
+    },
+    background::checkpoint_file,
+    executor::Executor,
+};
+use approval_store::{
+    Store, approvals::erase::NotErased, client::pooler::SessionMode, passkeys::PasskeyState,
+};
+use jiff::Timestamp;
+use toml_edit::Table;
+
+use super::{
+    edit::{Edit, apply, toml_text},
+    files::read_policy,
+    owner_stops,
+    removals::{self, Record, Removal},
+};
+use crate::config::Config;
+
+const TIME_FORMAT: &str = "%F %T UTC";
+
+/// A new history takes a session-level lock.
+pub(super) async fn refuse_pooler(store: &Store) -> Result<()> {
+    if store.session_mode().await? != SessionMode::Dedicated {
+        bail!("this command needs a database.url that bypasses the pooler");
+    }
+    Ok(())
+}
+
+/// Makes a restored database safe to use, and prints who has access. `backup_time` is `None`
+/// after a restore with PostgreSQL's own tools.
+pub(super) async fn begin_histories(
+    config: &Config,
+    store: &Store,
+    stopped: bool,
+    backup_time: Option<Timestamp>,
+) -> Result<()> {
+    refuse_pooler(store).await?;
+    let signed = signed_namespaces(config)?;
+    let removals = removals::read(&config.database.removals_file)?;
+    let mut to_stop = BTreeSet::new();
+    if stopped {
+        to_stop = &known_namespaces(config, store).await? | &signed;
+    }
+    let begun = store.begin_new_history().await?;
+    // A server refuses to start if a log that it has signed is missing, and the backup may be
+    // older than the namespace.
+    begun.store.create_logs(&signed).await?;
+    let executor = Executor::new(begun.store.clone());
+    for namespace in store.namespaces().await? {
+        let ended = executor.begin_history(&namespace).await?;
+        print_line!("{namespace}: started a new history; open approvals cancelled: {ended}");
+    }
+    // Do this while servers still refuse to start, so that no call runs before the stops are
+    // active.
+    for namespace in to_stop {
+        owner_stops::stop_after_restore(&begun.store, namespace).await?;
+    }
+    repeat_removals(config, &begun.store, &removals).await?;
+    begun.store.end_restored_logins().await?;
+    begun.end().await?;
+
+    let backup_time = backup_time.or(store.last_restored_event_time().await?);
+    print_backup_time(config, backup_time, &removals);
+    if let Err(error) = print_access(config, store, &removals).await {
+        eprintln!("warning: cannot list who has access: {error:#}");
+    }
+    print_line!("{}", owner_stops::list(&store.active_stops().await?));
+    if stopped {
+        print_line!("A namespace that is not listed here is not stopped.");
+    } else {
+        print_line!(
+            "To start with every namespace stopped, run `migrate --new-history --stopped`."
+        );
+    }
+    print_line!(
+        "Each budget counts as used up for one window, or until `migrate --release-budgets`."
+    );
+    Ok(())
+}
+
+/// Removes the recorded credentials and data again, wherever the backup has brought them back.
+async fn repeat_removals(config: &Config, store: &Store, records: &[Record]) -> Result<()> {
+    for Record { removal, .. } in records {
+        match removal {
+            Removal::Passkey { id } => {
+                if let Some(key) = store.passkey(*id).await?
+                    && key.state != PasskeyState::Removed
+                {
+                    store.remove_passkeys(&[*id]).await?;
+                    print_line!("Removed the passkey {id} of {} again.", key.principal.subject());
+                }
+            }
+            Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
+                Ok(()) => print_line!("Erased {id} again."),
+                Err(NotErased::InForce) => print_line!(
+                    "{id} is not erased, because its denial is active again. Lift the denial, and \
+                     run `erase {id} --namespace {namespace}`."
+                ),
+                Err(NotErased::Missing | NotErased::Already) => {}
+            },
+            Removal::Start
+            | Removal::Token { .. }
+            | Removal::Topic { .. }
+            | Removal::Login { .. } => {}
+        }
+    }
+    if let Some(tokens) = &config.auth.tokens {
+        remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;
+    }
+    for file in config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref()) {
+        remove_entries(file, "topics", "person", Removal::of_topic, records)?;
+    }
+    Ok(())
+}
+
+/// Removes the recorded `[[key]]` tables from a file. `owner_key` names the owner of each.
+fn remove_entries(
+    file: &Path,
+    key: &str,
+    owner_key: &str,
+    identify: fn(&Table) -> Removal,
+    records: &[Record],
+) -> Result<()> {
+    // A job that only migrates need not have the server's files.
+    if !file.exists() {
+        return Ok(());
+    }
+    let edit = Edit::new(file, |text| {
+        toml_text::remove_tables(text, key, |entry| {
+            let removal = identify(entry);
+            let is_removed = records.iter().any(|record| record.removal == removal);
+            if is_removed {
+                let owner = quoted(toml_text::string(entry, owner_key));
+                print_line!("Removing the old entry of {owner} from the {key} again.");
+            }
+            is_removed
+        })
+    });
+    apply(vec![edit?])
+}
+
+fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &[Record]) {
+    match backup_time.map(|time| time.strftime(TIME_FORMAT)) {
+        Some(time) => {
+            print_line!("The backup ends at {time}. Later stops, denials and runs are lost.")
+        }
+        None => print_line!("The backup has no events. All stops, denials and runs are lost."),
+    }
+    let file = config.database.removals_file.display();
+    // An archive has its time in whole seconds.
+    let is_after_backup =
+        |start: Timestamp| backup_time.is_none_or(|time| time.as_second() < start.as_second());
+    let gap = match records.first() {
+        None => "is missing".to_owned(),
+        Some(first) if is_after_backup(first.time) => {
+            format!("begins only at {}", first.time.strftime(TIME_FORMAT))
+        }
+        Some(_) => return print_line!("Applied the removals and erasures in {file}."),
+    };
+    print_line!(
+        "{file} {gap}, so removals and erasures after the backup may be undone. If you have a \
+         complete copy, put it there and run `migrate --new-history`."
+    );
+}
+
+/// Lists the principals that have a role and a credential, and the groups that have a role.
+async fn print_access(config: &Config, store: &Store, records: &[Record]) -> Result<()> {
+    let Some(policy) = &config.policy.file else { return Ok(()) };
+    let policy = read_policy(policy)?;
+    let tokens = match &config.auth.tokens {
+        Some(tokens) => files::read(&tokens.file, Tokens::parse)?,
+        None => Tokens::default(),
+    };
+    let mut keys = store.passkeys(None).await?;
+    keys.retain(|key| key.state == PasskeyState::Registered);
+    let mut principals = policy.named_roles();
+    for holder in tokens.holders() {
+        principals.entry(holder).or_default();
+    }
+    print_line!("Who has access now:");
+    for (principal, roles) in principals {
+        let own_keys: Vec<_> = keys.iter().filter(|key| key.principal == *principal).collect();
+        let has_credential = match principal.authenticator() {
+            PASSKEYS => !own_keys.is_empty(),
+            AUTHENTICATOR => tokens.has(principal),
+            _ => true,
+        };
+        if !has_credential {
+            continue;
+        }
+        match roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(", ").as_str() {
+            "" => print_line!("  {principal}: only the roles of its groups"),
+            roles => print_line!("  {principal}: {roles}"),
+        }
+        for key in own_keys {
+            print_line!("    passkey {} {}", key.id, quoted(&key.name));
+        }
+        let login = Removal::Login { principal: principal.clone() };
+        if let Some(record) = records.iter().rfind(|record| record.removal == login) {
+            let time = record.time.strftime(TIME_FORMAT);
+            print_line!(
+                "    was removed at {time}; if that still holds, run `person remove` again"
+            );
+        }
+    }
+    for binding in policy.bindings() {
+        for group in binding.group_names() {
+            print_line!("  members of {group}: {}", binding.role.as_str());
+        }
+    }
+    Ok(())
+}
+
+fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
+    let Some(evidence) = &config.evidence else { return Ok(BTreeSet::new()) };
+    let file = evidence.checkpoint_file();
+    checkpoint_file::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
+}
+
+/// The namespaces in the database, those that the policy names, and the default one. The database
+/// alone is not enough: a namespace may have had no events at the time of the backup.
+async fn known_namespaces(config: &Config, store: &Store) -> Result<BTreeSet<Namespace>> {
+    let mut namespaces = BTreeSet::from([Namespace::default_namespace()]);
+    namespaces.extend(store.namespaces().await?);
+    if let Some(path) = &config.policy.file {
+        let policy = read_policy(path)?;
+        for binding in policy.bindings() {
+            if let Selector::Some(named) = &binding.namespaces {
+                namespaces.extend(named.iter().cloned());
+            }
+        }
+    }
+    Ok(namespaces)
+}

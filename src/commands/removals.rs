@@ -1,0 +1,137 @@
+//! The record of removed credentials and erased data, in `database.removals_file`.
+//!
+//! A backup still has them, so a restore applies this record. It has one JSON object on each line,
+//! and no secrets. Backups leave it out, because an old copy would look complete.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{ErrorKind, Write},
+    os::unix::fs::{MetadataExt, OpenOptionsExt, fchown},
+    path::Path,
+};
+
+use anyhow::{Context, Result};
+use approval_api::{
+    digest::sha256_hex,
+    names::{Namespace, Principal},
+};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use toml_edit::Table;
+use uuid::Uuid;
+
+use super::edit::toml_text::string;
+use crate::config::Config;
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Removal {
+    /// Removes nothing, but shows that the record already existed at this time.
+    Start,
+    Passkey {
+        id: Uuid,
+    },
+    Token {
+        digest: String,
+    },
+    Topic {
+        digest: String,
+    },
+    /// A principal of an identity provider or a certificate authority.
+    Login {
+        principal: Principal,
+    },
+    Erasure {
+        namespace: Namespace,
+        id: Uuid,
+    },
+}
+
+impl Removal {
+    /// For an entry of the tokens file.
+    pub(super) fn of_token(entry: &Table) -> Self {
+        Self::Token { digest: sha256_hex(string(entry, "sha256")) }
+    }
+
+    /// For an entry of a topics file.
+    pub(super) fn of_topic(entry: &Table) -> Self {
+        Self::Topic { digest: sha256_hex(string(entry, "topic")) }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) time: Timestamp,
+    #[serde(flatten)]
+    pub(super) removal: Removal,
+}
+
+/// Appends to the record. A failure is only a warning, because it must not keep anybody from
+/// removing a stolen credential.
+pub(super) fn record(config: &Config, removals: Vec<Removal>) {
+    let file = &config.database.removals_file;
+    if !removals.is_empty()
+        && let Err(error) = append(file, removals)
+    {
+        eprintln!(
+            "warning: cannot write {}: {error}. A restore will undo removals and erasures; set \
+             database.removals_file to a writable path.",
+            file.display()
+        );
+    }
+}
+
+fn append(path: &Path, removals: Vec<Removal>) -> Result<()> {
+    let path = std::path::absolute(path)?;
+    let dir = File::open(path.parent().unwrap_or(&path))?;
+    let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
+    file.lock()?;
+    let old = fs::read(&path)?;
+    let mut text = String::new();
+    match old.last() {
+        // After `sudo`, the directory's owner must still be able to append. Only root can do this.
+        None => drop(fchown(&file, Some(dir.metadata()?.uid()), None)),
+        Some(b'\n') => {}
+        // A crash has left half a line.
+        Some(_) => text.push('\n'),
+    }
+    for removal in removals {
+        text += &serde_json::to_string(&Record { time: Timestamp::now(), removal })?;
+        text.push('\n');
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    Ok(dir.sync_all()?)
+}
+
+/// The records, oldest first. A missing file has none.
+pub(super) fn read(file: &Path) -> Result<Vec<Record>> {
+    let text = match fs::read_to_string(file) {
+        Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
+        read => read.with_context(|| format!("cannot read {}", file.display()))?,
+    };
+    let lines = text.lines().zip(1..).filter(|(line, _)| !line.trim().is_empty());
+    let records = lines.map(|(line, number)| {
+        serde_json::from_str(line)
+            .with_context(|| format!("line {number} of {} is invalid", file.display()))
+    });
+    records.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn torn_line_is_reported_and_does_not_swallow_the_next_record() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("removals.jsonl");
+        fs::write(&file, "{\"ti").unwrap();
+        append(&file, vec![Removal::Passkey { id: Uuid::max() }]).unwrap();
+        assert!(read(&file).unwrap_err().to_string().starts_with("line 1 of"));
+
+        let text = fs::read_to_string(&file).unwrap();
+        fs::write(&file, text.split_once('\n').unwrap().1).unwrap();
+        assert_eq!(read(&file).unwrap()[0].removal, Removal::Passkey { id: Uuid::max() });
+    }
+}
