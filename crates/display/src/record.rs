@@ -68,6 +68,9 @@ pub fn budget_user(used: &BudgetUse, name: fn(&str) -> String) -> String {
 pub fn budget_share(used: &BudgetUse, name: fn(&str) -> String) -> String {
     let budget = format!("within the budget {}", name(&used.budget));
     match (used.formatted_amount.as_str(), used.amount.as_str()) {
+        (_, amount) if used.raw_values => {
+            format!("{budget}, amount {}. {}", Sentence(amount), super::notices::RAW_VALUES)
+        }
         ("", "0") => budget,
         ("", amount) | (amount, _) => format!("{budget}, amount {}", Sentence(amount)),
     }

@@ -123,6 +123,8 @@ function listen() {
   source.onerror = ({ target }) => {
     if (target.readyState !== EventSource.CLOSED) return;
     if (isList) announce("Refresh");
+    // If the session has ended, the new page says so.
+    else refresh();
     setTimeout(listen, 5_000);
   };
 }
@@ -133,8 +135,8 @@ let last = -Infinity;
 addEventListener("click", (event) => {
   const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
   if (isHasty && event.target.closest(".buttons")) event.preventDefault();
-  // Opening the reasons or choosing one loads no other page.
-  if (!event.target.closest(".common-reasons, .deny:not([open]) > summary")) last = event.timeStamp;
+  // Opening the note or the reasons, or choosing one, loads no other page.
+  if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, #approve summary")) last = event.timeStamp;
 }, true);
 
 // Fills in a common reason without focusing the field, which would open a phone's keyboard.

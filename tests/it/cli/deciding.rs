@@ -372,7 +372,8 @@ async fn a_person_stops_and_resumes_from_a_terminal() {
     let ids = listed.lines().skip(1).map(|line| line.split(' ').next().expect("an id"));
     let ids: Vec<&str> = ids.collect();
     let first = alice.runs(&["resume", ids[0], "--reason", "it is off"]).await;
-    assert_eq!(first.out, "resumed: everything in w1\n", "{first:?}");
+    let remaining = "ended the stop of everything in w1, but these stops remain:";
+    assert!(first.out.starts_with(remaining), "{first:?}");
     let only = alice.runs(&["resume", "--reason", "it is off"]).await;
     assert_eq!(only.out, "resumed: everything\n", "{only:?}");
 }

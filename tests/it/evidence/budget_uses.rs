@@ -106,3 +106,43 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     }
     site.audit(&store, &tree).await.expect("verified again");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn audit_reports_a_use_that_the_services_login_has_forged() {
+    let site = Site::new().await;
+    let policy =
+        policy_text() + &REFUNDS.replace("[actions.refund]", "[actions.refund]\nconfirm = 'login'");
+    std::fs::write(site.file("policy.toml"), &policy).unwrap();
+    let server = site.server_with(&policy).await;
+    use_budget(&server.caller("backend").await, refund("w1", "A-17", 20)).await;
+    let audit = async |arguments: &[&str]| {
+        site.until_signed().await;
+        let output = site.run(&[&["audit"], arguments].concat()).await;
+        (output.status.code().unwrap(), String::from_utf8(output.stdout).unwrap())
+    };
+    assert_eq!(audit(&[]).await.0, 0);
+    let thief = crate::database::connect(&site.database.url).await;
+    let forge = async |revision: u32, change: &str| {
+        let insert = format!(
+            "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, actor, budget_use, event_time, batch_id)
+            SELECT namespace, {revision}, type, workspace_id, actor, budget_use || jsonb_build_object('id', gen_random_uuid(), {change}),
+                event_time, gen_random_uuid()
+            FROM approval_authority.events WHERE namespace = 'default' AND revision = 1"
+        );
+        thief.batch_execute(&insert).await.unwrap();
+        // The signer learns of new events from the server's own writes.
+        server.caller("backend").await.require(&format!("w{revision}"), "delete_workspace").await;
+    };
+    let exempted = ["--signed-since", "refund=2100-01-01"];
+
+    forge(2, "'budget', 'invented'").await;
+    let (code, text) = audit(&[]).await;
+    assert!(code == 1 && text.contains("unknown budget: revision 2"), "{text}");
+    assert!(text.contains("--signed-since") && !text.contains("altered"), "{text}");
+    assert_eq!(audit(&exempted).await.0, 3, "the event has no leaf");
+
+    forge(4, "'action', 'harmless'").await;
+    let (code, text) = audit(&exempted).await;
+    assert!(code == 1 && text.contains("altered: the request_hash of budget use"), "{text}");
+}

@@ -123,7 +123,7 @@ async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     let line = format!(
         "{kept}  default: everything in payments for agent-7, stopped by tokens:alice: an agent runs wild\n"
     );
-    let warning = "Stops and denials made since the backup are lost";
+    let warning = "UTC. Later stops, denials and runs are lost";
     for words in [warning, &line, "--stopped", "--release-budgets"] {
         assert!(printed.contains(words), "{words}: {printed}");
     }

@@ -120,3 +120,14 @@ async fn server_answers_v1alpha_reflection() {
     let services = responses.into_inner().message().await.unwrap();
     assert!(format!("{services:?}").contains("approvals.v1.ApprovalService"), "{services:?}");
 }
+
+/// grpcurl tries the older reflection service only after this code.
+#[tokio::test]
+async fn method_that_the_descriptors_lack_is_unimplemented() {
+    let policy = "[backends.etcd]\ndescriptors = 'etcd.binpb'\n\
+        routes = [{ request = 'POST /{service}/{method}', action = 'secret_write', workspace_id = 'etcd' }]";
+    let scene = Scene::new("etcd", policy, &etcd_descriptors()).await;
+    let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let response = format!("{:?}", check(&scene, reflection, "", true).await);
+    assert!(response.contains(r#""grpc-status", value: "12""#), "{response}");
+}

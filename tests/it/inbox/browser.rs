@@ -124,6 +124,12 @@ impl Browser {
         self.run("await page.waitForLoadState()").await;
     }
 
+    /// Opens the reasons for denying the page's request, and types one.
+    pub async fn start_denial(&mut self, reason: &str) {
+        self.run("await page.getByText('Deny…').click()").await;
+        self.run(&format!("await page.getByLabel('Reason').fill({})", Value::from(reason))).await;
+    }
+
     /// Gives the page a phone's authenticator, which verifies its user at every prompt.
     pub async fn add_authenticator(&mut self) {
         self.run(

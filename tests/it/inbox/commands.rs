@@ -35,8 +35,7 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
 
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{}", id(&held))).await;
-    let first = warnings[0].replace("-auto-approve", "<span class=\"option\">-auto-approve</span>");
-    check(&page, &[first.as_str(), warnings[1]], &[]);
+    check(&page, &["Destroys infrastructure. Drops or empties a database or a table.</h1>"], &[]);
     assert_eq!(page.matches("data-line").count(), 1, "four commands share one line: {page}");
     check(&page, &["<span class=\"word\">-auto-approve;</span>"], &[]);
     assert_eq!(page.matches("highlighted\"><span class=\"gutter\"").count(), 2, "{page}");

@@ -56,7 +56,13 @@ async fn request_offers_both_stops_and_each_lists_what_it_ends() {
         }
         assert!(page.contains("Open requests and approvals"), "{page}");
     };
-    let ended = ["operations, including those", "<bdi>w2", "Approved", "backend-2", "<bdi>w1"];
+    let ended = [
+        "commands that its hook does not ask about",
+        "<bdi>w2",
+        "Approved",
+        "backend-2",
+        "<bdi>w1",
+    ];
     check(&confirmation("sam").await, &ended, &[]);
     check(&confirmation("tokens:backend").await, &["<bdi>w1"], &["<bdi>w2"]);
 }
@@ -89,6 +95,7 @@ async fn approver_asks_for_a_change_to_their_own_request() {
     let asked = RequireApprovalRequest { on_behalf_of: "alice".to_owned(), ..request("w1", "run") };
     let first = id(&site.ask(asked.clone()).await);
     site.log_in(&mut phone, "alice", &format!("/approvals/{first}")).await;
+    phone.start_denial("").await;
     phone.press("button", "Too risky").await;
     phone.picture("denial").await;
     let gap = "const box = (selector) => page.locator(selector).boundingBox();

@@ -86,7 +86,8 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
 
     let misleading = ["no parameters", "No reason", "erased:", "<bdi>1</bdi>", &"0".repeat(64)];
     for view in views(&site, &used).await {
-        check(&view, &["were erased at", "someone (erased)"], &misleading);
+        check(&view, &["were erased at"], &misleading);
+        check(&view, &["someone (erased)"], &[]);
     }
     let viewer = Person::of("viewer", site.process.address);
     let row = rows(&viewer.runs(&["history", "list", "--output", "csv"]).await.out).remove(0);

@@ -9,6 +9,7 @@ mod groups;
 mod history;
 mod insights;
 mod night;
+mod one_screen;
 mod openid;
 mod pages;
 mod parameters;

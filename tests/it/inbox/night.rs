@@ -197,7 +197,7 @@ async fn request_page_shows_the_summary_before_the_details() {
         "worker[119]",
         "Folded above: 114 lines of <bdi>plan.changes</bdi>",
         "Approve once",
-        "run this once, within an hour of the last approval",
+        "run once, within an hour of the last approval",
     ];
     check(&alice.read(&pages[0]).await, &plan, &[]);
     let migration =
@@ -326,6 +326,7 @@ async fn stop_targets_the_requester_shown_in_the_form() {
     phone.see_one_request_end().await;
     phone.press("button", "Stop infra-bot").await;
     phone.see("No other stops are active").await;
+    check(&phone.text().await, &["Stop something else"], &["Reason for stopping"]);
     site.backend.ask(for_bot).await.expect_err("stopped");
     let state = async |id: &str| site.backend.get(id).await.expect("there").state();
     while state(&own).await == ApprovalState::Pending {

@@ -105,7 +105,7 @@ async fn open_page_updates_live() {
     let approval = site.request("w1", "delete_workspace").await;
     browser.press("link", "Show 1 update").await;
     browser.press("link", "Delete workspace w1").await;
-    browser.run("await page.getByLabel('Reason').fill('half a sentence')").await;
+    browser.start_denial("half a sentence").await;
     // More people are asked, but nothing changes for this one.
     site.request("w2", "delete_workspace").await;
     site.process.caller("bob").await.deny(&approval).await;
@@ -135,6 +135,8 @@ async fn everything_works_without_scripts_and_with_the_keyboard() {
     browser.run(&tab_to(".line a")).await;
     browser.run("await page.keyboard.press('Enter')").await;
     browser.see("Delete workspace w1?").await;
+    browser.run(&tab_to(".deny > summary")).await;
+    browser.run("await page.keyboard.press('Enter')").await;
     browser.run(&tab_to("textarea")).await;
     browser
         .run("await page.keyboard.type('we still need it'); await page.keyboard.press('Tab')")
@@ -213,7 +215,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     let site = Site::new().await;
     let denied = site.request("w1", "delete_workspace").await;
     site.log_in(&mut browser, "alice", &format!("/approvals/{denied}")).await;
-    browser.run("await page.getByLabel('Reason').fill('the wrong one')").await;
+    browser.start_denial("the wrong one").await;
     browser.press("button", "Deny").await;
     browser.run("await page.getByText('Lift this denial').click()").await;
     browser.run("await page.getByLabel('Reason').fill('meant w2')").await;
@@ -234,7 +236,7 @@ async fn an_approver_lifts_a_denial_and_settles_an_unknown_result() {
     browser.open(&site.url(&format!("/approvals/{approval}"))).await;
     // Two clicks within a second would count as one.
     browser
-        .run("await page.locator('details').last().evaluate((one) => { one.open = true })")
+        .run("await page.locator('.decide details').evaluate((one) => { one.open = true })")
         .await;
     browser.run("await page.getByLabel('How do you know?').fill('w1 is still there')").await;
     browser.check().await;

@@ -286,7 +286,7 @@ async fn failed_form_submission_keeps_the_typed_reason() {
         database.batch_execute(&rename).await.expect("renamed");
     };
     rename("sessions", "away").await;
-    phone.run("await page.getByLabel('Reason').fill('w1 has the only backup')").await;
+    phone.start_denial("w1 has the only backup").await;
     phone.press("button", "Deny").await;
     phone.see("Try again to deny").await;
     phone.check().await;

@@ -326,3 +326,28 @@ async fn held_call_says_how_many_approvals_it_has() {
     let second = peer.exchange(call(2, "grant", json!({ "role": "admin" }))).await;
     assert!(text(&second).contains("It has 1 of 2 approvals."), "{second}");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn lost_response_names_the_approval_that_it_may_have_consumed() {
+    let scene = Scene::new().await;
+    let relay = crate::relay::Relay::new(scene.server.address, Default::default()).await;
+    let mut client = Peer::start(wrapper(&relay.address.to_string(), &scene.token, &[], &["cat"]));
+    client.send(write(1, "a.txt")).await;
+    let approval = scene.pending("a.txt").await;
+    // The consumption waits for this lock, so that only its response is held back.
+    let owner = scene.database.connect().await;
+    let block = "SELECT pg_advisory_lock(7);
+        CREATE FUNCTION wait_for_test() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN PERFORM pg_advisory_xact_lock(7); RETURN NEW; END';
+        CREATE TRIGGER wait_for_test BEFORE UPDATE ON approval_authority.approvals
+            FOR EACH ROW WHEN (NEW.state = 'CONSUMED') EXECUTE FUNCTION wait_for_test()";
+    owner.batch_execute(block).await.unwrap();
+    scene.alice.approve(&approval.id).await;
+    scene.database.until_a_lock_is_waited_for().await;
+    relay.pause(true);
+    drop(owner);
+    let refused = client.receive().await;
+    let expected = format!("may have consumed approval {}", approval.id);
+    assert!(text(&refused).contains(&expected), "{refused}");
+}

@@ -193,3 +193,20 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
         poll::pause().await;
     }
 }
+
+#[tokio::test]
+async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is_logged() {
+    let scene = Scene::new().await;
+    let backend = RawBackend::start().await;
+    let mut proxy = scene.proxy_to(backend.address(), &[]).await;
+    let id = scene.approve(&proxy, DELETE).await;
+    let _client = proxy.open(&super::request(DELETE)).await;
+    let (mut running, _) = backend.accept("\r\n\r\n").await;
+    let location = format!("location: http://{}/jobs/1", backend.address());
+    let response = format!("HTTP/1.1 202 Accepted\r\n{location}\r\ncontent-length: 0\r\n\r\n");
+    running.write_all(response.as_bytes()).await.unwrap();
+    until(&mut proxy.log, "leads clients around the proxy").await;
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
+    let shown = crate::cli::Person::of("alice", scene.server.address).runs(&["show", &id]).await;
+    assert!(shown.out.contains("result: the backend answered OK"), "{shown:?}");
+}

@@ -12,14 +12,14 @@ use crate::{
     harness::id,
 };
 
-const ARCHIVE: &str = "../backup.tar.gz";
+pub(super) const ARCHIVE: &str = "../backup.tar.gz";
 
 const SIGN_IN: &str = "INSERT INTO approval_authority.sessions
     (key_hash, principal, groups, may_approve, use_time)
     VALUES (sha256('a cookie'), 'corp:alice', '[]', true, approval_authority.clock())";
 
 #[track_caller]
-fn assert_refused(output: &CommandOutput, why: &str) {
+pub(super) fn assert_refused(output: &CommandOutput, why: &str) {
     assert!(output.code == Some(1) && output.err.contains(why), "{why}: {output:?}");
 }
 
@@ -31,18 +31,21 @@ impl Installation {
         let (server, address) = site.serve().await;
         let held = id(&site.caller(address, "backend").await.require("w1", "deploy").await);
         site.connect_as_owner().await.batch_execute(SIGN_IN).await.expect("a session");
+        while site.read("evidence.checkpoints").is_empty() {
+            crate::poll::pause().await;
+        }
         terminate(server).await;
         site.succeeds(&["backup", ARCHIVE]).await;
         (site, held)
     }
 
-    async fn succeeds(&self, arguments: &[&str]) -> String {
+    pub(super) async fn succeeds(&self, arguments: &[&str]) -> String {
         let output = self.run(arguments).await;
         assert_eq!(output.code, Some(0), "{output:?}");
         output.out
     }
 
-    fn archive(&self) -> Vec<u8> {
+    pub(super) fn archive(&self) -> Vec<u8> {
         fs::read(self.dir.join(ARCHIVE)).expect("an archive")
     }
 
@@ -81,6 +84,8 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     let printed = new.succeeds(&["restore", ARCHIVE, "--stopped"]).await;
     assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
     assert!(printed.contains("Each budget counts as used up"), "{printed}");
+    assert!(printed.contains("removals.jsonl is missing"), "{printed}");
+    fs::remove_file(old.dir.join("removals.jsonl")).unwrap();
     assert_eq!(new.files(), old.files());
     for file in old.files().iter().filter(|file| *file != "postgres") {
         assert_eq!(new.read(file), old.read(file), "{file}");
@@ -247,4 +252,40 @@ async fn descriptors_of_the_policy_are_audited_saved_and_restored() {
     fs::remove_dir_all(site.dir.join("postgres")).expect("removed");
     site.succeeds(&["restore", ARCHIVE]).await;
     assert_eq!(fs::read(file).expect("restored"), descriptors);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_after_init_loses_no_key() {
+    let (old, _) = Installation::backed_up().await;
+    let new = Installation::new(&[]).await;
+    fs::write(new.dir.join(ARCHIVE), old.archive()).unwrap();
+    let files = new.files();
+    assert_refused(&new.run(&["restore", ARCHIVE]).await, "not the backup's evidence key");
+    assert_eq!(new.files(), files);
+
+    let own_key = new.read("evidence.key");
+    new.succeeds(&["restore", ARCHIVE, "--change-evidence-key"]).await;
+    new.succeeds(&["backup", ARCHIVE]).await;
+    let aside = new.files().into_iter().find(|name| name.starts_with("from-backup-")).unwrap();
+    assert_eq!(mode(&new.dir.join(&aside)), 0o700);
+    for key in ["evidence.key", "redaction-key"] {
+        assert_eq!(new.read(&format!("{aside}/files/{key}")), old.read(key));
+    }
+    assert_eq!(new.read("evidence.key"), own_key);
+
+    // The directory that has served the log may rotate its key.
+    fs::write(old.dir.join("evidence.key"), own_key).unwrap();
+    fs::remove_dir_all(old.dir.join("postgres")).unwrap();
+    old.succeeds(&["restore", ARCHIVE]).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn evidence_is_checked_with_the_files_of_init_while_the_server_is_stopped() {
+    let (site, held) = Installation::backed_up().await;
+    site.succeeds(&["audit"]).await;
+    site.succeeds(&["receipt", &held, "--output", "receipt.json"]).await;
+    let checked = site.ctl(&["verify", "receipt.json", "--key", &site.read("evidence.pub")]).await;
+    assert_eq!(checked.code, Some(0), "{checked:?}");
 }

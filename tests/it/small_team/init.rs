@@ -29,7 +29,10 @@ async fn init_keeps_secrets_private_and_gives_approvers_no_token() {
     ];
     let mut others = installation.files();
     others.retain(|file| !secrets.contains(&file.as_str()));
-    assert_eq!(others, ["Caddyfile", "approval-authority.toml", "policy.toml", "tokens.toml"]);
+    assert_eq!(
+        others,
+        ["Caddyfile", "approval-authority.toml", "evidence.pub", "policy.toml", "tokens.toml"]
+    );
     let public =
         others.iter().map(|file| installation.read(file)).collect::<String>() + &output.out;
     for file in secrets {

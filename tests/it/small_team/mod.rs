@@ -23,6 +23,7 @@ mod guide;
 mod init;
 mod people;
 mod private_database;
+mod removals;
 mod sessions;
 mod shell;
 

@@ -33,18 +33,22 @@ use crate::{
 const FILES: [&str; 3] = ["policy.toml", "tokens.toml", "ntfy-topics.toml"];
 
 /// A command that uses an admin listener at a known address, as a reload needs.
-fn with_admin(installation: &Installation, admin: SocketAddr, arguments: &[&str]) -> Command {
+pub(super) fn with_admin(
+    installation: &Installation,
+    admin: SocketAddr,
+    arguments: &[&str],
+) -> Command {
     let mut command = installation.command(arguments);
     command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", admin.to_string());
     command
 }
 
-fn succeeded(output: CommandOutput) -> String {
+pub(super) fn succeeded(output: CommandOutput) -> String {
     assert_eq!(output.code, Some(0), "{output:?}");
     output.out
 }
 
-fn topic_of(installation: &Installation, person: &str) -> String {
+pub(super) fn topic_of(installation: &Installation, person: &str) -> String {
     let file: toml::Table = installation.read("ntfy-topics.toml").parse().expect("TOML");
     let mut topics = file["topics"].as_array().expect("topics").iter();
     let entry = topics.find(|entry| entry["person"].as_str() == Some(person)).expect(person);
@@ -188,16 +192,14 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
 }
 
 #[tokio::test]
-async fn no_file_changes_if_one_has_an_unknown_form() {
+async fn nobody_is_added_if_a_file_has_an_unknown_form() {
     let installation = Installation::new(&["--ntfy", "https://ntfy.example.com"]).await;
     let inline = "topics = [{ person = \"bob\", topic = \"b\" }]\n";
     fs::write(installation.dir.join("ntfy-topics.toml"), inline).unwrap();
     let before = (installation.files(), FILES.map(|file| installation.read(file)));
-    for arguments in [["person", "add", "carol"], ["person", "remove", "bob"]] {
-        let refused = installation.run(&arguments).await;
-        assert!(refused.code == Some(1) && refused.err.contains("[[topics]]"), "{refused:?}");
-        assert_eq!((installation.files(), FILES.map(|file| installation.read(file))), before);
-    }
+    let refused = installation.run(&["person", "add", "carol"]).await;
+    assert!(refused.code == Some(1) && refused.err.contains("[[topics]]"), "{refused:?}");
+    assert_eq!((installation.files(), FILES.map(|file| installation.read(file))), before);
 }
 
 /// `connect` on a laptop without any agent in its `PATH`.

@@ -72,7 +72,6 @@ fn events() -> Vec<Event> {
         escalate_after: [SignedDuration::from_hours(4)].into(),
         self_approval: false,
         policy_digest: "00ff".into(),
-        display_digest: None,
         recent_denials: 0,
         series: None,
         first_request_time: None,
@@ -324,6 +323,12 @@ fn audit_error(events: &[Event]) -> String {
     let mut audit = Audit::new(log.into(), requirements.into());
     audit.check(events.last().map(|event| &event.approval), &mut stored);
     audit.end(&[]).expect_err("altered").to_string()
+}
+
+#[test]
+fn verdict_from_before_confirm_is_unsigned_and_not_altered() {
+    let why = audit_error(&events());
+    assert!(why.starts_with("unsigned: ") && why.contains("--signed-since"), "{why}");
 }
 
 #[test]

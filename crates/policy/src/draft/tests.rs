@@ -427,3 +427,12 @@ proptest! {
         assert_is_harmless(&from_tools(&tools, &options()).unwrap());
     }
 }
+
+#[test]
+fn draft_warns_when_it_cuts_its_offers() {
+    for (count, is_cut) in [(50, false), (51, true)] {
+        let paths = (0..count).map(|n| (format!("/index{n}/search"), json!({"post": {}})));
+        let warnings = with_paths(Value::Object(paths.collect())).warnings;
+        assert_eq!(warnings.iter().any(|one| one.contains("only the first 50")), is_cut);
+    }
+}

@@ -22,7 +22,8 @@ async fn one_tap_confirms_and_decides() {
     assert_eq!(site.state(&id).await, ApprovalState::Pending);
 
     phone.authenticator("setUserVerified", json!({"isUserVerified": true})).await;
-    phone.run("await page.reload(); await page.getByLabel('Reason').fill('not\\ntonight')").await;
+    phone.run("await page.reload()").await;
+    phone.start_denial("not\ntonight").await;
     phone.press("button", "Deny").await;
     phone.see("Lift this denial").await;
     assert_eq!(site.state(&id).await, ApprovalState::Denied);

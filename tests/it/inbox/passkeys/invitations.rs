@@ -59,8 +59,13 @@ async fn invitation_registers_one_passkey() {
     phone.open(&second).await;
     phone.press("button", "Create passkey").await;
     phone.see("This device already has your passkey").await;
-    other.register_passkey(&second).await;
-    assert_eq!(site.run(&["passkeys", "list"]).await.matches("maria  passkey,").count(), 2);
+    other.open(&second).await;
+    other.run("await page.getByLabel('Name of this passkey').fill('Tablet')").await;
+    other.press("button", "Create passkey").await;
+    other.see("Account").await;
+    other.open(&site.url("/passkeys")).await;
+    other.see("Tablet").await;
+    assert_eq!(site.run(&["passkeys", "list"]).await.matches("maria  passkey ").count(), 2);
 }
 
 #[tokio::test]
@@ -173,7 +178,7 @@ async fn new_history_ends_sessions_and_invitations() {
     migrate.args(["migrate", "--new-history", "--config"]);
     let output = migrate.arg(site.process.file("approval-authority.toml")).output().await;
     let printed = String::from_utf8(output.expect("the binary").stdout).expect("UTF-8");
-    assert!(printed.contains("check `passkeys list`"), "{printed}");
+    assert!(printed.contains("passkeys:maria: approver"), "{printed}");
     assert_eq!(restored.count("SELECT count(*) FROM approval_authority.sessions").await, 0);
     let key = async |database: &Database| database.store().challenge_key().await.expect("a key").0;
     assert_ne!(key(&restored).await, key(&site.database).await);

@@ -40,7 +40,8 @@ fn result(output: Output) -> (i32, String) {
 impl Site {
     async fn approve(&self, phone: &mut Browser, id: &str, name: &str) {
         phone.open(&self.url(&format!("/approvals/{id}"))).await;
-        phone.run("await page.getByLabel('Reason').fill('the backup\\nis fine')").await;
+        phone.run("await page.getByText('Add a note').click()").await;
+        phone.run("await page.getByLabel('not a condition').fill('the backup\\nis fine')").await;
         phone.press("button", "Approve once").await;
         phone.see(&format!("Approved by {name}")).await;
     }

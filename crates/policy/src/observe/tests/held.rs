@@ -138,3 +138,13 @@ fn invented_paths_under_a_fallback_still_count_for_its_action() {
     assert!(counts.len() <= MAX_GROUPS / 2 + 1);
     assert!(counts.iter().all(|(group, _)| group.action == "git_post"));
 }
+
+#[test]
+fn read_with_a_body_is_offered_only_as_a_comment() {
+    let policy =
+        super::policy("[[backends.search.routes]]\nrequest = 'GET /{rest...}'\nallow = true\n");
+    let mut tally = Tally::default();
+    tally.add(decide_with(&policy, "GET /_search", &[], "{}").group, once());
+    let report = reports(&policy, vec![(backend(&policy), tally.into_counts())], &[]).remove(0);
+    assert!(toml(&report).contains("# request = \"GET /_search\""), "{report:?}");
+}

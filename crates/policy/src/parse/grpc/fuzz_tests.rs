@@ -53,6 +53,25 @@ fn accepted_message_means_what_a_library_reads() {
     });
 }
 
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(16))]
+
+    /// Each level of nesting could copy everything below it, and each item repeats field names.
+    #[test]
+    fn fuzz_allocations_of_nested_and_repeated_messages(
+        item in select(vec![Vec::new(), order("dry_run: false"), varint(31, 1)]),
+        count in 1..4_000_usize,
+        depth in 0..40_usize,
+    ) {
+        let items = delimited(11, &item).repeat(count);
+        let message = (0..depth).fold(items, |inner, _| delimited(12, &inner));
+        let allocated = allocation_counter::measure(|| drop(decoded(&message, &[]))).bytes_total;
+        // Freed memory counts too.
+        let limit = 150 * crate::parse::output_budget(message.len()) as u64;
+        prop_assert!(allocated < limit, "{allocated} bytes for an input of {}", message.len());
+    }
+}
+
 /// The library drops fields at their default, and moves unknown ones, which changes their hash.
 fn without_defaults(value: serde_json::Value) -> serde_json::Value {
     use serde_json::Value::{Array, Object};
