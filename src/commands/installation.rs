@@ -118,7 +118,9 @@ impl Installation {
     /// Succeeds without a reload only if nothing suggests that a server is running here.
     pub(super) async fn reload(&self) -> Result<()> {
         let data_dir = self.config.database.data_dir.as_deref();
-        match reload::run(ReloadArgs { config: Some(self.config_file.clone()) }).await {
+        match reload::run(ReloadArgs { config: Some(self.config_file.clone()), dev_config: None })
+            .await
+        {
             Err(error)
                 if error.downcast_ref().is_some_and(reqwest::Error::is_connect)
                     && !data_dir.is_some_and(PrivateDatabase::is_served) =>

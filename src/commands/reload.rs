@@ -45,11 +45,15 @@ pub(super) struct ReloadArgs {
     /// else that of `dev`]
     #[arg(long, value_name = "FILE")]
     pub(super) config: Option<PathBuf>,
+    /// Set by the `env` file of `dev`. A configuration in this directory takes precedence.
+    #[arg(long, hide = true, env = "APPROVAL_AUTHORITY_DEV_CONFIG")]
+    pub(super) dev_config: Option<PathBuf>,
 }
 
 pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
-    let defaults =
-        [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), default_data_dir().join(DEV_CONFIG_FILE)];
+    let dev_config =
+        arguments.dev_config.unwrap_or_else(|| default_data_dir().join(DEV_CONFIG_FILE));
+    let defaults = [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), dev_config];
     let file = arguments.config.or_else(|| defaults.into_iter().find(|file| file.exists()));
     let file =
         file.with_context(|| format!("this directory has no {CONFIG_FILE}: pass --config"))?;

@@ -112,11 +112,9 @@ fn describe(backend: &BackendTraffic) -> String {
         false => held.to_owned(),
     };
     text += &section(&held, backend.held.iter().map(held_request));
-    let asks = if backend.observed { "would have asked" } else { "asked" };
-    text += &section(
-        &format!("How often each action {asks} people"),
-        backend.actions.iter().map(action),
-    );
+    let asks =
+        if backend.observed { "would have asked people" } else { "was held, including retries" };
+    text += &section(&format!("How often each action {asks}"), backend.actions.iter().map(action));
     text += &differing_headers(&backend.other_groups);
     let writes = backend.wildcard_writes.iter().map(|group| {
         comment(&format!("  {}, by {}: {}", request(group), group.route, frequency(group)))
@@ -133,14 +131,36 @@ fn describe(backend: &BackendTraffic) -> String {
 /// Empty unless a client sends headers that keep its approvals from matching.
 fn differing_headers(groups: &[RequestGroup]) -> String {
     let groups = groups.iter().filter(|group| group.outcome == "headers_differ");
-    let line = |group: &RequestGroup| {
-        let names = group.header_names.join(", ");
-        comment(&format!("  {}: {names}; {}", request(group), frequency(group)))
+    let with_heading = |heading: &str, are_volatile: bool| {
+        let lines = groups.clone().filter_map(|group| {
+            let mut names = group.header_names.clone();
+            names.retain(|name| is_volatile(name) == are_volatile);
+            let line = format!("  {}: {}; {}", request(group), names.join(", "), frequency(group));
+            (!names.is_empty()).then(|| comment(&line))
+        });
+        let mut lines = lines.peekable();
+        if lines.peek().is_some() { section(heading, lines) } else { String::new() }
     };
-    let mut lines = groups.map(line).peekable();
-    let heading = "Held again only because these headers changed. `ignore` only timestamps and request ids \
-         that never repeat: an approval then covers any value";
-    if lines.peek().is_some() { section(heading, lines) } else { String::new() }
+    let volatile = "Held again because a timestamp or request id changed. If its value never \
+        repeats, `ignore` the header: an approval then covers any value";
+    let others = "Held again because these headers changed. They may choose the operation, so \
+        don't ignore them";
+    with_heading(volatile, true) + &with_heading(others, false)
+}
+
+/// Whether a header is named like a timestamp or a request id. Its values are never stored.
+fn is_volatile(name: &str) -> bool {
+    const ENDINGS: [&str; 8] = [
+        "timestamp",
+        "unixmsec",
+        "request-time",
+        "request-id",
+        "requestid",
+        "correlation-id",
+        "trace-id",
+        "nonce",
+    ];
+    ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
 
 fn refusal(group: &RequestGroup) -> String {
@@ -211,6 +231,19 @@ fn requests(count: i64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_timestamps_and_request_ids_are_suggested_for_ignore() {
+        let names = ["stripe-account", "x-amz-target", "x-shop-timestamp"];
+        let text = differing_headers(&[RequestGroup {
+            outcome: "headers_differ".to_owned(),
+            header_names: names.map(str::to_owned).into(),
+            ..Default::default()
+        }]);
+        let (suggested, others) = text.split_once("because these").unwrap();
+        assert_eq!(names.map(|name| suggested.contains(name)), [false, false, true]);
+        assert_eq!(names.map(|name| others.contains(name)), [true, true, false]);
+    }
 
     #[test]
     fn stored_strings_cannot_leave_their_comments() {

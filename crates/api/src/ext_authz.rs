@@ -67,6 +67,8 @@ pub enum ErrorFormat {
     Stripe,
     Vault,
     Kubernetes,
+    /// Like `Plain`, but the link has the compact form of the id. npm 11.19 prints a UUID as `***`.
+    Npm,
 }
 
 impl ErrorFormat {
@@ -80,6 +82,8 @@ impl ErrorFormat {
             Self::Stripe
         } else if agent.contains("kube") {
             Self::Kubernetes
+        } else if agent.starts_with("npm/") {
+            Self::Npm
         } else {
             Self::Plain
         }
@@ -95,7 +99,7 @@ impl ErrorFormat {
             "error": message,
         });
         match self {
-            Self::Plain => {}
+            Self::Plain | Self::Npm => {}
             Self::Stripe => {
                 body["error"] =
                     json!({"type": "approval_error", "code": label, "message": message});

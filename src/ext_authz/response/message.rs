@@ -1,6 +1,7 @@
 //! The sentences of a rejection. Many clients show nothing else, so they must not suggest that an
 //! operation never ran if an earlier attempt may have passed.
 
+use approval_api::ext_authz::ErrorFormat;
 use approval_api::{escape::Sentence, ext_authz::RejectionKind};
 use approval_core::approval::OperationResult;
 
@@ -32,6 +33,16 @@ impl ApprovalSummary {
 }
 
 impl Rejection {
+    /// [`Self::http_message`], as this client can print it.
+    pub(super) fn message_for(&self, client: ErrorFormat) -> String {
+        match self.approval.as_deref().filter(|_| client == ErrorFormat::Npm) {
+            Some(ApprovalSummary { id, .. }) => {
+                self.http_message().replace(id, &id.replace('-', ""))
+            }
+            None => self.http_message(),
+        }
+    }
+
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
         let can_be_given = self.kind == RejectionKind::Pending && self.obstacle.is_empty();

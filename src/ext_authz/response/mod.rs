@@ -344,7 +344,7 @@ impl Rejection {
                 let code =
                     if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
                 let status = code.try_into().unwrap_or_default();
-                let mut body = errors.body(status, label, &self.reason, &self.http_message());
+                let mut body = errors.body(status, label, &self.reason, &self.message_for(*errors));
                 if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
                     body["approval_id"] = id.as_str().into();
                     body["action"] = action.as_str().into();

@@ -125,7 +125,7 @@ async fn server_answers_v1alpha_reflection() {
 #[tokio::test]
 async fn method_that_the_descriptors_lack_is_unimplemented() {
     let policy = "[backends.etcd]\ndescriptors = 'etcd.binpb'\n\
-        routes = [{ request = 'POST /{service}/{method}', action = 'secret_write', workspace_id = 'etcd' }]";
+        routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]\n";
     let scene = Scene::new("etcd", policy, &etcd_descriptors()).await;
     let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
     let response = format!("{:?}", check(&scene, reflection, "", true).await);

@@ -56,6 +56,7 @@ struct HandlerState {
     /// ntfy's `message-size-limit`.
     message_size: Arc<AtomicUsize>,
     hangs: Arc<AtomicBool>,
+    can_clear: Arc<AtomicBool>,
 }
 
 /// A receiver with a runtime of its own, so that it can die in the middle of anything.
@@ -72,6 +73,7 @@ impl Receiver {
         let answer = Arc::new(Mutex::new((StatusCode::OK, None)));
         let message_size = Arc::new(usize::MAX.into());
         let desk = HandlerState {
+            can_clear: Arc::default(),
             received,
             answer,
             first: Arc::default(),
@@ -137,6 +139,11 @@ impl Receiver {
         self.desk.hangs.store(true, Ordering::Release);
     }
 
+    /// From now on, it also receives the requests that clear an ntfy notification.
+    pub fn accepts_clearing(&self) {
+        self.desk.can_clear.store(true, Ordering::Release);
+    }
+
     pub async fn next(&mut self) -> Received {
         let next = tokio::time::timeout(Duration::from_secs(60), self.requests.recv()).await;
         next.expect("a request in time").expect("the desk is there")
@@ -170,8 +177,8 @@ async fn take(
     headers: HeaderMap,
     body: Bytes,
 ) -> (StatusCode, HeaderMap) {
-    // Like an older ntfy. The tests with a real one cover clearing.
-    if uri.path().ends_with("/clear") {
+    // Like an older ntfy.
+    if uri.path().ends_with("/clear") && !desk.can_clear.load(Ordering::Acquire) {
         return (StatusCode::NOT_FOUND, HeaderMap::new());
     }
     let first = desk.first.lock().expect("unharmed").pop_front();

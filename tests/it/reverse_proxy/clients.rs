@@ -115,3 +115,16 @@ async fn vault_cli_prints_why_a_deletion_is_held() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn npm_gets_an_id_that_it_prints_and_that_approvers_can_use() {
+    let scene = Scene::new().await;
+    let proxy = scene.proxy().await;
+    let head = "HTTP/1.1\r\nhost: api\r\nuser-agent: npm/11.19.1\r\nconnection: close\r\n\r\n";
+    let response =
+        super::read_to_close(&mut proxy.open(&format!("{} {head}", super::DELETE)).await).await;
+    let (_, rest) = response.split_once("approvalctl approve ").expect(&response);
+    let (id, _) = rest.split_once('`').unwrap();
+    let shown = crate::cli::Person::of("alice", scene.server.address).runs(&["show", id]).await;
+    assert!(id.len() == 32 && shown.code == Some(0), "{id}: {shown:?}");
+}

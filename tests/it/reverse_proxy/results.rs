@@ -198,7 +198,7 @@ async fn refused_duplicate_does_not_hide_the_success_of_the_request_with_its_key
 async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is_logged() {
     let scene = Scene::new().await;
     let backend = RawBackend::start().await;
-    let mut proxy = scene.proxy_to(backend.address(), &[]).await;
+    let mut proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
     let id = scene.approve(&proxy, DELETE).await;
     let _client = proxy.open(&super::request(DELETE)).await;
     let (mut running, _) = backend.accept("\r\n\r\n").await;

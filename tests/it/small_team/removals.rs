@@ -136,6 +136,7 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
 #[ignore = "slow"]
 async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
     let mut ntfy = Receiver::new().await;
+    ntfy.accepts_clearing();
     let site = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
     let admin = unused_address();
     let (_server, address) = start(with_admin(&site, admin, &["serve"])).await;

@@ -116,7 +116,8 @@ impl<'a> Adviser<'a> {
             }
             Some(RefusalRule::AmbiguousGraphql) => never(
                 "it is not one GraphQL operation in JSON at the endpoint's own path, but for \
-                 example a batch, an upload or a WebSocket",
+                 example a batch, an upload, a WebSocket, or the hash of a persisted query, which \
+                 clients repeat with its text",
             ),
             Some(RefusalRule::LookalikePath) => Advice::text(
                 "A segment that is not stored resembles a gated route. Run `approvalctl policy \

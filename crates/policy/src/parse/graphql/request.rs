@@ -32,6 +32,9 @@ struct Extensions {
 struct PersistedQuery {
     version: u8,
     sha256_hash: String,
+    /// urql 6 adds it when it repeats a request with its text.
+    #[serde(default, rename = "miss")]
+    _miss: bool,
 }
 
 #[derive(Deserialize)]
@@ -68,7 +71,7 @@ impl Request {
         let extensions = extensions.map(|all| serde_json::from_str::<Extensions>(all.get()));
         let extensions = extensions.transpose().map_err(|_| why)?.unwrap_or_default();
         // A server may look up the hash, and ignore the text.
-        if let Some(PersistedQuery { version, sha256_hash }) = extensions.persisted_query
+        if let Some(PersistedQuery { version, sha256_hash, _miss }) = extensions.persisted_query
             && (version != 1 || sha256_hash != sha256_hex(&document))
         {
             return Err("the persisted query does not match: send version 1 and the SHA-256 hash \
@@ -86,13 +89,17 @@ impl Request {
     }
 
     /// Reads the query string of a `GET`, without its `?`.
-    pub(crate) fn from_query(query: &str) -> Result<Self, String> {
+    pub(crate) fn from_query(
+        query: &str,
+        is_ignored: impl Fn(&str) -> bool,
+    ) -> Result<Self, String> {
         if query.contains([';', '#']) {
             return Err("servers disagree about ; and # in a URL: send %3B and %23".to_owned());
         }
         let mut fields = Vec::new();
         for (name, value) in form_urlencoded::parse(query.as_bytes()) {
             let value = match &*name {
+                name if is_ignored(name) => continue,
                 _ if value.contains(char::REPLACEMENT_CHARACTER) => {
                     return Err("the query string must be UTF-8".to_owned());
                 }

@@ -162,7 +162,7 @@ fn only_known_parameters_are_accepted() {
         ("query={a}%ff", "UTF-8"),
         ("query={a}&id=1", "unknown parameter"),
     ] {
-        let found = summary(Request::from_query(query).and_then(Operation::of));
+        let found = summary(Request::from_query(query, |_| false).and_then(Operation::of));
         assert!(found.contains(expected), "{query}: {found}");
     }
 }

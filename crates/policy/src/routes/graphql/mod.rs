@@ -188,12 +188,15 @@ impl ParsedRequest<'_> {
                 if !self.has_no_body() {
                     return Err(invalid("a GET must not have a body: send it as a POST"));
                 }
-                Request::from_query(query)
+                Request::from_query(query, |name| graphql.ignores(name))
             }
             ("POST", _) if self.query.iter().all(|(name, _)| graphql.ignores(name)) => {
                 Request::from_json(self.graphql_body()?)
             }
-            ("POST", _) => Err("a POST must not have a query string: send only a body".to_owned()),
+            ("POST", _) => {
+                Err("a POST must not have a query string: send only a body, or `ignore` its fields"
+                    .to_owned())
+            }
             _ => Err("GraphQL needs POST, or GET for a query".to_owned()),
         };
         let operation = read.and_then(Operation::of).map_err(Refusal::Invalid)?;

@@ -362,11 +362,17 @@ fn what_clients_add_by_themselves_is_accepted() {
     assert_eq!(outcome(post(POLICY, "mutation { other __typename }")), "held as other");
     let hash = r#"{"extensions":{"persistedQuery":{"version":1,"sha256Hash":"ab"}}}"#;
     assert!(outcome(send(POLICY, POST, &[JSON], hash)).contains("PersistedQueryNotFound"));
+    let missed =
+        json!({"version": 1, "sha256Hash": approval_api::digest::sha256_hex("{a}"), "miss": true});
+    let retry = json!({"query": "{a}", "extensions": {"persistedQuery": missed}}).to_string();
+    assert_eq!(outcome(send(POLICY, POST, &[JSON], &retry)), "allowed");
 
     let policy = POLICY.replace("graphql.path", "ignore = ['query:op*']\ngraphql.path");
     let with =
         |query| outcome(send(&policy, &format!("{POST}?{query}"), &[JSON], r#"{"query":"{a}"}"#));
     assert_eq!(with("op=Name"), "allowed");
+    let get = format!("{}?op=Name&query=%7Ba%7D", POST.replace("POST", "GET"));
+    assert_eq!(outcome(send(&policy, &get, &[], "")), "allowed");
     assert!(with("operationName=Name").contains("must not have a query string"));
 }
 
