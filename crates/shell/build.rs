@@ -1,48 +1,47 @@
-//! Compiles `rules.toml` into static tables, so that the hook parses nothing when it starts.
+//! Compiles `rules.toml` and `lists.toml` into static tables, so the hook need not parse them.
+
+#[allow(unreachable_pub, reason = "the library exports `Rule`")]
+#[path = "src/rules/format.rs"]
+mod format;
 
 use std::{collections::BTreeSet, env, fmt::Write, fs, path::Path};
 
-use toml::{Table, Value};
-
-const RULE_KEYS: [&str; 8] =
-    ["id", "sentence", "commands", "deletes", "queries", "code", "holds", "passes"];
+use format::{Glob, List, Pattern, Reader, Rule, Term, array, one_line};
+use toml::Table;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=rules.toml");
+    println!("cargo::rerun-if-changed=lists.toml");
+    let lists: Table = fs::read_to_string("lists.toml")?.parse()?;
     let file: Table = fs::read_to_string("rules.toml")?.parse()?;
-    let mut compiler = Compiler { sets: table(&file["sets"]), programs: BTreeSet::new() };
+    let mut reader = Reader::default();
+    reader.add_sets(&file)?;
+    let mut compiler = Compiler::default();
     let mut out = String::new();
 
-    for (name, patterns) in table(&file["programs"]) {
-        let name = name.to_uppercase();
-        let patterns = compiler.patterns(Some(patterns));
-        // It is enough that these programs are known.
-        if name != "TEXT" {
-            writeln!(out, "pub(crate) static {name}: &[Pattern] = {patterns};")?;
+    for section in ["programs", "verbs", "paths"] {
+        for (name, value) in lists[section].as_table().ok_or("expected a table")? {
+            let name = name.to_uppercase();
+            let (item, code) = if value.is_array() {
+                ("Pattern", compiler.patterns(&reader.patterns(Some(value))?))
+            } else {
+                ("Glob", compiler.globs(&reader.alternatives(&one_line(value)?)?))
+            };
+            writeln!(out, "pub(crate) static {name}: List<{item}> = {code};")?;
         }
-    }
-    for (name, globs) in table(&file["disposable"]) {
-        let name = name.to_uppercase();
-        let globs = compiler.alternatives(&one_line(globs));
-        writeln!(out, "pub(crate) static {name}: &[&str] = &{globs:?};")?;
     }
     writeln!(out, "pub(crate) static RULES: &[Rule] = &[")?;
-    for rule in list(file.get("rule")).iter().map(table) {
-        for key in rule.keys() {
-            assert!(RULE_KEYS.contains(&key.as_str()), "unknown key `{key}` in a rule");
-        }
-        writeln!(
-            out,
-            "Rule {{ id: {:?}, sentence: {:?}, commands: {}, deletes: {}, queries: {}, code: {} }},",
-            one_line(&rule["id"]),
-            one_line(&rule["sentence"]),
-            compiler.patterns(rule.get("commands")),
-            compiler.patterns(rule.get("deletes")),
-            compiler.phrases(rule.get("queries")),
-            compiler.phrases(rule.get("code")),
-        )?;
+    for table in array(file.get("rule"))? {
+        writeln!(out, "{},", compiler.rule(&reader.rule(table)?))?;
     }
     writeln!(out, "];")?;
+    let production = reader.alternatives("$production")?;
+    writeln!(out, "pub(crate) static PRODUCTION: &[&str] = &{production:?};")?;
+    writeln!(out, "pub(crate) static SETS: &[(&str, &str)] = &{:?};", Vec::from_iter(reader.sets))?;
+    for (index, globs) in compiler.lists.iter().enumerate() {
+        let items = join(globs, |glob| format!("Borrowed({glob:?})"));
+        writeln!(out, "static GLOBS_{index}: [Glob; {}] = [{items}];", globs.len())?;
+    }
     compiler.programs.remove("*");
     let (globs, names): (Vec<_>, Vec<_>) = compiler.programs.iter().partition(|p| p.contains('*'));
     writeln!(out, "static PROGRAM_NAMES: &[&str] = &{names:?};")?;
@@ -50,72 +49,62 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("tables.rs"), out)?)
 }
 
-struct Compiler<'a> {
-    sets: &'a Table,
+/// Writes values as Rust expressions.
+#[derive(Default)]
+struct Compiler {
     /// Every program that a pattern names.
-    programs: BTreeSet<String>,
+    programs: BTreeSet<Glob>,
+    /// Equal lists share a table, because the loader relocates each entry at every start.
+    lists: Vec<Vec<Glob>>,
 }
 
-impl Compiler<'_> {
-    fn alternatives(&self, term: &str) -> Vec<String> {
-        let expand = |one: &str| match one.strip_prefix('$') {
-            Some(set) => {
-                let set = self.sets.get(set).unwrap_or_else(|| panic!("unknown set `{one}`"));
-                self.alternatives(&one_line(set))
-            }
-            None => vec![one.to_owned()],
-        };
-        term.split('|').flat_map(expand).collect()
+impl Compiler {
+    fn rule(&mut self, rule: &Rule) -> String {
+        let fields = [
+            ("id", format!("Borrowed({:?})", rule.id)),
+            ("sentence", format!("Borrowed({:?})", rule.sentence)),
+            ("commands", self.patterns(&rule.commands)),
+            ("deletes", self.patterns(&rule.deletes)),
+            ("verbs", self.patterns(&rule.verbs)),
+            ("queries", self.phrases(&rule.queries)),
+            ("code", self.phrases(&rule.code)),
+            ("inputs", self.globs(&rule.inputs)),
+            ("except", self.patterns(&rule.except)),
+        ];
+        format!("Rule {{ {} }}", join(&fields, |(name, code)| format!("{name}: {code}")))
     }
 
-    fn term(&self, term: &str) -> String {
-        let variant = |name: &str, term: &str| format!("{name}(&{:?})", self.alternatives(term));
-        if let Some(rest) = term.strip_prefix("!@") {
-            variant("Term::NoEnvironment", rest)
-        } else if let Some(rest) = term.strip_prefix('@') {
-            variant("Term::Mention", rest)
-        } else if let Some(rest) = term.strip_prefix('!') {
-            variant("Term::Absent", rest)
-        } else if term == "..." {
-            "Term::AnyOperands".to_owned()
-        } else if self.alternatives(term)[0].starts_with('-') {
-            variant("Term::Option", term)
-        } else {
-            assert_eq!(term, term.to_lowercase(), "operands are compared in lower case");
-            variant("Term::Operand", term)
-        }
+    fn patterns(&mut self, patterns: &[Pattern]) -> String {
+        list(patterns, |Pattern { programs, terms }| {
+            self.programs.extend(programs.iter().cloned());
+            let programs = self.globs(programs);
+            format!("Pattern {{ programs: {programs}, terms: {} }}", self.terms(terms))
+        })
     }
 
-    fn terms<'t>(&self, terms: impl Iterator<Item = &'t str>) -> String {
-        format!("&[{}]", terms.map(|term| self.term(term)).collect::<Vec<_>>().join(", "))
+    fn phrases(&mut self, phrases: &[List<Term>]) -> String {
+        list(phrases, |terms| self.terms(terms))
     }
 
-    fn patterns(&mut self, patterns: Option<&Value>) -> String {
-        let compile = |pattern: &Value| {
-            let pattern = one_line(pattern);
-            let mut words = pattern.split(' ');
-            let programs = self.alternatives(words.next().unwrap_or_default());
-            self.programs.extend(programs.clone());
-            format!("Pattern {{ programs: &{programs:?}, terms: {} }}", self.terms(words))
-        };
-        format!("&[{}]", list(patterns).iter().map(compile).collect::<Vec<_>>().join(",\n"))
+    fn terms(&mut self, terms: &[Term]) -> String {
+        list(terms, |Term { kind, alternatives }| {
+            format!("Term {{ kind: Kind::{kind:?}, alternatives: {} }}", self.globs(alternatives))
+        })
     }
 
-    fn phrases(&self, phrases: Option<&Value>) -> String {
-        let compile = |phrase: &Value| self.terms(one_line(phrase).split(' '));
-        format!("&[{}]", list(phrases).iter().map(compile).collect::<Vec<_>>().join(",\n"))
+    fn globs(&mut self, globs: &[Glob]) -> String {
+        let index = self.lists.iter().position(|known| known == globs).unwrap_or_else(|| {
+            self.lists.push(globs.to_vec());
+            self.lists.len() - 1
+        });
+        format!("Borrowed(&GLOBS_{index})")
     }
 }
 
-fn table(value: &Value) -> &Table {
-    value.as_table().expect("a table")
+fn list<T>(items: &[T], compile: impl FnMut(&T) -> String) -> String {
+    format!("Borrowed(&[{}])", join(items, compile))
 }
 
-fn list(value: Option<&Value>) -> &[Value] {
-    value.map_or(&[], |value| value.as_array().expect("an array"))
-}
-
-/// A long list of alternatives continues on the next line.
-fn one_line(value: &Value) -> String {
-    value.as_str().expect("a string").lines().map(str::trim).collect()
+fn join<T>(items: &[T], compile: impl FnMut(&T) -> String) -> String {
+    items.iter().map(compile).collect::<Vec<_>>().join(",\n")
 }

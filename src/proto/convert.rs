@@ -53,8 +53,8 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
     };
     let warnings = policy.rule(&operation.action).shell_warnings(operation).into_iter();
     let warnings = warnings.map(|warning| proto::ShellWarning {
-        rule: warning.rule.to_owned(),
-        sentence: warning.sentence.to_owned(),
+        rule: warning.rule,
+        sentence: warning.sentence,
         command: warning.command,
         match_count: warning.count.try_into().unwrap_or(i32::MAX),
     });

@@ -11,7 +11,7 @@ use std::{
 };
 
 use approval_api::names::WorkspaceId;
-use approval_shell::field::ShellLine;
+use approval_shell::{RuleSet, field::ShellLine};
 use cel::{
     Context, Env, IdedExpr, Program, Value,
     common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, operators as op},
@@ -67,10 +67,15 @@ pub(super) fn shell_fields(fields: &FieldTypes) -> impl Iterator<Item = &String>
 }
 
 /// The ids of the rules that match. `None` if a field cannot be parsed.
-fn matching_rules(fields: &FieldTypes, context: &Map<String, Json>) -> Option<Vec<&'static str>> {
+fn matching_rules<'a>(
+    fields: &FieldTypes,
+    context: &'a Map<String, Json>,
+    rules: &'a RuleSet,
+) -> Option<Vec<&'a str>> {
     let mut ids = Vec::new();
     for field in shell_fields(fields) {
-        ids.extend(ShellLine::parse(context, field)?.rules().iter().map(|one| one.rule.id));
+        let line = ShellLine::parse_with(context, field, rules)?;
+        ids.extend(line.rules().iter().map(|one| &*one.rule.id));
     }
     Some(ids)
 }
@@ -84,7 +89,8 @@ pub struct Condition {
     pub reads: BTreeSet<String>,
     /// Whether it reads the workspace's path.
     pub reads_path: bool,
-    reads_rules: bool,
+    /// Set if it reads the shell rules that match.
+    rules: Option<Arc<RuleSet>>,
 }
 
 /// The inputs of a condition.
@@ -98,14 +104,18 @@ pub struct ConditionInputs<'a> {
 impl Condition {
     /// Parses and checks a condition. The error describes the problem.
     pub(crate) fn parse(text: &str, fields: &FieldTypes) -> Result<Self, String> {
-        let condition = Self::parse_refusal(text, fields)?;
+        let condition = Self::parse_refusal(text, fields, &Arc::default())?;
         let why = "reads rules, which only a refusal can: a command that matches no rule can still \
              be dangerous";
-        if condition.reads_rules { Err(why.to_owned()) } else { Ok(condition) }
+        if condition.rules.is_some() { Err(why.to_owned()) } else { Ok(condition) }
     }
 
     /// Like `parse`, but the condition may read the shell rules that match.
-    pub(super) fn parse_refusal(text: &str, fields: &FieldTypes) -> Result<Self, String> {
+    pub(super) fn parse_refusal(
+        text: &str,
+        fields: &FieldTypes,
+        rules: &Arc<RuleSet>,
+    ) -> Result<Self, String> {
         let program = CEL.compile(text).map_err(|why| {
             // The parser's own message can quote the input.
             let column = why.errors.first().map_or(0, |error| error.pos.1);
@@ -113,6 +123,7 @@ impl Condition {
         })?;
         let mut check = TypeChecker {
             fields,
+            rules,
             item: None,
             reads: BTreeSet::new(),
             reads_path: false,
@@ -123,7 +134,8 @@ impl Condition {
             other => return Err(format!("must be a boolean, but is a {other}")),
         }
         let TypeChecker { reads, reads_path, reads_rules, .. } = check;
-        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path, reads_rules })
+        let rules = reads_rules.then(|| rules.clone());
+        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path, rules })
     }
 
     /// The parsed CEL expression.
@@ -159,8 +171,8 @@ impl Condition {
         context.add_variable_from_value("context", values);
         context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
         context.add_variable_from_value("path", path.collect::<Vec<Value>>());
-        if self.reads_rules {
-            let rules = matching_rules(fields, inputs.context)?.into_iter().map(text);
+        if let Some(rules) = &self.rules {
+            let rules = matching_rules(fields, inputs.context, rules)?.into_iter().map(text);
             context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
         }
         match self.program.execute(&context) {
@@ -222,6 +234,7 @@ impl fmt::Display for ExprType {
 /// Infers the type of each subexpression of a condition.
 struct TypeChecker<'a> {
     fields: &'a FieldTypes,
+    rules: &'a RuleSet,
     /// The variable of the enclosing macro.
     item: Option<&'a str>,
     reads: BTreeSet<String>,
@@ -329,7 +342,7 @@ impl<'a> TypeChecker<'a> {
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
             (op::IN, [ExprType::String, ExprType::Strings]) => {
-                check_rule_id(args).map(|()| ExprType::Boolean)
+                check_rule_id(args, self.rules).map(|()| ExprType::Boolean)
             }
             (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
             (test, [ExprType::String, ExprType::String])
@@ -375,14 +388,12 @@ impl<'a> TypeChecker<'a> {
 }
 
 /// A misspelt id in `"ID" in rules` would never refuse anything.
-fn check_rule_id(operands: &[IdedExpr]) -> Result<(), String> {
+fn check_rule_id(operands: &[IdedExpr], rules: &RuleSet) -> Result<(), String> {
     let [one, list] = operands else { return Ok(()) };
     match (&one.expr, &list.expr) {
         (Expr::Literal(LiteralValue::String(id)), Expr::Ident(list)) if list == RULES_VARIABLE => {
             let id: &str = id.inner();
-            approval_shell::rule(id)
-                .map(drop)
-                .ok_or(format!("names {id:?}, which is no shell rule"))
+            rules.get(id).map(drop).ok_or(format!("names {id:?}, which is no shell rule"))
         }
         _ => Ok(()),
     }

@@ -19,6 +19,7 @@ use approval_core::{
     approval::{Operation, Terms, people::People, series::Membership},
     error::Error,
 };
+use approval_shell::RuleSet;
 use jiff::SignedDuration;
 
 mod approvers;
@@ -73,6 +74,8 @@ pub struct Rule {
     pub approvers_from: Vec<Principal>,
     /// The context fields that conditions read. Each request must have them.
     pub fields: FieldTypes,
+    /// The rules for its shell fields, which all actions share.
+    pub shell_rules: Arc<RuleSet>,
     /// Conditions under which the action is refused. They come before the cases.
     pub refusals: Vec<ActionRefusal>,
     /// Cases with less strict terms. The first match wins.
@@ -129,6 +132,7 @@ impl Default for Rule {
             approvals_required: 1,
             approvers_from: Vec::new(),
             fields: FieldTypes::new(),
+            shell_rules: Arc::default(),
             refusals: Vec::new(),
             cases: Vec::new(),
             pending_ttl: hours(24),
@@ -237,7 +241,7 @@ impl Policy {
     }
 
     /// SHA-256 (hex) of the parsed file as canonical JSON (RFC 8785). Every key and value counts,
-    /// but comments, layout and the order of keys don't. Each descriptor set counts, too.
+    /// but comments, layout and the order of keys don't. Each file that it names counts, too.
     pub fn digest(&self) -> &str {
         &self.digest
     }

@@ -1,9 +1,10 @@
 //! Conditions under which an action is refused without asking anybody: `[[actions.NAME.refuse]]`.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use approval_api::names::{Action, Text, WorkspaceId};
 use approval_core::approval::Operation;
+use approval_shell::RuleSet;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -36,11 +37,12 @@ impl RefusalTable {
     pub(super) fn compile(
         &self,
         fields: &FieldTypes,
+        shell_rules: &Arc<RuleSet>,
         errors: &mut FileErrors<'_>,
     ) -> Option<ActionRefusal> {
         let span = self.when.span();
         check_reason(&self.reason, &span, errors);
-        let when = Condition::parse_refusal(self.when.get_ref(), fields);
+        let when = Condition::parse_refusal(self.when.get_ref(), fields, shell_rules);
         let when = when.map_err(|why| errors.add(&span, format!("the condition {why}"))).ok()?;
         Some(ActionRefusal { when, reason: self.reason.clone() })
     }

@@ -4,16 +4,18 @@ use approval_api::escape::quoted;
 use approval_core::approval::Operation;
 use approval_shell::field::ShellLine;
 
-use super::{Rule, condition::shell_fields, context_fields, title::command};
+use super::{Rule, condition::shell_fields, context_fields, title::shell::command};
 
-/// A built-in rule that matches a command of an operation.
+/// A shell rule that matches a command of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShellWarning {
-    pub rule: &'static str,
+    pub rule: String,
     /// The effect of the matching commands, without a final period: `Destroys infrastructure`.
-    pub sentence: &'static str,
+    pub sentence: String,
     /// The first command that matches, escaped and shortened.
     pub command: String,
+    /// Only the literal words of its pattern, for messages that leave the service.
+    pub words: String,
     /// How many commands match.
     pub count: usize,
 }
@@ -25,11 +27,12 @@ impl Rule {
             return Vec::new();
         }
         let context = context_fields(operation);
-        let lines =
-            shell_fields(&self.fields).filter_map(|field| ShellLine::parse(&context, field));
+        let lines = shell_fields(&self.fields)
+            .filter_map(|field| ShellLine::parse_with(&context, field, &self.shell_rules));
         let warnings = lines.flat_map(|line| line.rules()).map(|found| ShellWarning {
-            rule: found.rule.id,
-            sentence: found.rule.sentence,
+            rule: found.rule.id.to_string(),
+            sentence: found.rule.sentence.to_string(),
+            words: found.words,
             command: command(found.first, quoted),
             count: found.count,
         });
@@ -68,20 +71,79 @@ fields = { command = "shell" }
     }
 
     #[test]
-    fn title_names_the_matched_command_and_counts_the_others() {
+    fn title_shows_a_short_line_and_the_worst_command_of_a_long_one() {
+        let long = "a".repeat(120);
+        let placeholder = format!("masked-secret-{}", "0".repeat(32));
         for (command, expected) in [
-            (
-                "cd envs/staging && ls && cd ../prod && terraform destroy -auto-approve; echo done",
-                "terraform destroy -auto-approve, and 4 more commands",
-            ),
+            ("cd infra/prod && terraform destroy", "\"cd infra/prod && terraform destroy\""),
             ("sudo dropdb shop", "sudo dropdb shop, in /srv"),
-            ("rm -r a; ls; dropdb b", "rm -r a, in /srv, and 2 more commands (1 dangerous)"),
+            (&format!("cd {long} && dropdb b"), "dropdb b, and 1 more command"),
+            (
+                &format!("rm -r a; ls {long}; dropdb b"),
+                "dropdb b, in /srv, and 2 more commands (1 dangerous)",
+            ),
+            (
+                &format!("A={placeholder} dropdb shop -a {placeholder} -b {placeholder}"),
+                "A=… dropdb shop -a … -b …, in /srv",
+            ),
+            (&long, &long),
             ("rm -r 'a, for alice'", "\"rm -r 'a, for alice'\", in /srv"),
             ("ls -l", "\"ls -l\""),
             ("dropdb 'a", "\"dropdb 'a\""),
         ] {
             let operation = operation(&json!({ "command": command, "cwd": "/srv" }));
             assert_eq!(policy("").title(&operation), format!("{expected}, for bob"));
+        }
+    }
+
+    #[test]
+    fn message_title_has_no_text_of_the_command() {
+        for (command, expected) in [
+            ("terraform destroy -var key=abc", "Destroys infrastructure: terraform destroy"),
+            (
+                "rm -r abc; git push -f abc",
+                "Rewrites a remote branch: git push -f; Deletes files: rm",
+            ),
+            ("login abc", "A shell command"),
+            ("dropdb 'abc", "A shell command"),
+        ] {
+            let operation = operation(&json!({ "command": command, "cwd": "/srv" }));
+            assert_eq!(policy("").message_title(&operation), format!("{expected}, for bob"));
+        }
+    }
+
+    #[test]
+    fn policy_reads_a_teams_rules_but_not_its_exceptions() {
+        const RULES: &str = r#"
+[[rule]]
+id = "payout"
+sentence = "Pays merchants"
+commands = ["shopctl pay"]
+
+[[rule]]
+id = "database-drop"
+except = ["dropdb scratch"]
+"#;
+        let when = "'payout' in rules || 'database-drop' in rules";
+        let refusal = format!("refuse = [{{ when = {when:?}, reason = 'no' }}]");
+        let text = format!("shell_rules = 'rules.toml'{POLICY}{refusal}\n");
+        let parse = |rules: &str| file::parse_with(&text, &|_: &str| Ok(rules.into()));
+        let policy = parse(RULES).expect("a policy");
+        let run = |command: &str| operation(&json!({ "command": command }));
+        for (command, is_refused) in
+            [("shopctl pay", true), ("dropdb scratch", true), ("ls", false)]
+        {
+            assert_eq!(policy.refusal(&run(command), None).is_some(), is_refused, "{command}");
+        }
+        let pay = run("shopctl pay 5");
+        assert_eq!(policy.rule(&pay.action).shell_warnings(&pay)[0].sentence, "Pays merchants");
+        assert_eq!(policy.message_title(&pay), "Pays merchants: shopctl pay, for bob");
+
+        let changed = parse(&RULES.replace("shopctl", "shop")).expect("a policy");
+        assert_ne!(changed.digest(), policy.digest());
+        assert_eq!(file::named_files(&text), ["rules.toml"]);
+        for result in [parse(""), file::parse(&text)] {
+            assert!(format!("{:?}", result.expect_err("no rules")).contains("in shell_rules"));
         }
     }
 

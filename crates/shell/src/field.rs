@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use serde_json::{Map, Value};
 
-use crate::{Analysis, Rule};
+use crate::{Analysis, Match, Rule, RuleSet, rules::DELETE_FILES};
 
 /// The field's type in a policy.
 pub const FIELD_TYPE: &str = "shell";
@@ -25,14 +25,16 @@ pub const POWERSHELL_TOOL: &str = "PowerShell";
 /// A parsed command line.
 pub struct ShellLine<'a> {
     pub source: &'a str,
-    pub analysis: Analysis,
+    pub analysis: Analysis<'a>,
     /// The directory in which all its commands run, if that is known.
     pub directory: Option<&'a str>,
 }
 
 /// The matches of one rule.
 pub struct RuleMatches<'a> {
-    pub rule: &'static Rule,
+    pub rule: &'a Rule,
+    /// See [`Match::words`].
+    pub words: String,
     /// The first command that it matches, with its wrappers.
     pub first: &'a str,
     pub count: usize,
@@ -41,26 +43,44 @@ pub struct RuleMatches<'a> {
 impl<'a> ShellLine<'a> {
     /// `None` if the field is no string, is PowerShell, or cannot be parsed.
     pub fn parse(context: &'a Map<String, Value>, field: &str) -> Option<Self> {
+        Self::parse_with(context, field, RuleSet::built_in())
+    }
+
+    /// Like [`Self::parse`], with a team's rules.
+    pub fn parse_with(
+        context: &'a Map<String, Value>,
+        field: &str,
+        rules: &'a RuleSet,
+    ) -> Option<Self> {
         let text = |name: &str| context.get(name).and_then(Value::as_str);
         let source = text(field).filter(|_| text(TOOL_FIELD) != Some(POWERSHELL_TOOL))?;
         let chosen = DIRECTORY_ARGUMENTS
             .into_iter()
             .filter_map(|name| context.get(INPUT_FIELD)?.get(name)?.as_str())
             .filter(|path| !path.is_empty() && Some(*path) != text(DIRECTORY_FIELD));
-        let analysis = analyze_in(chosen, source)?;
+        let analysis = analyze_in(chosen, source, rules)?;
         // Another argument of the tool, such as `workdir`, can replace the directory.
         let stays = !analysis.changes_directory && !context.contains_key(INPUT_FIELD);
         Some(Self { source, directory: text(DIRECTORY_FIELD).filter(|_| stays), analysis })
     }
 
-    /// The rules that match, in the order of their first matches.
+    /// The matches in the order of the line, but with file deletions last, because those are often
+    /// only the cleanup before the command that matters.
+    fn ranked(&self) -> Vec<&Match<'a>> {
+        let mut matches = Vec::from_iter(&self.analysis.matches);
+        matches.sort_by_key(|found| found.rule.id == DELETE_FILES);
+        matches
+    }
+
+    /// The rules that match, in the order of their first matches, but with file deletions last.
     pub fn rules(&self) -> Vec<RuleMatches<'a>> {
         let mut rules: Vec<RuleMatches<'a>> = Vec::new();
-        for found in &self.analysis.matches {
+        for found in self.ranked() {
             match rules.iter_mut().find(|known| known.rule.id == found.rule.id) {
                 Some(known) => known.count += 1,
                 None => rules.push(RuleMatches {
                     rule: found.rule,
+                    words: found.words.clone(),
                     first: self.source.get(found.span.clone()).unwrap_or(self.source),
                     count: 1,
                 }),
@@ -69,10 +89,10 @@ impl<'a> ShellLine<'a> {
         rules
     }
 
-    /// The number of commands outside the first match, and the number of matches other than it.
+    /// The number of commands outside the first of [`Self::rules`], and of other matches.
     pub fn others(&self) -> (usize, usize) {
         let Analysis { commands, matches, .. } = &self.analysis;
-        let Some(first) = matches.first() else { return (commands.len(), 0) };
+        let Some(first) = self.ranked().into_iter().next() else { return (commands.len(), 0) };
         let spans: BTreeSet<_> = matches.iter().map(|one| (one.span.start, one.span.end)).collect();
         (commands.iter().filter(|one| !overlap(one, &first.span)).count(), spans.len() - 1)
     }
@@ -108,11 +128,15 @@ impl<'a> ShellLine<'a> {
 }
 
 /// Analyzes `source` as if a `cd` to each directory came first. The spans are those of `source`.
-fn analyze_in<'a>(directories: impl Iterator<Item = &'a str>, source: &str) -> Option<Analysis> {
+fn analyze_in<'a, 'r>(
+    directories: impl Iterator<Item = &'a str>,
+    source: &str,
+    rules: &'r RuleSet,
+) -> Option<Analysis<'r>> {
     let moves: Vec<String> =
         directories.map(|path| format!("cd '{}'\n", path.replace('\'', r"'\''"))).collect();
     let moves = moves.concat();
-    let mut analysis = crate::analyze(&format!("{moves}{source}"), None).ok()?;
+    let mut analysis = rules.analyze(&format!("{moves}{source}")).ok()?;
     analysis.commands.retain(|span| span.start >= moves.len());
     let matches = analysis.matches.iter_mut().map(|found| &mut found.span);
     for span in analysis.commands.iter_mut().chain(matches) {

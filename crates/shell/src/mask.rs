@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Write, ops::Range};
 
-use crate::{Analysis, secrets::plain_secrets, walk};
+use crate::{Analysis, RuleSet, analyze, secrets::plain_secrets, walk};
 
 const PREFIX: &str = "masked-secret-";
 /// Replaces [`PREFIX`] in the original text. No hash starts with `l`, so two different lines never
@@ -22,10 +22,10 @@ pub struct Masked {
 /// Replaces the secrets in `line`, and in its free-text `description`, with `masked-secret-` and 32
 /// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
 ///
-/// Secrets are the literal values of `NAME=value` and `--name=value` whose name ends in password,
-/// secret, token, API key, secret key or secret access key, a URL's password, a long token in
-/// its query, a bearer token, and the password in `mysql -psecret`. A variable that the line
-/// expands stays visible. A line that cannot be parsed is not masked.
+/// Secrets are the literal values of variables, options and headers with a secret's name, the
+/// credentials of well-known clients, a URL's password, a long token in its query, and tokens with
+/// a well-known prefix. A variable that the line expands stays visible. A line that cannot be
+/// parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.
 pub fn mask(
@@ -45,7 +45,7 @@ pub fn mask(
     let mut in_line = Vec::new();
     let mut in_description = Vec::new();
     let mut masked_line = escape_placeholders(line);
-    if let Ok((analysis, secrets)) = walk::line(line, None) {
+    if let Ok((analysis, secrets)) = walk::line(line, RuleSet::built_in(), None) {
         let mut seen = BTreeSet::new();
         for value in secrets.maskable() {
             // The quotes between the pieces stay, so the quoting stays balanced.
@@ -64,7 +64,7 @@ pub fn mask(
         if !in_line.is_empty() {
             let masked = replace(line, in_line);
             // A last defence: the approver must see the same commands and matches.
-            if walk::line(&masked, None).is_ok_and(|(after, _)| is_same(&analysis, &after)) {
+            if analyze(&masked).is_ok_and(|after| is_same(&analysis, &after)) {
                 masked_line = masked;
             }
         }
@@ -80,9 +80,24 @@ pub fn escape_placeholders(text: &str) -> String {
     text.replace(PREFIX, ESCAPED_PREFIX)
 }
 
+/// Replaces each placeholder with `…`, where space is short.
+pub fn shorten_placeholders(text: &str) -> String {
+    let mut parts = text.split(PREFIX);
+    let mut short = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_at_checked(2 * HASH_BYTES) {
+            Some((hash, rest)) if hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                short.extend(["…", rest])
+            }
+            _ => short.extend([PREFIX, part]),
+        }
+    }
+    short
+}
+
 fn is_same(before: &Analysis, after: &Analysis) -> bool {
     let rules = |analysis: &Analysis| {
-        analysis.matches.iter().map(|found| found.rule.id).collect::<Vec<_>>()
+        analysis.matches.iter().map(|found| found.rule.id.clone()).collect::<Vec<_>>()
     };
     before.commands.len() == after.commands.len() && rules(before) == rules(after)
 }

@@ -106,8 +106,8 @@ fn example_policies_have_no_warnings() {
     }
 }
 
-/// An example is a block marked `toml`: a configuration, a policy or a list of tokens. One marked
-/// `toml refused` shows a mistake.
+/// An example is a block marked `toml`: a configuration, a policy, a list of tokens or shell rules.
+/// One marked `toml refused` shows a mistake.
 #[test]
 fn every_example_is_valid() {
     let mut examples = 0;
@@ -121,6 +121,9 @@ fn every_example_is_valid() {
                 read(text, &[]).err(),
                 parse_policy(text).err().map(join_errors),
                 Tokens::parse(text).err().map(join_errors),
+                policy::file::parse_with("shell_rules = 'a'\n", &|_: &str| Ok(text.into()))
+                    .err()
+                    .map(join_errors),
             ];
             let valid = errors.iter().any(Option::is_none);
             assert_eq!(valid, mark != " refused", "{}:\n{text}{errors:#?}", path.display());

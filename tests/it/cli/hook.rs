@@ -21,6 +21,9 @@ use crate::{
 
 pub(super) const HELD_MESSAGE: &str = "Waiting for approval: ";
 
+pub(crate) const TEAM_RULES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cli/team-rules.toml");
+
 /// The actions as `docs/guides/coding-agents.md` defines them.
 pub(super) fn actions() -> String {
     let page = read("docs/guides/coding-agents.md");
@@ -248,7 +251,7 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
         (call("git reset --hard", "t"), 2, HELD_MESSAGE),
         (call("terraform", "t").replace("Bash", "Monitor"), 2, "terraform, for prod"),
     ] {
-        let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--if", "terraform"];
+        let arguments = ["hook", "--workspace", "prod", "--wait", "0s", "--rules", TEAM_RULES];
         let ran = hook(session.agent.command(&arguments), &input).await;
         assert_eq!(ran.code, Some(code), "{input}: {ran:?}");
         assert!(ran.err.contains(message), "{input}: {ran:?}");
@@ -258,7 +261,7 @@ async fn filter_skips_only_valid_calls_of_shell_tools() {
 #[tokio::test]
 async fn tool_option_selects_other_tools_but_no_shell_commands() {
     let session = Session::start().await;
-    let arguments = ["--user", "sam", "--tool", "^Write$|^mcp__", "--if", "terraform"];
+    let arguments = ["--user", "sam", "--tool", "^Write$|^mcp__", "--rules", TEAM_RULES];
     let arguments = [&["hook", "--workspace", "prod", "--wait", "0s"], &arguments[..]].concat();
     for (tool, command, action) in [
         ("Read", "terraform", None),
@@ -297,15 +300,17 @@ async fn without_a_valid_answer_the_command_is_blocked() {
         (&["--token-file", "/nowhere"], &list, 0, ""),
         (&["--skip", "kubernetes-delete"], &delete, 0, ""),
         (&["--skip", "unknown"], &list, 2, "no such rule"),
-        (&["--all", "--if", "ls"], &list, 2, "cannot be used with"),
-        (&["--if", "make", "--if", "^ls", "--wait", "0s"], &list, 2, "cannot be reached"),
-        (&["--if", "("], &list, 2, "unclosed group"),
+        (&["--all", "--rules", TEAM_RULES], &list, 2, "cannot be used with"),
+        (&["--rules", "tests/it/cli/team-rules.toml"], &list, 2, "must be absolute"),
+        (&["--rules", "/dev/null"], &list, 2, "not a regular file"),
+        (&["--rules", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")], &list, 2, "unknown key"),
+        (&["--rules", "/nowhere"], &list, 2, "cannot use --rules /nowhere"),
         (&["--wait", "25h"], &delete, 2, "24h"),
         (&["--what"], &delete, 2, "--what"),
         (&["--help"], &delete, 2, "--help cannot be combined"),
         (&["--token-file", "/nowhere"], &delete, 2, "/nowhere"),
-        (&["--if", "terraform"], "", 2, "not a valid tool call"),
-        (&["--if", "terraform"], &no_command, 2, "`command`"),
+        (&["--rules", TEAM_RULES], "", 2, "not a valid tool call"),
+        (&["--rules", TEAM_RULES], &no_command, 2, "`command`"),
     ] {
         let mut command = bare(&[&gone[..], arguments].concat());
         command.env("APPROVAL_AUTHORITY_TOKEN", "a-token");
@@ -361,7 +366,7 @@ async fn hook_test_explains_a_command_offline() {
         (&["rm -rf dist"][..], 0),
         (&["--skip", "infra-apply", "terraform apply"], 0),
         (&["git fetch && git reset --hard && DB_PASSWORD=hunter22 terraform apply"], 3),
-        (&["--if", "^make", "make deploy"], 3),
+        (&["--rules", "tests/it/cli/team-rules.toml", "make deploy"], 3),
         (&["echo 'a"], 3),
     ] {
         let ran = run(bare(&[&["hook", "test"], arguments].concat())).await;

@@ -136,10 +136,10 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     let token = home.write("agent's token", "backend-token-for-tests");
     fs::set_permissions(token, Permissions::from_mode(0o600)).expect("private");
     let address = server.address.to_string();
-    let filter = r#"--if=-rf '\$HOME\b"#;
-    let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee", filter];
+    home.write("'$HOME' rules", include_str!("team-rules.toml"));
+    let install = ["hook", "install", "gemini", "--workspace", "prod", "--user", "Sam Lee"];
     let options = ["--server", &address, "--token-file", "agent's token", "--wait", "0s"];
-    let rules = ["--if", "^make", "--skip", "git-discard"];
+    let rules = ["--rules", "'$HOME' rules", "--skip", "git-discard"];
     let ran = home.run(bare(&[&install[..], &options, &rules].concat())).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
 
@@ -153,7 +153,7 @@ async fn installed_command_works_from_any_directory_and_keeps_its_options() {
     };
     assert_eq!(ask("echo -rf").await.code, Some(0));
     assert_eq!(ask("git reset --hard").await.code, Some(0));
-    for command in ["echo -rf '$HOME'", "make", "git push -f"] {
+    for command in ["make", "git push -f"] {
         assert!(refusal(&ask(command).await).starts_with(HELD_MESSAGE));
     }
     let listed = server.caller("alice").await.list(Default::default()).await.expect("a list");
@@ -227,7 +227,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
         (&agent, &["claude", "--tool", "Write"], "add [actions.use_tool]"),
         (&agent, &["kimi", "--wait", "10m"], "at most 570s"),
         (&agent, &["codex", "--skip-agent-prompt"], "only for claude"),
-        (&agent, &["claude", "--if", "("], "--if is not a valid pattern"),
+        (&agent, &["claude", "--rules", "missing.toml"], "cannot use --rules"),
         (&agent, &["claude", "--tool", "("], "--tool is not a valid pattern"),
     ] {
         let ran = home.install(person, arguments).await;
@@ -245,7 +245,7 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
 
 #[tokio::test]
 async fn hook_that_names_the_server_fails_closed() {
-    let ran = hook(bare_server(&["hook", "--workspace=prod", "--if=rm"]), &call("ls", "1")).await;
+    let ran = hook(bare_server(&["hook", "--workspace=prod", "--all"]), &call("ls", "1")).await;
     let reason = refusal(&ran);
     assert!(reason.contains("not executed") && reason.contains("`approvalctl hook install`"));
 

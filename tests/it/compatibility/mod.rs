@@ -194,6 +194,7 @@ async fn installed_hook_still_holds_resumes_and_reports() {
         let token = Token::of("backend");
         let settings = (fixture.read("claude-settings.json"))
             .replace("https://approvals.example.com", &upgraded.server.address.to_string())
+            .replace("/etc/team-rules.toml", cli::hook::TEAM_RULES)
             .replace("/etc/agent.token", &token.path().display().to_string());
         let settings = parse(&settings);
         let hook = async |event: &str, command: &str| {

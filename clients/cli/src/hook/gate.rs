@@ -12,6 +12,7 @@ use approval_client::{
     proto::{Approval, ApprovalState},
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
+use regex::{Regex, RegexBuilder};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -20,7 +21,7 @@ use super::{
     message,
     payload::{self, ToolCall, ToolEvent},
     reason, secrets,
-    selection::{Selection, regex},
+    selection::Selection,
     session::{Running, Session},
 };
 use crate::{
@@ -44,7 +45,7 @@ pub(super) struct GateArgs {
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     user: Option<String>,
     #[command(flatten)]
-    selection: Selection,
+    pub(super) selection: Selection,
     /// Also hold other tools whose name matches this regular expression, such as
     /// '^(Write|Edit)$|^mcp__' [default: every tool that the agent sends to the hook; without this
     /// option, `install` sets up shell commands only]
@@ -152,15 +153,15 @@ impl GateArgs {
     fn selects(&self, call: &ToolCall) -> Result<bool, CommandFailure> {
         match (&call.command, &self.tools) {
             (Some(command), _) => self.selection.holds(call, command),
-            (None, Some(pattern)) => Ok(regex("--tool", pattern)?.is_match(&call.tool)),
+            (None, Some(pattern)) => Ok(tool_pattern(pattern)?.is_match(&call.tool)),
             (None, None) => Ok(true),
         }
     }
 
-    /// Checks the patterns, which a call compiles only if it needs them.
+    /// Checks the rules and the pattern, which a call reads only if it needs them.
     pub(super) fn validate(&self) -> Result<(), CommandFailure> {
         self.selection.validate()?;
-        self.tools.iter().try_for_each(|pattern| regex("--tool", pattern).map(drop))
+        self.tools.iter().try_for_each(|pattern| tool_pattern(pattern).map(drop))
     }
 
     /// An operation of this agent, without a context.
@@ -190,6 +191,12 @@ impl GateArgs {
         let flag = self.skip_agent_prompt.then(|| "--skip-agent-prompt".to_owned());
         options.chain(self.selection.to_arguments()).chain(flag).collect()
     }
+}
+
+fn tool_pattern(pattern: &str) -> Result<Regex, CommandFailure> {
+    RegexBuilder::new(pattern).dot_matches_new_line(true).build().map_err(|error| {
+        CommandFailure::new(Exit::Usage, format!("--tool is not a valid pattern: {error}"))
+    })
 }
 
 /// Waits until the approval is no longer pending, and consumes nothing. It survives a restart of

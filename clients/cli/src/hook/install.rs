@@ -44,7 +44,7 @@ Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
     --token-file agent.token --workspace prod
   approvalctl hook install codex --token-file agent.token --workspace prod \\
-    --if 'make deploy' --print")]
+    --rules team-rules.toml --print")]
 pub(super) struct Install {
     /// The coding agent.
     agent: Agent,
@@ -69,7 +69,8 @@ pub(super) struct Uninstall {
 }
 
 impl Install {
-    pub(super) async fn run(self) -> Result<(), CommandFailure> {
+    pub(super) async fn run(mut self) -> Result<(), CommandFailure> {
+        self.gate.selection.make_path_absolute()?;
         let agent = self.agent;
         let entries = self.entries()?;
         if self.print {

@@ -49,7 +49,7 @@ Examples:
   approvalctl hook install claude --server https://approvals.example.com \\
     --token-file agent.token --workspace prod
   approvalctl hook test 'git reset --hard'
-  approvalctl hook --workspace prod --if 'make deploy' --skip infra-apply"
+  approvalctl hook --workspace prod --rules /etc/team-rules.toml --skip infra-apply"
 )]
 pub struct Hook {
     #[command(subcommand)]

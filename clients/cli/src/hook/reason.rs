@@ -31,10 +31,15 @@ fn compose(host: &str, head: Option<&str>, description: &str) -> String {
     format!("From {host}{head}{separator}{description}").chars().take(MAX_REASON_CHARS).collect()
 }
 
+/// The root of the nearest repository or worktree.
+pub(super) fn git_root(directory: &Path) -> Option<&Path> {
+    directory.ancestors().find(|path| path.join(".git").exists())
+}
+
 /// "branch main" or "commit 1a2b3c4d", as gitrepository-layout(5) describes the files. Running
 /// `git` instead could run programs that the repository configures.
 fn git_head(directory: &Path) -> Option<String> {
-    let dot_git = directory.ancestors().map(|path| path.join(".git")).find(|path| path.exists())?;
+    let dot_git = git_root(directory)?.join(".git");
     let git_dir = match read(&dot_git) {
         // A worktree or a submodule.
         Some(link) => dot_git.parent()?.join(link.strip_prefix("gitdir: ")?),

@@ -1,47 +1,55 @@
 //! Which calls the hook holds, and `hook test`, which explains that for one command.
 
-use std::{env, fmt::Write, path::Path};
+use std::{
+    env,
+    error::Error,
+    fmt::Write,
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{self, Path, PathBuf},
+};
 
 use approval_api::escape::Sentence;
 use approval_command::shell::quote;
-use approval_shell::{Match, ParseError, Rule};
+use approval_shell::{Location, Match, ParseError, Rule, RuleSet};
 use clap::Args;
-use regex::{Regex, RegexBuilder};
 
-use super::payload::ToolCall;
+use super::{payload::ToolCall, reason::git_root};
 use crate::{
     exit::{CommandFailure, Exit},
     output::paged,
 };
 
-/// The options that select shell commands. Patterns are compiled only when they decide, because
-/// that costs more than the rest of the hook.
+/// The options that select shell commands.
 #[derive(Args, Default)]
 pub(super) struct Selection {
-    /// Also hold the shell commands that match this regular expression; can be repeated.
-    #[arg(long = "if", value_name = "REGEX")]
-    patterns: Vec<String>,
+    /// A TOML file with your own rules, and exceptions to the built-in ones.
+    #[arg(long, value_name = "FILE")]
+    rules: Option<PathBuf>,
     /// Turn off this built-in rule; can be repeated. `hook test` names the rules of a command.
     #[arg(long = "skip", value_name = "RULE", value_parser = parse_rule)]
     skipped: Vec<&'static Rule>,
     /// Hold every shell command.
-    #[arg(long, conflicts_with_all = ["patterns", "skipped"])]
+    #[arg(long, conflicts_with_all = ["rules", "skipped"])]
     all: bool,
 }
 
 fn parse_rule(id: &str) -> Result<&'static Rule, String> {
     approval_shell::rule(id).ok_or_else(|| {
-        let ids: Vec<&str> = approval_shell::rules().iter().map(|rule| rule.id).collect();
+        let ids: Vec<&str> = approval_shell::rules().iter().map(|rule| &*rule.id).collect();
         format!("no such rule; the rules are {}", ids.join(", "))
     })
 }
 
-/// Compiles the value of `option`. Its `.` also matches newlines, since a command can have several
-/// lines.
-pub(super) fn regex(option: &str, pattern: &str) -> Result<Regex, CommandFailure> {
-    RegexBuilder::new(pattern).dot_matches_new_line(true).build().map_err(|error| {
-        CommandFailure::new(Exit::Usage, format!("{option} is not a valid pattern: {error}"))
-    })
+/// Reads only a regular file, because a pipe would block the hook until the agent's timeout.
+fn read_rules(file: &Path) -> Result<RuleSet, Box<dyn Error>> {
+    if file.is_relative() {
+        return Err("the path must be absolute, or each project could supply the file".into());
+    }
+    if !fs::metadata(file)?.is_file() {
+        return Err("it is not a regular file".into());
+    }
+    Ok(RuleSet::parse(&fs::read_to_string(file)?)?)
 }
 
 impl Selection {
@@ -54,30 +62,43 @@ impl Selection {
         // directory that the model makes outside the command.
         let moves = call.chosen_directories().map(|path| format!("cd {}\n", quote(path)));
         let line = moves.collect::<String>() + command;
-        let is_clear = self.matches(&line, &call.cwd).is_ok_and(|matches| matches.is_empty());
-        Ok(!is_clear || !self.matching_patterns(command)?.is_empty())
+        let rules = self.rule_set()?;
+        Ok(!self.matches(&rules, &line, &call.cwd).is_ok_and(|matches| matches.is_empty()))
     }
 
-    fn matches(&self, line: &str, cwd: &str) -> Result<Vec<Match>, ParseError> {
-        let project = Some(cwd).filter(|cwd| Path::new(cwd).is_absolute());
-        let mut matches = approval_shell::analyze(line, project)?.matches;
+    fn rule_set(&self) -> Result<RuleSet, CommandFailure> {
+        let rules = self.rules.as_deref().map(read_rules).transpose();
+        Ok(rules.map_err(|why| self.invalid_rules(&*why))?.unwrap_or_default())
+    }
+
+    fn invalid_rules(&self, why: &dyn Error) -> CommandFailure {
+        let file = self.rules.clone().unwrap_or_default();
+        CommandFailure::new(Exit::Usage, format!("cannot use --rules {}: {why}", file.display()))
+    }
+
+    fn matches<'r>(
+        &self,
+        rules: &'r RuleSet,
+        line: &str,
+        directory: &str,
+    ) -> Result<Vec<Match<'r>>, ParseError> {
+        let home = env::home_dir();
+        // The home directory can have a second path, through a symbolic link.
+        let is_home = |root: &Path| home.as_ref().is_some_and(|home| is_same_file(home, root));
+        let root = git_root(Path::new(directory)).filter(|root| !is_home(root));
+        let location = Location {
+            directory,
+            git_root: root.and_then(Path::to_str),
+            home: home.as_deref().and_then(Path::to_str),
+        };
+        let mut matches = rules.select(line, location)?;
         matches.retain(|found| self.skipped.iter().all(|rule| rule.id != found.rule.id));
         Ok(matches)
     }
 
-    fn matching_patterns(&self, command: &str) -> Result<Vec<&str>, CommandFailure> {
-        let mut matching = Vec::new();
-        for pattern in &self.patterns {
-            if regex("--if", pattern)?.is_match(command) {
-                matching.push(pattern.as_str());
-            }
-        }
-        Ok(matching)
-    }
-
     /// Each reason to hold a line of bash, for people.
     fn reasons(&self, line: &str, cwd: &str) -> Result<Vec<String>, CommandFailure> {
-        let mut reasons = match self.matches(line, cwd) {
+        let mut reasons = match self.matches(&self.rule_set()?, line, cwd) {
             Err(error) => vec![error.to_string()],
             Ok(matches) => {
                 Vec::from_iter(matches.into_iter().map(|Match { rule, span, .. }| {
@@ -85,22 +106,32 @@ impl Selection {
                 }))
             }
         };
-        let patterns = self.matching_patterns(line)?;
-        reasons.extend(patterns.iter().map(|pattern| format!("it matches --if {pattern}")));
         reasons.extend(self.all.then(|| "--all holds every command".to_owned()));
         Ok(reasons)
     }
 
+    /// Resolves a path that a person has typed. The hook itself accepts no relative one.
+    pub(super) fn make_path_absolute(&mut self) -> io::Result<()> {
+        self.rules = self.rules.as_deref().map(path::absolute).transpose()?;
+        Ok(())
+    }
+
+    /// Also tries the file's examples, which would cost too much before every command.
     pub(super) fn validate(&self) -> Result<(), CommandFailure> {
-        self.matching_patterns("").map(drop)
+        self.rule_set()?.check_examples().map_err(|why| self.invalid_rules(&why))
     }
 
     /// The same options as command-line arguments.
     pub(super) fn to_arguments(&self) -> Vec<String> {
-        let patterns = self.patterns.iter().map(|pattern| format!("--if={pattern}"));
+        let rules = self.rules.iter().map(|file| format!("--rules={}", file.display()));
         let skipped = self.skipped.iter().map(|rule| format!("--skip={}", rule.id));
-        patterns.chain(skipped).chain(self.all.then(|| "--all".to_owned())).collect()
+        rules.chain(skipped).chain(self.all.then(|| "--all".to_owned())).collect()
     }
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    let identity = |path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+    identity(one) == identity(other)
 }
 
 #[derive(Args)]
@@ -110,6 +141,7 @@ that you gave to `hook install`. Exit codes: 0 the command passes, 3 it is held.
 
 Examples:
   approvalctl hook test 'git reset --hard'
+  approvalctl hook test --rules team-rules.toml 'shopctl payouts send'
   approvalctl hook test --skip infra-apply 'terraform apply'")]
 pub(super) struct Test {
     /// A line of bash, as one argument.
@@ -120,7 +152,9 @@ pub(super) struct Test {
 }
 
 impl Test {
-    pub(super) fn run(self) -> Result<(), CommandFailure> {
+    pub(super) fn run(mut self) -> Result<(), CommandFailure> {
+        self.selection.make_path_absolute()?;
+        self.selection.validate()?;
         let reasons = self.selection.reasons(&self.line, &env::current_dir()?.to_string_lossy())?;
         if reasons.is_empty() {
             return Ok(paged("Passes: no rule matches.\n")?);
@@ -153,8 +187,9 @@ mod tests {
     #[test]
     fn options_add_to_the_built_in_rules_or_turn_them_off() {
         let built_in = Selection::default();
-        let patterns = vec!["^make deploy".to_owned(), "one.*two".to_owned()];
-        let added = Selection { patterns, ..Selection::default() };
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        fs::write(&file, "[[rule]]\nid = 'a'\nsentence = 'A'\ncommands = ['echo two']").unwrap();
+        let added = Selection { rules: Some(file.path().to_owned()), ..Selection::default() };
         let skipped = vec![parse_rule("git-discard").expect("a rule")];
         let reduced = Selection { skipped, ..Selection::default() };
         let all = Selection { all: true, ..Selection::default() };
@@ -172,6 +207,16 @@ mod tests {
             let explained = selections.map(|one| one.reasons(command, "/srv").expect("valid"));
             assert_eq!(explained.map(|reasons| !reasons.is_empty()), expected, "{command}");
         }
+    }
+
+    #[test]
+    fn source_file_may_be_removed_only_from_a_repository() {
+        let root = tempfile::tempdir().expect("a directory");
+        let directory = format!("{}/web", root.path().display());
+        let reasons = || Selection::default().reasons("rm a.py", &directory).expect("valid");
+        assert_eq!(reasons().len(), 1);
+        fs::create_dir(root.path().join(".git")).unwrap();
+        assert_eq!(reasons().len(), 0);
     }
 
     #[test]

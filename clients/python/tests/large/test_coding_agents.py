@@ -88,7 +88,7 @@ class Machine:
 @pytest.mark.parametrize("kind", AGENTS)
 def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
     machine = Machine(kind, tmp_path)
-    machine.install("--if", "terraform.*destroy", "--wait", "0s", "--resume-within", "0s")
+    machine.install("--wait", "0s", "--resume-within", "0s")
     destroy = machine.agent.shell(COMMAND)
 
     read = machine.run(destroy)
@@ -108,8 +108,10 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
 @pytest.mark.parametrize("kind", AGENTS)
 def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
     machine = Machine(kind, tmp_path)
-    # The longest wait, whose timeout each agent must accept. The pattern needs careful quoting.
-    machine.install("--if", r"terraform\b.*'\$HOME'", "--wait", "570s" if kind is Kimi else "24h")
+    rules = tmp_path / "'$HOME' rules.toml"
+    write(rules, '[[rule]]\nid = "fake"\nsentence = "Applies"\ncommands = ["fake-terraform apply"]\n')
+    # The longest wait, whose timeout each agent must accept. The file's name needs careful quoting.
+    machine.install("--rules", rules, "--wait", "570s" if kind is Kimi else "24h")
     machine.run(machine.agent.shell(f"{SCRIPT} apply '$HOME'"), proto.DECISION_APPROVE)
     assert machine.executed() == ["apply"] and machine.agent.model.calls == 1
     assert machine.results() == [proto.OPERATION_RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.OPERATION_RESULT_UNSPECIFIED]
@@ -118,7 +120,7 @@ def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
 @pytest.mark.parametrize("kind", AGENTS)
 def test_file_write_is_held_as_use_tool(kind, tmp_path):
     machine = Machine(kind, tmp_path)
-    machine.install("--tool", "^(Write|write_file|apply_patch)$", "--if", "terraform", "--wait", "2m")
+    machine.install("--tool", "^(Write|write_file|apply_patch)$", "--wait", "2m")
     allowed, denied = machine.agent.project / "allowed", machine.agent.project / "denied"
     machine.run(machine.agent.write_file(allowed), proto.DECISION_APPROVE)
     assert allowed.exists() and machine.results() == [proto.OPERATION_RESULT_SUCCEEDED]
@@ -141,7 +143,7 @@ def test_approval_replaces_claudes_own_prompt_only_on_request(options, tmp_path)
     machine = Machine(Claude, tmp_path)
     # With nobody to answer its prompt, Claude Code refuses the call.
     machine.agent.arguments[2:] = ["--permission-mode", "default"]
-    machine.install("--if", "destroy", "--wait", "2m", *options)
+    machine.install("--wait", "2m", *options)
     machine.run(machine.agent.shell(COMMAND), proto.DECISION_APPROVE)
     machine.run(machine.agent.shell(f"{SCRIPT} plan"))
     assert machine.executed() == (["destroy"] if options else [])

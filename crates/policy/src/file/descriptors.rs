@@ -22,15 +22,18 @@ pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 pub fn named_files(text: &str) -> Vec<String> {
     #[derive(Deserialize)]
     struct Policy {
+        #[serde(default)]
         backends: BTreeMap<String, Backend>,
+        shell_rules: Option<String>,
     }
     #[derive(Deserialize)]
     struct Backend {
         descriptors: Option<String>,
     }
 
-    let backends = document::parse::<Policy>(text).into_iter().flat_map(|policy| policy.backends);
-    backends.filter_map(|(_, backend)| backend.descriptors).collect()
+    let Ok(policy) = document::parse::<Policy>(text) else { return Vec::new() };
+    let descriptors = policy.backends.into_values().filter_map(|backend| backend.descriptors);
+    descriptors.chain(policy.shell_rules).collect()
 }
 
 pub(super) fn paths(

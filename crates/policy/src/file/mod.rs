@@ -31,6 +31,7 @@ mod descriptors;
 mod presentation;
 mod routes;
 mod series;
+mod shell_rules;
 mod warnings;
 
 pub use self::{
@@ -77,6 +78,7 @@ struct PolicyFile {
     backends: BTreeMap<Spanned<BackendName>, backends::BackendTable>,
     #[serde(default)]
     link_hosts: Vec<Spanned<String>>,
+    shell_rules: Option<Spanned<String>>,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -116,7 +118,7 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
     parse_with(text, &|_: &str| Err(io::ErrorKind::NotFound.into()))
 }
 
-/// Parses a policy and the descriptor sets that it names.
+/// Parses a policy and the descriptor sets and shell rules that it names.
 ///
 /// # Errors
 ///
@@ -130,7 +132,10 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let people = People::new(listed(file.people, &mut errors), file.distrusted);
     let bindings = bindings::read(file.bindings, &mut errors);
     let approvers_are_known = errors.is_empty();
-    let defaults = file.defaults.rule(&Rule::default(), &mut errors);
+    let own_rules = file.shell_rules.and_then(|path| shell_rules::load(&path, read, &mut errors));
+    let (shell_rules, shell_rules_hash) = own_rules.unzip();
+    let base = Rule { shell_rules: shell_rules.unwrap_or_default(), ..Rule::default() };
+    let defaults = file.defaults.rule(&base, &mut errors);
     if !defaults.fields.is_empty() || !defaults.cases.is_empty() {
         errors.add(&WHOLE_FILE, "fields and cases belong to one action, not to [defaults]");
     }
@@ -188,7 +193,9 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let omitted = built_in.into_keys().filter(|name| !actions.contains_key(name));
     let unlisted_built_ins = omitted.map(Spanned::into_inner).collect();
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
-    let digest = descriptors::digest(digest(text)?, &backends).into();
+    let digest = descriptors::digest(digest(text)?, &backends);
+    let digest =
+        shell_rules_hash.iter().fold(digest, |digest, hash| sha256_hex(digest + hash)).into();
     let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
     Ok(Policy { unlisted_built_ins, lists_actions, digest, text: text.into(), ..policy })
 }
@@ -291,7 +298,10 @@ impl RuleTable {
         let severity = self.severity.unwrap_or(base.severity);
         let strictest = (approvals_required, &*approvers_from, severity);
         let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
-        let refusals = self.refuse.iter().filter_map(|table| table.compile(&self.fields, errors));
+        let refusals = self
+            .refuse
+            .iter()
+            .filter_map(|table| table.compile(&self.fields, &base.shell_rules, errors));
         let refusals: Vec<_> = refusals.collect();
         if refusals.iter().any(|refusal| refusal.when.reads_path) {
             cases::check_none_allows(&self.cases, errors);
@@ -327,6 +337,7 @@ impl RuleTable {
             approvals_required,
             approvers_from,
             fields: self.fields.clone(),
+            shell_rules: base.shell_rules.clone(),
             refusals,
             cases,
             pending_ttl,

@@ -1,11 +1,10 @@
 //! Titles of operations: the words that approvers read first.
 
 use approval_api::{
-    escape::{exact_line, is_invisible, quoted},
+    escape::{is_invisible, quoted},
     names::Action,
 };
 use approval_core::approval::Operation;
-use approval_shell::field::ShellLine;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -14,6 +13,7 @@ use super::{Policy, Rule, condition::FieldType, context_fields, routes::REQUEST_
 use crate::InvalidValue;
 
 mod request;
+pub(crate) mod shell;
 
 /// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
@@ -24,15 +24,12 @@ pub(super) const MAX_TITLE_CHARS: usize = 100;
 /// Maximum length of a value in a title. The page shows the complete value.
 const MAX_VALUE_CHARS: usize = 60;
 
-/// Maximum length of a matched command in a title or a warning. The page shows all of it.
-const MAX_COMMAND_CHARS: usize = 120;
-
 /// How much of an operation a title shows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Detail {
     All,
-    /// Like `All`, but only the field names of a query.
-    QueryNames,
+    /// Like `All`, but only the field names of a query, and only the rules of a command.
+    Message,
     /// Each context field is replaced with `…`.
     Workspace,
 }
@@ -93,14 +90,13 @@ impl Title {
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (field, words) in parts.filter_map(|part| part.split_once('}')) {
             let amount = rule.and_then(|rule| rule.money.get(field)?.format(field, &context));
-            let is_shell =
-                rule.is_some_and(|rule| rule.fields.get(field) == Some(&FieldType::Shell));
-            let line = is_shell.then(|| ShellLine::parse(&context, field)).flatten();
-            let dangerous = line.and_then(|line| shell_part(&line, name));
+            let command = rule
+                .filter(|rule| rule.fields.get(field) == Some(&FieldType::Shell))
+                .and_then(|rule| shell::render(&context, field, &rule.shell_rules, name, detail));
             let request = context.get(field).filter(|_| field == REQUEST_FIELD);
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
             let formatted =
-                request.map(|request| request.render(name, detail)).or(amount).or(dangerous);
+                request.map(|request| request.render(name, detail)).or(amount).or(command);
             title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => {
                     workspace(operation.workspace_id.as_str(), workspace_name, name)
@@ -123,31 +119,6 @@ fn workspace(id: &str, display_name: &str, name: fn(&str) -> String) -> String {
         return name(id);
     }
     format!("{} ({})", name(id), abbreviate(display_name, MAX_VALUE_CHARS, name))
-}
-
-/// A line in a title: `terraform destroy, in /srv/infra, and 6 more commands`. `None` if no rule
-/// matches. `name` formats a value.
-fn shell_part(line: &ShellLine<'_>, name: fn(&str) -> String) -> Option<String> {
-    let mut part = command(line.rules().first()?.first, name);
-    if let Some(directory) = line.directory {
-        part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, name));
-    }
-    let plural = |count| if count == 1 { "" } else { "s" };
-    Some(match line.others() {
-        (0, 0) => part,
-        (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
-        (0, matches) => format!("{part}, with {matches} more dangerous part{}", plural(matches)),
-        (commands, matches) => {
-            format!("{part}, and {commands} more command{} ({matches} dangerous)", plural(commands))
-        }
-    })
-}
-
-/// A command needs no quotes if it has nothing that separates the parts of a title.
-pub(super) fn command(source: &str, name: fn(&str) -> String) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c);
-    let format = if source.chars().all(is_plain) { exact_line } else { name };
-    abbreviate(source, MAX_COMMAND_CHARS, format)
 }
 
 /// Shortens a long value in the middle. Two thirds go to its end, because commands and paths often
@@ -189,11 +160,11 @@ impl Policy {
         self.title_of(operation).render(operation, workspace_name, Some(&rule), name, Detail::All)
     }
 
-    /// Like `title`, but without the values in the query of `{request}`. A message leaves the
-    /// service, and a query can hold a secret under any name.
+    /// Like `title`, but without the values in the query of `{request}` and the text of a shell
+    /// command. A message leaves the service, and both can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
         let rule = self.display_rule(operation);
-        self.title_of(operation).render(operation, "", Some(&rule), quoted, Detail::QueryNames)
+        self.title_of(operation).render(operation, "", Some(&rule), quoted, Detail::Message)
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
@@ -312,7 +283,7 @@ mod tests {
             let context = Context::from_canonical(&json!({"request": request}).to_string());
             let workspace_id = WorkspaceId::parse("w1").expect("short");
             let operation = Operation { workspace_id, context, ..Operation::example() };
-            [Detail::All, Detail::QueryNames, Detail::Workspace]
+            [Detail::All, Detail::Message, Detail::Workspace]
                 .map(|detail| title.render(&operation, "", None, quoted, detail))
         };
         assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);

@@ -75,7 +75,7 @@ impl RequestLine {
                 };
                 fields.iter().take(MAX_ARGUMENTS).map(argument).collect()
             }
-            Detail::QueryNames | Detail::Workspace => {
+            Detail::Message | Detail::Workspace => {
                 let target = format!("?{}", self.query);
                 let names = field_names(&HttpRequest { target: &target, ..HttpRequest::default() });
                 names

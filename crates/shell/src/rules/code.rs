@@ -2,10 +2,15 @@
 
 use std::ops::Range;
 
-use super::pattern::{Term, any_glob};
+use super::{
+    HARMLESS_CALLS, HARMLESS_RECEIVERS, STRONGEST,
+    format::{Kind, List, Term},
+    glob::{any_glob, find_glob, literal_words},
+    names::find_verb,
+};
 
 /// With one of these words in SQL, a string may be run as a query.
-const DYNAMIC_SQL: &[&str] = &["execute", "exec", "gexec", "prepare", "sp_executesql"];
+const DYNAMIC_SQL: &[&str] = &["execute", "exec", "gexec", "prepare", "sp_executesql", "eval"];
 /// The same in the code of an interpreter.
 const RUNS_QUERY: &[&str] = &["execute*", "exec", "prepare", "query*", "raw", "sql", "statement"];
 /// With one of these words, a string may be run as a command.
@@ -22,6 +27,8 @@ pub(crate) struct Code {
     tokens: Vec<String>,
     /// The inside of each string literal.
     pub(crate) strings: Vec<Range<usize>>,
+    /// The text between each pair of backticks.
+    pub(crate) templates: Vec<Range<usize>>,
 }
 
 impl Code {
@@ -29,10 +36,12 @@ impl Code {
     pub(crate) fn new(text: &str) -> Self {
         let mut tokens = Vec::new();
         let mut strings = Vec::new();
+        let mut templates = Vec::new();
         let bytes = text.as_bytes();
         let mut at = 0;
         let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_' || !byte.is_ascii();
         let mut starts_line = true;
+        let mut template_start = None;
         while let Some(&byte) = bytes.get(at) {
             let rest = &text[at..];
             let mut length = 1;
@@ -47,13 +56,19 @@ impl Code {
                 length = inside.start + inside.end;
                 strings.push(at + inside.start..at + inside.end);
                 tokens.push("'".to_owned());
+            } else if byte == b'`' {
+                // A template can contain code, so its words are tokens too.
+                match template_start.take() {
+                    Some(start) => templates.push(start..at),
+                    None => template_start = Some(at + 1),
+                }
             } else if b"();".contains(&byte) {
                 tokens.push(rest[..1].to_owned());
             }
             starts_line = byte == b'\n' || starts_line && byte.is_ascii_whitespace();
             at += length;
         }
-        Self { tokens, strings }
+        Self { tokens, strings, templates }
     }
 
     pub(crate) fn token_count(&self) -> usize {
@@ -69,20 +84,36 @@ impl Code {
         self.tokens.iter().any(|token| any_glob(RUNS_COMMAND, token))
     }
 
-    pub(crate) fn contains(&self, phrases: &[&[Term]]) -> bool {
+    /// The verb of the first call such as `delete_bucket(…)`.
+    pub(crate) fn destructive_call(&self) -> Option<&'static str> {
+        self.tokens.windows(2).enumerate().find_map(|(at, pair)| {
+            let name = Some(&pair[0]).filter(|_| pair[1] == "(")?;
+            let before = self.tokens[..at].last().map_or("", String::as_str);
+            if any_glob(&HARMLESS_CALLS, name) || any_glob(&HARMLESS_RECEIVERS, before) {
+                return None;
+            }
+            name.split('_').find_map(|word| find_verb(&STRONGEST, word))
+        })
+    }
+
+    /// The words of the first phrase that the code contains.
+    pub(crate) fn find(&self, phrases: &[List<Term>]) -> Option<String> {
         let starts_at = |start: usize, phrase: &[Term]| {
             phrase.iter().zip(start..).all(|(term, at)| {
                 let token = self.tokens.get(at).filter(|token| *token != ";");
-                match term {
-                    Term::Operand(globs) => token.is_some_and(|token| any_glob(globs, token)),
-                    Term::Absent(globs) => !token.is_some_and(|token| any_glob(globs, token)),
-                    _ => false,
-                }
+                let is_present = token.is_some_and(|token| any_glob(&term.alternatives, token));
+                is_present != (term.kind == Kind::Absent)
             })
         };
         // `EXPLAIN ANALYZE` runs its statement, but a plain `EXPLAIN` does not.
         let runs = |at: &usize| *at == 0 || self.tokens[at - 1] != "explain";
-        (0..self.tokens.len()).filter(runs).any(|at| phrases.iter().any(|p| starts_at(at, p)))
+        (0..self.tokens.len()).filter(runs).find_map(|at| {
+            let phrase = phrases.iter().find(|phrase| starts_at(at, phrase))?;
+            let pairs = phrase.iter().zip(&self.tokens[at..]);
+            Some(literal_words(
+                pairs.filter_map(|(term, token)| find_glob(&term.alternatives, token)),
+            ))
+        })
     }
 }
 

@@ -1,35 +1,31 @@
 //! The rules of `rules.toml`, which explains their patterns.
 
 mod code;
-pub(crate) mod disposable;
+mod exception;
+mod format;
+mod glob;
+mod names;
+pub(crate) mod paths;
 mod pattern;
+mod team;
+mod verbs;
+
+use std::borrow::Cow::Borrowed;
 
 pub(crate) use code::{Code, Language};
+pub use format::Rule;
+use format::{Glob, Kind, List, Pattern, Term};
+pub(crate) use glob::{any_glob, find_glob, literal_words};
 pub(crate) use pattern::{Call, program_name};
-use pattern::{Pattern, Term, any_glob};
+pub use team::{InvalidRules, RuleSet};
+pub(crate) use verbs::is_destructive_script;
 
 include!(concat!(env!("OUT_DIR"), "/tables.rs"));
 
-/// A kind of dangerous command.
-pub struct Rule {
-    /// Stable, in kebab case. Users name it in `--skip` and in policies.
-    pub id: &'static str,
-    /// For the approver, such as "Discards uncommitted changes".
-    pub sentence: &'static str,
-    pub(crate) commands: &'static [Pattern],
-    /// Commands that pass if all their targets are disposable.
-    pub(crate) deletes: &'static [Pattern],
-    /// Phrases in what a database client runs.
-    pub(crate) queries: &'static [&'static [Term]],
-    /// Phrases in what an interpreter runs.
-    pub(crate) code: &'static [&'static [Term]],
-}
-
-impl std::fmt::Debug for Rule {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.write_str(self.id)
-    }
-}
+pub(crate) const DELETE_FILES: &str = "delete-files";
+pub(crate) const OVERWRITE_DATA: &str = "overwrite-data";
+/// The rule for a destructive verb that belongs to no other rule.
+pub(crate) const OTHER_DELETE: &str = "other-delete";
 
 /// All built-in rules, in the order of the reference page.
 pub fn rules() -> &'static [Rule] {

@@ -2,6 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use super::{
+    FLAGS, PRODUCTION,
+    format::{Glob, Kind, Pattern, Term},
+    glob::{any_glob, find_glob, glob, literal_words},
+    names::{in_path, in_subcommand},
+};
+
 /// Their value is free text, so `-m --dry-run` is no dry run.
 const TEXT_OPTIONS: [&str; 8] =
     ["-e", "-m", "-o", "--exclude", "--include", "--message", "--description", "--push-option"];
@@ -10,42 +17,47 @@ const TEXT_OPTIONS: [&str; 8] =
 const ENVIRONMENT_SETTINGS: [&str; 7] =
     ["*env", "d", "destination", "e", "environment", "s", "stage"];
 
-pub(crate) struct Pattern {
-    pub(super) programs: &'static [&'static str],
-    pub(super) terms: &'static [Term],
+/// How a pattern's operands are compared with a command's.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// A word after an option can be a value or an operand, whichever makes the pattern match.
+    Generous,
+    /// Such a word is a value, unless it has a destructive verb.
+    Subcommands,
+    /// The pattern must match every word that is no option.
+    Complete,
 }
 
-/// Each list holds alternatives.
-pub(crate) enum Term {
-    Operand(&'static [&'static str]),
-    AnyOperands,
-    Option(&'static [&'static str]),
-    Absent(&'static [&'static str]),
-    Mention(&'static [&'static str]),
-    NoEnvironment(&'static [&'static str]),
+impl Pattern {
+    /// Whether it is for the programs that no pattern names.
+    pub(super) fn is_generic(&self) -> bool {
+        *self.programs == ["*"]
+    }
 }
 
 /// A program with its arguments.
 pub(crate) struct Call<'a> {
     pub(crate) program: String,
-    options: Vec<CallOption<'a>>,
-    operands: Vec<Operand>,
+    pub(super) options: Vec<CallOption<'a>>,
+    pub(super) operands: Vec<Operand<'a>>,
     mentions: &'a BTreeSet<String>,
 }
 
-struct CallOption<'a> {
+pub(super) struct CallOption<'a> {
     /// With its dashes.
-    name: &'a str,
+    pub(super) name: &'a str,
     /// After `=`.
-    value: Option<&'a str>,
-    previous: &'a str,
+    pub(super) value: Option<&'a str>,
+    pub(super) previous: &'a str,
     next: &'a str,
 }
 
-struct Operand {
-    lowercase: String,
+pub(super) struct Operand<'a> {
+    pub(super) text: &'a str,
+    pub(super) previous: &'a str,
+    pub(super) lowercase: String,
     /// It follows an option, and only the program knows whether that takes a value.
-    may_be_value: bool,
+    pub(super) may_be_value: bool,
 }
 
 /// `prisma` for `node_modules/.bin/prisma` and for `prisma@latest`.
@@ -53,6 +65,10 @@ pub(crate) fn program_name(word: &str) -> String {
     let name = word.rsplit('/').next().unwrap_or(word);
     let name = name.split('@').next().unwrap_or(name);
     name.strip_suffix(".exe").unwrap_or(name).to_ascii_lowercase()
+}
+
+pub(super) fn may_take_value(word: &str) -> bool {
+    word.starts_with('-') && word != "-" && !word.contains('=') && !any_glob(&FLAGS, word)
 }
 
 impl<'a> Call<'a> {
@@ -66,18 +82,19 @@ impl<'a> Call<'a> {
         let mut options_ended = false;
         let mut after_option = false;
         for (index, &word) in words.iter().enumerate().skip(1) {
+            let previous = words[index - 1];
             if !options_ended && word.len() > 1 && word.starts_with('-') {
                 let (name, value) =
                     word.split_once('=').map_or((word, None), |(n, v)| (n, Some(v)));
-                let previous = words[index - 1];
                 let next = *words.get(index + 1).unwrap_or(&"");
                 options.push(CallOption { name, value, previous, next });
                 options_ended = word == "--" && !forwards;
-                after_option = value.is_none() && word != "--";
+                after_option = may_take_value(word);
             } else {
                 // `cargo +nightly publish`
                 let may_be_value = after_option || word.starts_with('+');
-                operands.push(Operand { lowercase: word.to_ascii_lowercase(), may_be_value });
+                let lowercase = word.to_ascii_lowercase();
+                operands.push(Operand { text: word, previous, lowercase, may_be_value });
                 after_option = false;
             }
         }
@@ -85,49 +102,97 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) fn matches(&self, patterns: &[Pattern]) -> bool {
-        let names_program = |pattern: &&Pattern| {
-            pattern.programs != ["*"] && any_glob(pattern.programs, &self.program)
+        self.find(patterns).is_some()
+    }
+
+    pub(crate) fn find<'p>(&self, patterns: &'p [Pattern]) -> Option<&'p Pattern> {
+        patterns.iter().find(|pattern| self.has_program(pattern) && self.has_terms(&pattern.terms))
+    }
+
+    /// Like [`Self::find`], for the patterns that apply to any unknown program.
+    pub(crate) fn find_generic<'p>(&self, patterns: &'p [Pattern]) -> Option<&'p Pattern> {
+        patterns.iter().find(|pattern| pattern.is_generic() && self.has_terms(&pattern.terms))
+    }
+
+    fn has_program(&self, pattern: &Pattern) -> bool {
+        !pattern.is_generic() && any_glob(&pattern.programs, &self.program)
+    }
+
+    /// Whether it would match the pattern without its `!` terms.
+    pub(crate) fn resembles(&self, pattern: &Pattern) -> bool {
+        self.has_program(pattern) && self.has_required(&pattern.terms)
+    }
+
+    pub(crate) fn has_terms(&self, terms: &[Term]) -> bool {
+        self.has_required(terms) && !self.is_exempt(terms)
+    }
+
+    fn has_required(&self, terms: &[Term]) -> bool {
+        let is_required =
+            |term: &&Term| matches!(term.kind, Kind::Option | Kind::Mention | Kind::PathWord);
+        self.has_operands(terms, Reading::Generous)
+            && terms.iter().filter(is_required).all(|term| self.alternative(term).is_some())
+    }
+
+    fn is_exempt(&self, terms: &[Term]) -> bool {
+        // Only the operand after the pattern's own counts, because a later one may name a target.
+        let position = terms.iter().take_while(|term| term.kind == Kind::Operand).count();
+        let next = self.operands.iter().filter(|operand| !operand.may_be_value).nth(position);
+        let has = |argument: &Glob| match argument.starts_with('-') {
+            true => self.surely_has(argument),
+            // A setting such as `of=/dev/null` can stand anywhere.
+            false if argument.contains('=') => self.may_have(argument),
+            false => next.is_some_and(|operand| glob(argument, &operand.lowercase)),
         };
-        patterns.iter().filter(names_program).any(|pattern| self.has_terms(pattern.terms))
+        terms.iter().any(|Term { kind, alternatives }| match kind {
+            Kind::Absent => alternatives.iter().any(has),
+            Kind::NoEnvironment => {
+                self.names_environment(alternatives)
+                    && !PRODUCTION.iter().any(|&name| self.mentions.contains(name))
+            }
+            _ => false,
+        })
     }
 
-    /// Like [`Self::matches`], for the patterns that apply to any unknown program.
-    pub(crate) fn matches_as_unknown(&self, patterns: &[Pattern]) -> bool {
-        patterns.iter().any(|pattern| pattern.programs == ["*"] && self.has_terms(pattern.terms))
+    /// The alternative of a term that the command has.
+    fn alternative<'p>(&self, term: &'p Term) -> Option<&'p str> {
+        let mut operands = self.operands.iter();
+        let mut alternatives = term.alternatives.iter().map(AsRef::as_ref);
+        match term.kind {
+            Kind::Operand => operands.find_map(|one| find_glob(&term.alternatives, &one.lowercase)),
+            Kind::PathWord => operands.find_map(|one| in_path(&term.alternatives, one.text)),
+            Kind::Option => alternatives.find(|option| self.may_have(option)),
+            Kind::Mention => alternatives.find(|&part| self.mentions.contains(part)),
+            Kind::AnyOperands | Kind::Absent | Kind::NoEnvironment => None,
+        }
     }
 
-    fn has_terms(&self, terms: &[Term]) -> bool {
-        let mentions = |parts: &[&str]| parts.iter().any(|&part| self.mentions.contains(part));
-        self.has_operands(terms)
-            && terms.iter().all(|term| match term {
-                Term::Operand(_) | Term::AnyOperands => true,
-                Term::Option(options) => options.iter().any(|option| self.may_have(option)),
-                Term::Absent(arguments) => !arguments.iter().any(|one| self.surely_has(one)),
-                Term::Mention(parts) => mentions(parts),
-                Term::NoEnvironment(parts) => !self.names_environment(parts),
-            })
+    /// The words of a matching pattern, such as `terraform destroy`.
+    pub(crate) fn words_of(&self, pattern: &Pattern) -> String {
+        let terms = pattern.terms.iter().filter_map(|term| self.alternative(term));
+        literal_words(find_glob(&pattern.programs, &self.program).into_iter().chain(terms))
     }
 
     /// Reads strictly, because it exempts the command: `/usr/local/bin/fly` is not `local`.
-    fn names_environment(&self, names: &[&str]) -> bool {
+    fn names_environment(&self, names: &[Glob]) -> bool {
         let is_script = self.program.starts_with("deploy");
         let has_suffix = |task: &str| {
             let suffix =
                 task.strip_prefix("deploy").and_then(|rest| rest.strip_prefix([':', '-', '_']));
-            suffix.is_some_and(|suffix| names.contains(&suffix))
+            suffix.is_some_and(|suffix| any_glob(names, suffix))
         };
         let sets = |name: &str, value: &str| {
-            any_glob(&ENVIRONMENT_SETTINGS, name) && names.contains(&value)
+            any_glob(&ENVIRONMENT_SETTINGS, name) && any_glob(names, value)
         };
         let in_option = |option: &CallOption<'_>| {
             let name = option.name.trim_start_matches('-');
             sets(name, option.value.unwrap_or(option.next))
-                || is_script && names.contains(&name) && self.surely_has(option.name)
+                || is_script && any_glob(names, name) && self.surely_has(option.name)
         };
-        let in_operand = |Operand { lowercase, may_be_value }: &Operand| {
+        let in_operand = |Operand { lowercase, may_be_value, .. }: &Operand| {
             !may_be_value
                 && (has_suffix(lowercase)
-                    || is_script && names.contains(&lowercase.as_str())
+                    || is_script && any_glob(names, lowercase)
                     || lowercase.split_once('=').is_some_and(|(name, value)| sets(name, value)))
         };
         self.program.split('.').next().is_some_and(has_suffix)
@@ -135,36 +200,62 @@ impl<'a> Call<'a> {
             || self.operands.iter().any(in_operand)
     }
 
-    fn has_operands(&self, terms: &[Term]) -> bool {
+    pub(super) fn has_operands(&self, terms: &[Term], reading: Reading) -> bool {
         // `reached[i]`: the terms so far can consume exactly the first `i` operands.
         let mut reached = vec![false; self.operands.len() + 1];
         reached[0] = true;
         for term in terms {
             let mut arrived = false;
-            match term {
-                Term::AnyOperands => {
+            match term.kind {
+                Kind::AnyOperands => {
                     for position in &mut reached {
                         arrived |= *position;
                         *position = arrived;
                     }
                 }
-                Term::Operand(globs) => {
+                Kind::Operand => {
                     let mut next = vec![false; reached.len()];
                     for (index, operand) in self.operands.iter().enumerate() {
                         arrived |= reached[index];
-                        next[index + 1] = arrived && any_glob(globs, &operand.lowercase);
-                        arrived &= operand.may_be_value;
+                        let counts = match reading {
+                            Reading::Generous => true,
+                            Reading::Subcommands => !operand.may_be_value,
+                            Reading::Complete => !operand.text.contains(".."),
+                        };
+                        next[index + 1] =
+                            arrived && counts && any_glob(&term.alternatives, &operand.lowercase);
+                        arrived &= match reading {
+                            // Even an option that is usually a flag may take a value here.
+                            Reading::Generous => {
+                                operand.may_be_value
+                                    || operand.previous != "--"
+                                        && any_glob(&FLAGS, operand.previous)
+                            }
+                            Reading::Subcommands => {
+                                arrived
+                                    && operand.may_be_value
+                                    && in_subcommand(operand.text).is_none()
+                            }
+                            Reading::Complete => false,
+                        };
                     }
                     reached = next;
                 }
                 _ => {}
             }
         }
-        reached.contains(&true)
+        if reading == Reading::Complete {
+            reached.ends_with(&[true])
+        } else {
+            reached.contains(&true)
+        }
     }
 
-    /// Reads generously, because the option makes the command dangerous.
-    fn may_have(&self, pattern: &str) -> bool {
+    /// Reads generously, because the argument makes the command dangerous.
+    pub(super) fn may_have(&self, pattern: &str) -> bool {
+        if !pattern.starts_with('-') {
+            return self.operands.iter().any(|operand| glob(pattern, &operand.lowercase));
+        }
         self.options.iter().any(|option| {
             // Git accepts any unambiguous prefix of a long option.
             let abbreviates = option.name.len() > 3 && pattern.starts_with(option.name);
@@ -173,14 +264,8 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Reads strictly, because the argument exempts the command.
-    fn surely_has(&self, pattern: &str) -> bool {
-        if !pattern.starts_with('-') {
-            let is_it = |operand: &Operand| glob(pattern, &operand.lowercase);
-            // `aws s3 rm s3://assets --exclude help` shows no help.
-            let counts = |operand: &Operand| pattern != "help" || !operand.may_be_value;
-            return self.operands.iter().any(|operand| is_it(operand) && counts(operand));
-        }
+    /// Reads strictly, because the option exempts the command.
+    pub(super) fn surely_has(&self, pattern: &str) -> bool {
         let is_revoked = |found: &CallOption| {
             let name = found.name.trim_start_matches('-');
             let name = if found.name.starts_with("--") { name } else { "dry-run" };
@@ -214,7 +299,7 @@ impl<'a> Call<'a> {
 }
 
 impl CallOption<'_> {
-    fn matches(&self, pattern: &str) -> bool {
+    pub(super) fn matches(&self, pattern: &str) -> bool {
         let (name, wanted) = pattern.split_once('=').map_or((pattern, None), |(n, v)| (n, Some(v)));
         let attached = match name.strip_prefix("--") {
             Some("") => return self.name == "--",
@@ -223,7 +308,7 @@ impl CallOption<'_> {
             None if self.name.starts_with("--") => return false,
             None => match self.name.split_once(&name[1..]) {
                 // `-auto-approve` is no cluster of letters.
-                Some((before, after)) if !before[1..].contains('-') && !after.contains('-') => {
+                Some((before, after)) if before.rfind('-') == Some(0) && !after.contains('-') => {
                     Some(after).filter(|after| !after.is_empty()).or(self.value)
                 }
                 _ => return false,
@@ -231,23 +316,4 @@ impl CallOption<'_> {
         };
         wanted.is_none_or(|wanted| glob(wanted, &attached.unwrap_or(self.next).to_lowercase()))
     }
-}
-
-pub(super) fn any_glob(globs: &[&str], text: &str) -> bool {
-    globs.iter().any(|pattern| glob(pattern, text))
-}
-
-/// `*` matches any text. Takes linear time.
-fn glob(pattern: &str, text: &str) -> bool {
-    // Most comparisons end here.
-    if !pattern.starts_with('*') && pattern.as_bytes().first() != text.as_bytes().first() {
-        return false;
-    }
-    let Some((prefix, rest)) = pattern.split_once('*') else { return pattern == text };
-    let (middle, suffix) = rest.rsplit_once('*').unwrap_or(("", rest));
-    let text = text.strip_prefix(prefix).and_then(|text| text.strip_suffix(suffix));
-    text.and_then(|text| {
-        middle.split('*').try_fold(text, |text, part| text.split_once(part).map(|(_, rest)| rest))
-    })
-    .is_some()
 }

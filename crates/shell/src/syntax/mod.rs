@@ -54,6 +54,8 @@ pub(crate) struct Command<'a> {
     pub(crate) upstream: Range<usize>,
     /// Whatever runs between its end and here is sure to see the variables that it sets.
     pub(crate) scope_end: usize,
+    /// The same for the files that it writes, which outlast a pipeline.
+    pub(crate) certain_end: usize,
     /// In a loop or a function, so it may also run after the commands that follow it.
     pub(crate) repeats: bool,
 }
@@ -72,6 +74,8 @@ struct Surroundings {
     scope_end: usize,
     /// The end of the `&&` chain that continues only if the node succeeds.
     chain_end: usize,
+    /// For the last stage of a pipeline, the `scope_end` of that pipeline.
+    pipeline_scope_end: usize,
     repeats: bool,
 }
 
@@ -84,6 +88,13 @@ impl Script {
 
     pub(crate) fn token_count(&self) -> usize {
         self.tokens.len()
+    }
+
+    pub(crate) fn defines_function(&self, source: &Text) -> bool {
+        let text = |token: &Token| &source.as_str()[token.span.clone()];
+        self.tokens
+            .windows(2)
+            .any(|pair| matches!((text(&pair[0]), text(&pair[1])), ("(", ")") | ("function", _)))
     }
 
     /// Every word with its position, including those of `for`, `case` and `[[`.
@@ -123,13 +134,16 @@ impl Script {
 
     fn command(&self, source: &Text, span: Range<usize>, around: Surroundings) -> Command<'_> {
         let own = self.token_at(span.start)..self.token_at(span.end);
-        let Surroundings { redirects, upstream, scope_end, repeats, .. } = around;
+        let Surroundings { redirects, upstream, scope_end, pipeline_scope_end, repeats, .. } =
+            around;
+        let certain_end = scope_end.max(pipeline_scope_end).max(span.end);
         let inherited_redirects = redirects.len();
         let mut command = Command {
             span,
             inherited_redirects,
             upstream,
             scope_end,
+            certain_end,
             repeats,
             ..Command::default()
         };
@@ -152,13 +166,15 @@ impl Script {
         node: &'n Node,
         mut around: Surroundings,
     ) -> Vec<(&'n Node, Surroundings)> {
-        let scoped =
-            |child: &'n Node, around: &Surroundings, scope_end: usize, chain_end: usize| {
-                let end = child.span.end;
-                let scope_end = scope_end.max(end);
-                let chain_end = chain_end.max(end);
-                (child, Surroundings { scope_end, chain_end, ..around.clone() })
-            };
+        let scoped = |child: &'n Node,
+                      around: &Surroundings,
+                      scope_end: usize,
+                      chain_end: usize| {
+            let end = child.span.end;
+            let scope_end = scope_end.max(end);
+            let chain_end = chain_end.max(end);
+            (child, Surroundings { scope_end, chain_end, pipeline_scope_end: 0, ..around.clone() })
+        };
         let (bodies, redirects): (Vec<&Node>, &[Node]) = match &node.kind {
             NodeKind::List { items } => {
                 let chain_end = around.chain_end.max(node.span.end);
@@ -180,7 +196,11 @@ impl Script {
                     if stage.span.start > node.span.start {
                         around.upstream = node.span.start..stage.span.start;
                     }
-                    scoped(stage, &around, 0, 0)
+                    let (stage, mut inner) = scoped(stage, &around, 0, 0);
+                    if stage.span.end == node.span.end {
+                        inner.pipeline_scope_end = around.scope_end;
+                    }
+                    (stage, inner)
                 });
                 return stages.collect();
             }

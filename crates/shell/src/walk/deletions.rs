@@ -1,32 +1,23 @@
-//! The exception for deleting what is rebuildable or temporary.
+//! Decides which files a line may delete or overwrite without an approval.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::ops::Range;
 
-use super::{Context, WORD_COST, Walked, Walker};
+use super::{Context, Walked, Walker, directories::Candidates};
 use crate::{
     Match, ParseError,
     rules::{
-        Rule,
-        disposable::{Place, components, expand_braces, may_match},
+        OVERWRITE_DATA, Rule,
+        paths::{Path, components, expand_braces, is_editable, is_glob, is_store, may_overlap},
         program_name,
     },
-    syntax::{Word, is_name_byte},
+    syntax::{Command, Redirect, Text, Word},
 };
 
-/// With these, a program works in another directory.
-pub(super) const DIRECTORY_OPTIONS: [&str; 11] = [
-    "-C",
-    "-chdir",
-    "--chdir",
-    "--cwd",
-    "--dir",
-    "--directory",
-    "--prefix",
-    "--work-tree",
-    "--git-dir",
-    "--project-directory",
-    "--terragrunt-working-dir",
-];
+/// How many source files one line may remove.
+const MAX_SOURCE_FILES: usize = 5;
+
+/// The options with which `rm` removes only the files that it names.
+const PLAIN_OPTIONS: [&str; 8] = ["-f", "-v", "-i", "-fv", "-vf", "--force", "--verbose", "--"];
 
 /// The arguments that `find` or `xargs` gives a command at run time.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -43,20 +34,14 @@ pub(super) enum Supplied {
 }
 
 #[derive(Default)]
-pub(super) struct Deletions {
-    left_project: bool,
-    /// Exempt deletions in a loop, a function or a trap, which a later `cd` can still affect.
-    repeated: Vec<Match>,
-    /// Each variable from `mktemp`, and the part of the line in which it surely has that value.
-    temporary: BTreeMap<String, Range<usize>>,
+pub(super) struct Deletions<'r> {
+    /// Exempt deletions in a loop, a function or a trap, which a later `cd` or `mv` can affect.
+    pub(super) repeated: Vec<Match<'r>>,
     /// Where `mv` or `ln` has put files that may not be disposable.
-    filled: Vec<String>,
-}
-
-impl Deletions {
-    pub(super) fn outside_after_all(self) -> Vec<Match> {
-        if self.left_project { self.repeated } else { Vec::new() }
-    }
+    filled: Candidates,
+    /// Each file that `>` has written, and the part of the line in which that is certain.
+    written: Vec<(Path, Range<usize>)>,
+    source_files: usize,
 }
 
 fn operands<'w>(arguments: &[&'w Word]) -> Vec<&'w Word> {
@@ -70,60 +55,68 @@ fn operands<'w>(arguments: &[&'w Word]) -> Vec<&'w Word> {
         .collect()
 }
 
-impl Walker<'_> {
-    pub(super) fn is_in_project(&self, directory: &str) -> bool {
-        !directory.contains(['$', '`'])
-            && matches!(Place::of(directory, self.project), Place::Relative(_) | Place::Project(_))
-    }
-
-    pub(super) fn note_directory(&mut self, program: &str, words: &[&Word]) {
-        let operands = operands(&words[1..]);
-        match program {
-            "cd" | "pushd" | "popd" => {
-                self.analysis.changes_directory = true;
-                let stays = matches!(operands[..], [one] if self.is_in_project(one.as_str()));
-                self.deletions.left_project |= !stays || self.variables.contains_key("CDPATH");
-            }
-            "mv" | "ln" | "mount" => {
-                let Some((destination, sources)) = operands.split_last() else { return };
-                let is_disposable =
-                    |word: &&Word| Place::of(word.as_str(), self.project).is_disposable();
-                if words.iter().any(|word| word.as_str().starts_with("-t")) {
-                    self.deletions
-                        .filled
-                        .extend(operands.iter().map(|word| word.as_str().to_owned()));
-                } else if program != "mv" || !sources.iter().all(is_disposable) {
-                    self.deletions.filled.push(destination.as_str().to_owned());
-                }
-            }
-            // For these, `-C` is a number of lines or a flag.
-            "grep" | "rg" | "diff" | "ls" => {}
-            _ => {
-                let option = |word: &&Word| word.as_str().split('=').next().map(str::to_owned);
-                let mut options = words.iter().filter_map(option);
-                self.analysis.changes_directory |=
-                    options.any(|o| DIRECTORY_OPTIONS.contains(&&*o));
-            }
-        }
-    }
-
-    /// Notes `NAME=$(mktemp …)`, if nothing else in the line can set that variable.
-    pub(super) fn note_temporary(&mut self, word: &Word, scope: Range<usize>) -> Walked {
-        let (Some((name, value)), [source]) = (word.assignment(), &word.substitutions[..]) else {
-            return Ok(());
-        };
-        let command = source.as_str();
-        let spellings = [format!("{name}=$({command})"), format!("{name}=`{command}`")];
-        let is_whole = spellings.iter().any(|spelling| spelling == word.as_str());
-        if !is_whole || command.split(' ').next() != Some("mktemp") {
+impl<'r> Walker<'_, 'r> {
+    pub(super) fn note_moves(
+        &mut self,
+        program: &str,
+        arguments: &[&Word],
+        context: &Context,
+    ) -> Walked {
+        if !matches!(program, "mv" | "ln" | "mount") {
             return Ok(());
         }
-        self.spend(self.line.len())?;
-        let is_alone = self.parse(source)?.commands(source)?.len() == 1;
-        // `IFS` can split the path into others.
-        let is_changed = self.variables.contains_key("IFS") || self.line.contains("mktemp()");
-        if is_alone && !is_changed && possible_assignments(self.line, name) == 1 {
-            self.deletions.temporary.insert(name.to_owned(), value.span().end..scope.end);
+        let operands = operands(arguments);
+        let Some((destination, sources)) = operands.split_last() else { return Ok(()) };
+        let names_target =
+            |word: &&Word| word.as_str().starts_with('-') && word.as_str().contains('t');
+        if sources.is_empty() || arguments.iter().any(names_target) {
+            return self.fill(None);
+        }
+        let destination = self.expand(destination, context)?;
+        for source in sources {
+            if program != "mv" || !self.is_disposable(source, context)? {
+                self.fill(match destination.as_deref() {
+                    Some("." | "./") => components(source.as_str()).next_back(),
+                    other => other,
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn fill(&mut self, path: Option<&str>) -> Walked {
+        let paths = self.resolve(path)?;
+        self.deletions.filled.extend(paths);
+        self.analysis.matches.append(&mut self.deletions.repeated);
+        Ok(())
+    }
+
+    /// Reports a `>` that empties a file or replaces data, and notes the files of the others.
+    pub(super) fn overwrite(
+        &mut self,
+        command: &Command,
+        source: &Text,
+        context: &Context,
+    ) -> Walked {
+        let own_redirects = command.redirects.len() - command.inherited_redirects;
+        for (index, (redirect, file)) in command.redirects.iter().enumerate() {
+            let name = file.as_str();
+            if *redirect != Redirect::Overwrite || name.starts_with("/dev/") && !is_store(name) {
+                continue;
+            }
+            self.spend(name.len())?;
+            let expanded = self.expand(file, context)?;
+            let paths = self.resolve(expanded.as_deref())?;
+            let destroys = index < own_redirects && empties_its_output(command)
+                || is_store(expanded.as_deref().unwrap_or(name))
+                || paths.iter().flatten().any(|path| self.roots.is_json_data(path));
+            if let Some(rule) = self.rules.get(OVERWRITE_DATA).filter(|_| destroys) {
+                let operator = Word { text: Text::line(">"), ..Word::default() };
+                self.delete(rule, ">".to_owned(), &[&operator, file], context)?;
+            } else if let [Some(path)] = &Vec::from_iter(paths)[..] {
+                let scope = source.span_of(command.span.end..command.certain_end);
+                self.deletions.written.push((path.clone(), scope));
+            }
         }
         Ok(())
     }
@@ -131,167 +124,153 @@ impl Walker<'_> {
     /// Reports the deletion unless every target is disposable.
     pub(super) fn delete(
         &mut self,
-        rule: &'static Rule,
-        program: &str,
+        rule: &'r Rule,
+        pattern_words: String,
         words: &[&Word],
         context: &Context,
     ) -> Walked {
-        let passes = if program == "find" {
-            self.finds_disposable_files(words, context)?
-        } else {
-            let has_size = |at: usize| {
-                matches!(words[at - 1].as_str(), "-s" | "--size") && program == "truncate"
-            };
-            let arguments: Vec<_> =
-                (1..words.len()).filter(|&at| !has_size(at)).map(|at| words[at]).collect();
-            let targets = operands(&arguments);
-            targets.iter().for_each(|target| self.secrets.keep_visible(target));
-            let mut passes = match context.supplied {
-                Supplied::Unknown => false,
-                Supplied::DisposableArguments => !context.elsewhere,
-                _ => !targets.is_empty(),
-            };
-            for target in targets {
-                passes = passes && self.is_disposable(target, context)?;
-            }
-            passes
+        let passes = match program_name(words[0].as_str()).as_str() {
+            "find" => self.finds_disposable_files(words, context)?,
+            program => self.has_disposable_targets(program, words, context)?,
         };
+        let is_relative = |word: &&Word| !word.as_str().starts_with(['-', '/', '$']);
         if !passes {
-            self.report(rule, context);
-        } else if context.repeats
-            && words.iter().skip(1).any(|w| !w.as_str().starts_with(['-', '/', '$']))
-        {
-            self.deletions
-                .repeated
-                .push(Match { rule, span: context.span.clone().unwrap_or_default() });
+            self.report(rule, pattern_words, context);
+        } else if context.repeats && words[1..].iter().any(is_relative) {
+            let span = context.span.clone().unwrap_or_default();
+            self.deletions.repeated.push(Match { rule, words: pattern_words, span });
         }
         Ok(())
     }
 
-    fn is_disposable(&mut self, target: &Word, context: &Context) -> Result<bool, ParseError> {
-        let path = target.as_str();
-        if context.elsewhere || self.was_filled(path)? {
-            return Ok(false);
-        }
-        if !target.text.is_literal() {
-            let name = path.strip_prefix("${").and_then(|name| name.strip_suffix('}'));
-            let name = name.map(|name| name.trim_end_matches(":?")).or(path.strip_prefix('$'));
-            let scope = name.and_then(|name| self.deletions.temporary.get(name));
-            let whole = (0..path.len()).all(|at| target.text.is_expanded(at));
-            return Ok(
-                whole && scope.is_some_and(|scope| scope.contains(&target.text.span().start))
-            );
-        }
-        if path == "{}" {
-            return Ok(context.supplied == Supplied::DisposableInBraces);
-        }
-        Ok(expand_braces(path).iter().all(|path| self.is_disposable_path(path)))
-    }
-
-    fn is_disposable_path(&self, path: &str) -> bool {
-        let place = Place::of(path, self.project);
-        place.is_disposable()
-            && !(self.deletions.left_project && matches!(place, Place::Relative(_)))
-    }
-
-    /// Whether deleting `path` may delete what the line has moved or linked there.
-    fn was_filled(&mut self, path: &str) -> Result<bool, ParseError> {
-        self.spend(self.deletions.filled.iter().map(|filled| 1 + filled.len() + path.len()).sum())?;
-        let overlaps = |filled: &String| {
-            let filled = components(filled);
-            let same = |(part, name): (&&str, &&str)| may_match(part, name) || part.contains('{');
-            !filled.is_empty() && components(path).iter().zip(&filled).all(same)
-        };
-        Ok(self.deletions.filled.iter().any(overlaps))
-    }
-
-    /// Whether `find … -print0 | xargs -0 …` passes only disposable paths. Without `-print0`, a
-    /// name with a space becomes several others.
-    pub(super) fn lists_disposable_files(
+    fn has_disposable_targets(
         &mut self,
-        find: &[&Word],
-        xargs: &[&Word],
-    ) -> Result<bool, ParseError> {
-        let program = |words: &[&Word]| words.first().map(|word| program_name(word.as_str()));
-        if program(xargs).as_deref() != Some("xargs") || program(find).as_deref() != Some("find") {
-            return Ok(false);
-        }
-        // Other actions and options print or read other paths.
-        let prints = |word: &&str| {
-            ["-print", "-fprint", "-exec", "-ok", "-ls"]
-                .iter()
-                .any(|action| word.starts_with(action))
-        };
-        let arguments = xargs[1..].iter().map(|word| word.as_str());
-        let options: Vec<_> = arguments.take_while(|word| word.starts_with('-')).collect();
-        Ok(find.iter().map(|word| word.as_str()).filter(prints).eq(["-print0"])
-            && matches!(options[..], ["-0" | "-0r" | "-r0"] | ["-0", "-r"] | ["-r", "-0"])
-            && self.finds_disposable_files(find, &Context::default())?)
-    }
-
-    /// Whether all that `find` selects is disposable, because of where it looks or what for.
-    pub(super) fn finds_disposable_files(
-        &mut self,
+        program: &str,
         words: &[&Word],
         context: &Context,
     ) -> Result<bool, ParseError> {
-        let arguments: Vec<&str> = words[1..].iter().map(|word| word.as_str()).collect();
-        let is_root = |word: &&&str| !word.starts_with(['-', '(', '!']);
-        let (roots, expression) = arguments.split_at(arguments.iter().take_while(is_root).count());
-        let is_plain = words.iter().all(|word| word.text.is_literal())
-            && !expression.iter().any(|word| matches!(*word, "-follow" | "-files0-from" | ","));
-        if context.elsewhere
-            || context.supplied == Supplied::Unknown
-            || roots.is_empty()
-            || !is_plain
+        let is_size =
+            |at: usize| program == "truncate" && matches!(words[at - 1].as_str(), "-s" | "--size");
+        let arguments: Vec<_> =
+            (1..words.len()).filter(|&at| !is_size(at)).map(|at| words[at]).collect();
+        let targets = operands(&arguments);
+        targets.iter().for_each(|target| self.secrets.keep_visible(target));
+        let mut options =
+            arguments.iter().map(|word| word.as_str()).filter(|word| word.starts_with('-'));
+        let is_plain_rm = self.is_hook
+            && program == "rm"
+            && !context.elsewhere
+            && context.supplied == Supplied::Nothing
+            && options.all(|option| PLAIN_OPTIONS.contains(&option));
+        for target in &targets {
+            if !(self.is_disposable(target, context)? || is_plain_rm && self.may_remove(target)?) {
+                return Ok(false);
+            }
+        }
+        Ok(match context.supplied {
+            Supplied::Unknown => false,
+            Supplied::DisposableArguments => !context.elsewhere,
+            _ => !targets.is_empty(),
+        })
+    }
+
+    /// Whether the line wrote the file itself, or an agent's edit tool could overwrite it anyway.
+    fn may_remove(&mut self, target: &Word) -> Result<bool, ParseError> {
+        let name = target.as_str();
+        if !target.text.is_literal()
+            || is_glob(name)
+            || name.contains("..")
+            || self.was_filled(name)?
         {
             return Ok(false);
         }
-        if expression == ["-type", "d", "-empty", "-delete"] {
+        let paths = self.resolve(Some(name))?;
+        if !all(&paths, |path| self.roots.is_ordinary_file(path)) {
+            return Ok(false);
+        }
+        self.spend(self.deletions.written.len())?;
+        let position = target.text.span().start;
+        let is_own = |path: &str| {
+            self.deletions
+                .written
+                .iter()
+                .any(|(own, scope)| own == path && scope.contains(&position))
+        };
+        if all(&paths, is_own) {
             return Ok(true);
         }
-        let names = required_names(expression);
-        let longest = arguments.iter().map(|word| word.len()).max().unwrap_or(0);
-        self.spend(roots.len() * (names.len() + 1) * (WORD_COST + longest))?;
-        for root in roots {
-            let is_disposable = |name: &&str| self.is_disposable_path(&format!("{root}/{name}"));
-            let by_name = !names.is_empty() && names.iter().all(is_disposable);
-            if !(by_name || self.is_disposable_path(root)) || self.was_filled(root)? && *root != "."
-            {
+        self.deletions.source_files += 1;
+        Ok(self.roots.has_repository
+            && is_editable(name)
+            && self.deletions.source_files <= MAX_SOURCE_FILES)
+    }
+
+    fn is_disposable(&mut self, target: &Word, context: &Context) -> Result<bool, ParseError> {
+        if context.elsewhere {
+            return Ok(false);
+        }
+        if target.as_str() == "{}" {
+            return Ok(context.supplied == Supplied::DisposableInBraces);
+        }
+        let Some(path) = self.expand(target, context)? else {
+            return Ok(self.is_from_mktemp(target)? && !self.deletions.filled.contains(&None));
+        };
+        // `delete` watches only literal paths for a later `cd`.
+        if context.repeats && !target.text.is_literal() && !path.starts_with('/') {
+            return Ok(false);
+        }
+        for path in expand_braces(&path) {
+            if !self.is_disposable_path(&path)? || self.was_filled(&path)? {
                 return Ok(false);
             }
         }
         Ok(true)
     }
+
+    pub(super) fn is_disposable_path(&mut self, path: &str) -> Result<bool, ParseError> {
+        // After a symbolic link, `..` leads somewhere else than it seems to.
+        if path.contains("..") {
+            return Ok(false);
+        }
+        // Only the hook knows whether `cd /tmp/shop` enters the project.
+        let is_named = self.is_hook && !is_glob(path) && components(path).next().is_some();
+        let may_be_temporary = is_named || path.starts_with(['/', '~']);
+        let paths = self.resolve(Some(path))?;
+        Ok(all(&paths, |path| {
+            self.roots.is_rebuildable(path) || may_be_temporary && self.roots.is_temporary(path)
+        }))
+    }
+
+    /// Whether deleting `path` may delete what the line has moved or linked there.
+    pub(super) fn was_filled(&mut self, path: &str) -> Result<bool, ParseError> {
+        if self.deletions.filled.is_empty() {
+            return Ok(false);
+        }
+        let paths = self.resolve(Some(path))?;
+        let size: usize =
+            self.deletions.filled.iter().flatten().map(|filled| filled.len() + path.len()).sum();
+        self.spend(paths.len() * size)?;
+        let is_untouched =
+            |path: &str| all(&self.deletions.filled, |filled| !may_overlap(path, filled));
+        Ok(!all(&paths, is_untouched))
+    }
 }
 
-/// `find` acts only on files with one of these names. Empty if it may act on others.
-fn required_names<'a>(expression: &[&'a str]) -> Vec<&'a str> {
-    const ACTIONS: [&str; 6] = ["-delete", "-exec", "-execdir", "-ok", "-okdir", "-print0"];
-    let first_action = expression.iter().take_while(|word| !ACTIONS.contains(word)).count();
-    let (tests, actions) = expression.split_at(first_action);
-    let is_negated = |at: usize| at > 0 && matches!(tests[at - 1], "!" | "-not");
-    let is_name =
-        |at: usize| matches!(tests.get(at), Some(&("-name" | "-iname"))) && !is_negated(at);
-    // Every alternative must have a name, and no group may be negated.
-    let is_certain = !actions.iter().any(|word| matches!(*word, "-o" | "-or"))
-        && tests.iter().enumerate().all(|(at, test)| match *test {
-            "-o" | "-or" => at >= 2 && is_name(at - 2) && is_name(at + 1),
-            "(" => !is_negated(at),
-            _ => true,
-        });
-    (1..tests.len()).filter(|at| is_certain && is_name(at - 1)).map(|at| tests[at]).collect()
+/// Whether every path is known, and passes the test.
+fn all(paths: &Candidates, test: impl Fn(&str) -> bool) -> bool {
+    paths.iter().all(|path| path.as_deref().is_some_and(&test))
 }
 
-/// How often `name` stands alone in `line`, as in `name=…`, `read name` and `for name in`.
-fn possible_assignments(line: &str, name: &str) -> usize {
-    let is_part = |byte: u8| is_name_byte(byte) || b"$-/.".contains(&byte);
-    let stands_alone = |&(at, _): &(usize, &str)| {
-        let before = &line[..at];
-        let after = &line[at + name.len()..];
-        !before.ends_with("${")
-            && !before.bytes().next_back().is_some_and(is_part)
-            && !after.bytes().next().is_some_and(|byte| is_name_byte(byte) || byte == b'.')
-    };
-    line.match_indices(name).filter(stands_alone).count()
+/// `> file`, `: > file` and `cat /dev/null > file`.
+fn empties_its_output(command: &Command) -> bool {
+    let words: Vec<&str> = command.words.iter().take(4).map(|word| word.as_str()).collect();
+    command.assignments.is_empty()
+        && matches!(
+            words[..],
+            [] | [":" | "true"]
+                | ["cat", "/dev/null"]
+                | ["echo" | "printf", ""]
+                | ["echo", "-n"]
+                | ["echo", "-n", ""]
+        )
 }

@@ -5,12 +5,15 @@ use std::{ops::Range, rc::Rc};
 use super::{Context, WORD_COST, Walked, Walker, deletions::Supplied};
 use crate::{
     ParseError,
-    rules::{Code, Language, RULES, program_name},
+    rules::{Code, Language, OTHER_DELETE, PRODUCTION, find_glob, literal_words, program_name},
     syntax::{Command, Redirect, Text, Word, expanded_names},
 };
 
 /// Code follows these.
 const CODE_OPTIONS: [&str; 8] = ["-c", "-e", "-E", "-p", "-r", "--eval", "eval", "runner"];
+
+/// With one of these, a client can leave the database that its arguments name.
+const RECONNECTIONS: [&str; 6] = ["attach", ".open", ".read", "\\c", "connect", "use "];
 
 /// Text that a command may receive.
 #[derive(Clone)]
@@ -28,7 +31,7 @@ impl Input {
     }
 }
 
-impl Walker<'_> {
+impl Walker<'_, '_> {
     pub(super) fn assign(&mut self, word: &Word) {
         if let Some((name, value)) = word.assignment() {
             let input = Input { span: word.text.span(), ..Input::new(value) };
@@ -99,6 +102,12 @@ impl Walker<'_> {
         self.redirected(command, depth, inputs)?;
         let Some((program, arguments)) = command.words.split_first() else { return Ok(()) };
         let operands = || arguments.iter().skip_while(|word| word.as_str().starts_with('-'));
+        // A program such as `pg_dump` stands for the file that it would write.
+        let dumps =
+            |word: &&&Word| ["dump", "dumpall"].iter().any(|end| word.as_str().ends_with(end));
+        if let Some(word) = command.words.iter().find(dumps) {
+            self.file(word, 0, inputs)?;
+        }
         match program_name(program.as_str()).as_str() {
             program @ ("echo" | "yes" | "printf" | "which" | "command") => {
                 let texts = operands().map(|word| &word.text);
@@ -134,7 +143,9 @@ impl Walker<'_> {
                     inputs.extend(strings.map(|string| Input::new(word.text.slice(string))));
                 }
             }
-            "cat" => operands().try_for_each(|word| self.file(word, depth, inputs))?,
+            "cat" | "pv" | "zcat" | "gunzip" | "gzip" | "bzcat" | "xzcat" | "zstd" | "zstdcat" => {
+                operands().try_for_each(|word| self.file(word, depth, inputs))?
+            }
             _ => {}
         }
         Ok(())
@@ -219,29 +230,68 @@ impl Walker<'_> {
             if CODE_OPTIONS.contains(&previous) || word.as_str().starts_with("--eval=") {
                 self.secrets.note_code(word);
             }
+            let is_file_name =
+                matches!(previous, "-f" | "--file") || word.as_str().starts_with("--file=");
             previous = word.as_str();
             // `mysql -e"DROP TABLE t"`
             let attached = ["-e", "-c", "-q", "-Q"].iter().any(|o| word.as_str().starts_with(o));
             let text = word.text.slice(if attached { 2 } else { 0 }..word.text.len());
-            inputs.push(Input::new(text));
+            inputs.push(Input { is_file_name, ..Input::new(text) });
             self.collect(self.written_to(word), &mut inputs)?;
             inputs.extend(self.expansions(word, 1)?);
         }
-        inputs
-            .iter()
-            .try_for_each(|input| self.code(language, &input.text, &context.including(&input.span)))
+        let mut context = context.clone();
+        let lowercase = |input: &Input| input.text.as_str().to_ascii_lowercase();
+        let reconnects = |text: String| RECONNECTIONS.iter().any(|word| text.contains(word));
+        if !context.excepted.is_empty() && inputs.iter().map(lowercase).any(reconnects) {
+            context.excepted = Rc::default();
+        }
+        for input in &inputs {
+            let context = context.including(&input.span);
+            self.code(language, &input.text, &context)?;
+            if input.is_file_name && language == Language::Query {
+                self.feed_database(&lowercase(input), arguments, &context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A file also counts as a dump if it is named after the database, or goes to production.
+    fn feed_database(&mut self, file: &str, arguments: &[&Word], context: &Context) -> Walked {
+        self.spend(arguments.len())?;
+        let name = program_name(file);
+        let is_dump = name.strip_suffix(".sql").is_some_and(|stem| {
+            arguments.iter().any(|word| word.as_str() == stem)
+                || PRODUCTION.iter().any(|&name| context.mentions.contains(name))
+        });
+        for rule in self.rules.iter() {
+            let mut names = [file].into_iter().chain(is_dump.then_some("dump"));
+            if let Some(glob) = names.find_map(|name| find_glob(&rule.inputs, name)) {
+                self.report(rule, literal_words([glob]), context);
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn code(&mut self, language: Language, text: &Text, context: &Context) -> Walked {
         let code = Code::new(text.as_str());
         self.spend(WORD_COST + text.len() + code.token_count() * WORD_COST / 2)?;
-        for rule in RULES {
-            if code.contains(if language == Language::Query { rule.queries } else { rule.code }) {
-                self.report(rule, context);
+        let mut has_built_in_rule = false;
+        for rule in self.rules.iter() {
+            let phrases = if language == Language::Query { &rule.queries } else { &rule.code };
+            if let Some(words) = code.find(phrases) {
+                has_built_in_rule |= crate::rule(&rule.id).is_some();
+                self.report(rule, words, context);
             }
         }
+        if language == Language::Interpreted
+            && !has_built_in_rule
+            && let Some(verb) = code.destructive_call()
+        {
+            self.report_built_in(OTHER_DELETE, literal_words([verb]), context);
+        }
         if code.runs_strings_as_queries(language) {
-            for string in &code.strings {
+            for string in code.strings.iter().chain(&code.templates) {
                 self.code(Language::Query, &text.slice(string.clone()), &context.deeper()?)?;
             }
         }

@@ -1,7 +1,10 @@
 //! Visits every command that a line may run, and applies the rules to it.
 
 mod deletions;
+mod directories;
+mod find;
 mod inputs;
+mod matching;
 mod search;
 mod wrappers;
 
@@ -12,12 +15,13 @@ use std::{
 };
 
 use deletions::{Deletions, Supplied};
+use directories::{Candidates, Directories};
 use inputs::Input;
 
 use crate::{
-    Analysis, MAX_LINE_BYTES, Match,
+    Analysis, Location, MAX_LINE_BYTES,
     ParseError::{self, Syntax, TooComplex, TooLong},
-    rules::{self, Call, RULES, Rule},
+    rules::{PRODUCTION, Rule, RuleSet, paths::Roots},
     secrets::Secrets,
     syntax::{Command, MAX_DEPTH, Redirect, Script, Text, Word},
 };
@@ -33,13 +37,21 @@ const WORD_COST: usize = 16;
 
 type Walked = Result<(), ParseError>;
 
-struct Walker<'a> {
+struct Walker<'a, 'r> {
     line: &'a str,
-    project: Option<&'a str>,
+    rules: &'r RuleSet,
+    roots: Roots,
+    /// Whether the exceptions apply that only narrow what the hook selects.
+    is_hook: bool,
     budget: usize,
-    analysis: Analysis,
+    analysis: Analysis<'r>,
     secrets: Secrets,
-    deletions: Deletions,
+    deletions: Deletions<'r>,
+    directories: Directories,
+    /// The names for production that the line has assigned to variables.
+    environments: BTreeSet<String>,
+    /// A function may replace `cd`.
+    has_functions: bool,
     /// What the line has assigned to each variable.
     variables: BTreeMap<String, Vec<Input>>,
     /// What the line has written to each file, by its name without the directory.
@@ -61,6 +73,10 @@ struct Context {
     /// It parses as bash, but may be in another language.
     may_be_other_code: bool,
     repeats: bool,
+    /// It is a `cd`, and the next command runs in the same shell and only if it succeeds.
+    is_certain_cd: bool,
+    /// The ids of the rules that have an exception for this very command.
+    excepted: Rc<[String]>,
     stdin: Rc<Vec<Input>>,
     supplied: Supplied,
 }
@@ -70,7 +86,12 @@ impl Context {
         if self.depth == MAX_DEPTH {
             return Err(TooComplex);
         }
-        Ok(Self { depth: self.depth + 1, ..self.clone() })
+        Ok(Self {
+            depth: self.depth + 1,
+            is_certain_cd: false,
+            excepted: Rc::default(),
+            ..self.clone()
+        })
     }
 
     fn including(&self, other: &Range<usize>) -> Self {
@@ -84,37 +105,43 @@ impl Context {
     }
 }
 
-pub(crate) fn line(line: &str, project: Option<&str>) -> Result<(Analysis, Secrets), ParseError> {
+/// Only the hook has a `location`.
+pub(crate) fn line<'r>(
+    line: &str,
+    rules: &'r RuleSet,
+    location: Option<Location<'_>>,
+) -> Result<(Analysis<'r>, Secrets), ParseError> {
     if line.len() > MAX_LINE_BYTES {
         return Err(TooLong);
     }
     let mut walker = Walker {
         line,
-        project,
+        rules,
+        roots: Roots::new(location.unwrap_or_default()),
+        is_hook: location.is_some(),
         budget: BUDGET.min(MIN_BUDGET + COMMAND_COST * line.len()),
         analysis: Analysis { commands: Vec::new(), matches: Vec::new(), changes_directory: false },
         secrets: Secrets::default(),
         deletions: Deletions::default(),
+        directories: Directories::default(),
+        environments: BTreeSet::new(),
+        has_functions: false,
         variables: BTreeMap::new(),
         files: BTreeMap::new(),
     };
+    walker.directories.current.insert(Some(walker.roots.start.clone()));
     walker.script(&Text::line(line), &Context::default())?;
-    let Walker { mut analysis, secrets, deletions, .. } = walker;
-    analysis.matches.extend(deletions.outside_after_all());
-    let position = |rule: &Rule| RULES.iter().position(|other| other.id == rule.id);
+    let Walker { mut analysis, secrets, .. } = walker;
+    let position = |rule: &Rule| rules.iter().position(|other| other.id == rule.id);
     analysis.matches.sort_by_key(|found| (found.span.start, found.span.end, position(found.rule)));
-    analysis.matches.dedup_by_key(|found| (found.span.clone(), found.rule.id));
+    analysis.matches.dedup_by_key(|found| (found.span.clone(), &found.rule.id));
     Ok((analysis, secrets))
 }
 
-impl Walker<'_> {
+impl Walker<'_, '_> {
     fn spend(&mut self, cost: usize) -> Walked {
         self.budget = self.budget.checked_sub(cost).ok_or(TooComplex)?;
         Ok(())
-    }
-
-    fn report(&mut self, rule: &'static Rule, context: &Context) {
-        self.analysis.matches.push(Match { rule, span: context.span.clone().unwrap_or_default() });
     }
 
     fn parse(&mut self, source: &Text) -> Result<Script, ParseError> {
@@ -130,10 +157,18 @@ impl Walker<'_> {
         let commands = script.commands(source)?;
         self.secrets.enter_script(source, context.depth);
 
+        self.has_functions |= script.defines_function(source);
+        let mut visited = Candidates::new();
         let mut words = script.words().peekable();
         for index in 0..=commands.len() {
             let command = commands.get(index);
             let span = command.map_or(source.len()..source.len(), |command| command.span.clone());
+            self.remember_directories(&mut visited)?;
+            let before = operators_before(index, &commands, source);
+            if !matches!(before, "&&" | "|") {
+                // Any earlier `cd` may have failed, or may have run in a subshell.
+                self.directories.current.clone_from(&visited);
+            }
             // Substitutions run first, also those of a `for` or a `[[` before the command.
             while let Some((own, word)) = words.next_if(|(own, _)| own.start < span.end) {
                 let around = if own.start < span.start { own } else { &span };
@@ -146,6 +181,10 @@ impl Walker<'_> {
                 context.span = Some(span);
             }
             context.repeats |= command.repeats;
+            context.is_certain_cd = !self.has_functions
+                && command.words.first().is_some_and(|program| program.as_str() == "cd")
+                && before.chars().all(|c| c.is_whitespace() || "&;(".contains(c))
+                && operators_before(index + 1, &commands, source) == "&&";
             self.pipe_into(command, &commands[..index], source, &mut context)?;
             self.command(command, source, context)?;
         }
@@ -176,6 +215,7 @@ impl Walker<'_> {
         let mut mentions: BTreeSet<_> = words().flat_map(|word| parts(word)).collect();
         self.spend(context.mentions.iter().map(|part| 4 + part.len()).sum())?;
         mentions.extend(context.mentions.iter().cloned());
+        mentions.extend(self.environments.iter().cloned());
         context.mentions = Rc::new(mentions);
 
         for word in words() {
@@ -183,9 +223,12 @@ impl Walker<'_> {
         }
         if !context.may_be_other_code {
             self.secrets.visit_mysql(&command.words, context.depth);
+            self.secrets.visit_options(&command.words, context.depth);
         }
-        if let Some(program) = command.words.first() {
-            self.secrets.keep_visible(program);
+        for (redirect, body) in command.redirects.iter().rev().skip(command.inherited_redirects) {
+            if *redirect == Redirect::Document {
+                self.secrets.visit_document(body, context.depth);
+            }
         }
         let program = command.words.first().map_or("", |word| word.as_str());
         let declares = matches!(program, "export" | "local" | "declare" | "readonly");
@@ -195,43 +238,27 @@ impl Walker<'_> {
             }
             self.assign(word);
             if command.words.is_empty() || declares {
-                self.note_temporary(word, source.span_of(command.span.start..command.scope_end))?;
+                self.environments.extend(parts(word).filter(|part| PRODUCTION.contains(&&**part)));
+            }
+            // `local` fails outside a function, and `declare` can convert a literal value.
+            let exports = program == "export" && command.assignments.is_empty();
+            if command.words.is_empty() || exports || declares && !word.substitutions.is_empty() {
+                let scope = source.span_of(command.span.start..command.scope_end);
+                self.note_value(word, scope.end, context.depth)?;
             }
         }
-        if empties_its_output(command) {
-            for (redirect, file) in command.redirects.iter().rev().skip(command.inherited_redirects)
-            {
-                if *redirect == Redirect::Overwrite && !file.as_str().starts_with("/dev/") {
-                    let truncate = Word { text: Text::line("truncate"), ..Word::default() };
-                    self.run(&[&truncate, file], &context)?;
-                }
-            }
-        }
+        self.overwrite(command, source, &context)?;
         self.run(&command.words, &context)?;
         self.note_written_files(command, &context)
     }
+}
 
-    /// Applies the rules to a program and its arguments, and follows what it runs.
-    fn run(&mut self, words: &[&Word], context: &Context) -> Walked {
-        if words.is_empty() {
-            return Ok(());
-        }
-        let strings: Vec<&str> = words.iter().map(|word| word.as_str()).collect();
-        let size: usize = strings.iter().map(|word| WORD_COST + word.len()).sum();
-        self.spend(COMMAND_COST + size)?;
-        let call = Call::new(&strings, &context.mentions);
-        self.note_directory(&call.program, words);
-        if rules::is_known(&call.program) {
-            for rule in RULES {
-                if call.matches(rule.commands) {
-                    self.report(rule, context);
-                } else if call.matches(rule.deletes) {
-                    self.delete(rule, &call.program, words, context)?;
-                }
-            }
-        }
-        self.look_inside(&call, words, context)
-    }
+/// The text between a command and the one before it. After the last command, it is empty.
+fn operators_before<'s>(index: usize, commands: &[Command], source: &'s Text) -> &'s str {
+    let start = commands[..index].last().map_or(0, |previous| previous.span.end);
+    let end = commands.get(index).map_or(start, |command| command.span.start);
+    let text = source.as_str().get(start..end).unwrap_or_default();
+    text.trim_matches(|c: char| c.is_whitespace() || c == '\\')
 }
 
 /// `env` and `prod` for `--env=prod`. An option's name stays whole: `--local-only` is not `local`.
@@ -241,18 +268,4 @@ fn parts(word: &Word) -> impl Iterator<Item = String> {
         None => ("", word.as_str()),
     };
     rest.split(|c: char| !c.is_alphanumeric()).chain([option]).map(str::to_lowercase)
-}
-
-/// `> file`, `: > file` and `cat /dev/null > file`.
-fn empties_its_output(command: &Command) -> bool {
-    let words: Vec<&str> = command.words.iter().take(4).map(|word| word.as_str()).collect();
-    command.assignments.is_empty()
-        && matches!(
-            words[..],
-            [] | [":" | "true"]
-                | ["cat", "/dev/null"]
-                | ["echo" | "printf", ""]
-                | ["echo", "-n"]
-                | ["echo", "-n", ""]
-        )
 }

@@ -6,12 +6,9 @@
 
 use std::rc::Rc;
 
-use super::{
-    Context, Walked, Walker,
-    deletions::{DIRECTORY_OPTIONS, Supplied},
-};
+use super::{Context, Walked, Walker, deletions::Supplied, directories::DIRECTORY_OPTIONS};
 use crate::{
-    rules::{self, Call, Code, Language, RULES, program_name},
+    rules::{self, Call, Code, Language, NOUNS, any_glob, is_destructive_script, program_name},
     syntax::{Word, expanded_names},
 };
 
@@ -66,14 +63,15 @@ pub(super) enum Wrapper {
     Unknown,
 }
 
-impl Walker<'_> {
+impl Walker<'_, '_> {
     pub(super) fn search(
         &mut self,
         wrapper: Wrapper,
         call: &Call,
-        arguments: &[&Word],
+        words: &[&Word],
         outer: &Context,
     ) -> Walked {
+        let arguments = &words[1..];
         let program = call.program.as_str();
         let mut context = outer.deeper()?;
         self.analysis.changes_directory |= wrapper == Wrapper::Remote;
@@ -93,7 +91,9 @@ impl Walker<'_> {
             let previous = at.checked_sub(1).map_or("", text_at);
             if let Some(directory) = directory_option(program, text, text_at(at + 1)) {
                 self.analysis.changes_directory = true;
-                context.elsewhere |= !self.is_in_project(directory);
+                if !context.elsewhere {
+                    self.change_directory(Some(directory), false)?;
+                }
             }
             if word.assignment().is_some() && takes_variable(wrapper, program, previous) {
                 if !context.may_be_other_code {
@@ -110,12 +110,25 @@ impl Walker<'_> {
             } else if !text.starts_with('-') && word.assignment().is_none() {
                 if self.is_program(word, wrapper) {
                     self.run(&arguments[at..], &context)?;
+                    // `kn service delete` does not run `service`, but `sudo service` does.
+                    let may_be_noun = any_glob(&NOUNS, text)
+                        && previous != "--"
+                        && (at > 0 || wrapper != Wrapper::Local);
                     if !before_target
+                        && !may_be_noun
                         && !VALUE_OPTIONS.contains(&previous)
                         && word.text.is_literal()
                     {
+                        if wrapper != Wrapper::Remote {
+                            let own_part = self.call(&words[..=at], outer)?;
+                            self.apply_verbs(&own_part, outer);
+                        }
                         return self.run_after_dashes(&arguments[at..], wrapper, &context);
                     }
+                } else if self.rules.adds_program(&program_name(text)) {
+                    let inner = self.call(&arguments[at..], &context)?;
+                    let context = self.with_exceptions(&inner, &arguments[at..], &context);
+                    self.apply_own_rules(&inner, &arguments[at..], &context)?;
                 }
                 let may_be_value = previous.starts_with('-')
                     && !previous.contains('=')
@@ -124,9 +137,12 @@ impl Walker<'_> {
                 after_subcommand |= REMOTE_SUBCOMMANDS.contains(&text);
             }
         }
-        for rule in RULES.iter().filter(|rule| call.matches_as_unknown(rule.commands)) {
-            self.report(rule, outer);
+        for rule in self.rules.iter() {
+            if let Some(pattern) = call.find_generic(&rule.commands) {
+                self.report(rule, call.words_of(pattern), outer);
+            }
         }
+        self.apply_verbs(call, outer);
         // Without a command, these start a shell.
         if wrapper == Wrapper::Remote || matches!(program, "sudo" | "su" | "at") {
             for input in outer.stdin.iter().filter(|input| !input.is_file_name) {
@@ -163,9 +179,20 @@ impl Walker<'_> {
         } else {
             let is_assigned = || expanded_names(text).any(|name| self.variables.contains_key(name));
             rules::is_known(&name)
+                || is_destructive_script(text)
                 || self.is_written_script(word)
                 || word.default_words().first().is_some_and(|first| rules::is_named(first.as_str()))
                 || wrapper == Wrapper::Local && text.starts_with('$') && is_assigned()
+        }
+    }
+
+    /// Checks SQL that starts a value in a request, as in `{"query":"DROP TABLE t"}`.
+    pub(super) fn embedded_query(&mut self, word: &Word, context: &Context) -> Walked {
+        let text = word.as_str();
+        let values = text.match_indices(['"', '=']).map(|(at, _)| at + 1);
+        match [0].into_iter().chain(values).find(|&at| starts_query(&text[at..])) {
+            Some(start) => self.code(Language::Query, &word.text.slice(start..text.len()), context),
+            None => Ok(()),
         }
     }
 
@@ -180,11 +207,7 @@ impl Walker<'_> {
         };
         let argument = word.text.slice(start..word.text.len());
         let text = argument.as_str();
-        // Only capitals tell SQL from prose.
-        if ["DROP ", "TRUNCATE ", "DELETE ", "UPDATE ", "ALTER "]
-            .iter()
-            .any(|verb| text.starts_with(verb))
-        {
+        if starts_query(text) {
             return self.code(Language::Query, &argument, &context);
         }
         self.possible_script(&argument, &context)?;
@@ -196,6 +219,11 @@ impl Walker<'_> {
         }
         Ok(())
     }
+}
+
+/// Only capitals tell SQL from prose.
+fn starts_query(text: &str) -> bool {
+    ["DROP ", "TRUNCATE ", "DELETE ", "UPDATE ", "ALTER "].iter().any(|verb| text.starts_with(verb))
 }
 
 /// The directory in which `option` makes the wrapper run its command.

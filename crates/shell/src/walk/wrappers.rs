@@ -2,14 +2,16 @@
 
 use super::{Context, Walked, Walker, deletions::Supplied, search::Wrapper};
 use crate::{
-    rules::{self, Call, DATABASE, INTERPRETER, LOCAL, Language, REMOTE, SHELL, program_name},
+    rules::{
+        self, Call, DATABASE, HTTP, INTERPRETER, LOCAL, Language, REMOTE, SHELL, TEXT, program_name,
+    },
     syntax::{Text, Word},
 };
 
 /// The options of `ssh` that take a value.
 const SSH_VALUE_OPTIONS: &str = "BbcDEeFIiJLlmOoPpQRSWw";
 
-impl Walker<'_> {
+impl Walker<'_, '_> {
     pub(super) fn look_inside(
         &mut self,
         call: &Call,
@@ -19,10 +21,13 @@ impl Walker<'_> {
         let program = words[0];
         let arguments = &words[1..];
         self.run_generated(program, arguments, context)?;
-        if call.matches(DATABASE) {
+        if call.matches(&DATABASE) {
             self.code_of(Language::Query, arguments, context)?;
         }
-        let interprets = call.matches(INTERPRETER);
+        if call.matches(&HTTP) {
+            arguments.iter().try_for_each(|word| self.embedded_query(word, context))?;
+        }
+        let interprets = call.matches(&INTERPRETER);
         if interprets {
             self.code_of(Language::Interpreted, arguments, context)?;
         }
@@ -35,19 +40,23 @@ impl Walker<'_> {
                 let context = Context { repeats: true, ..context.clone() };
                 self.joined(action.map(std::slice::from_ref).unwrap_or_default(), &context)
             }
-            _ if call.matches(SHELL) => self.shell(arguments, context),
-            _ if call.matches(REMOTE) => self.search(Wrapper::Remote, call, arguments, context),
-            _ if interprets => self.search(Wrapper::Interpreter, call, arguments, context),
-            _ if call.matches(LOCAL) => self.search(Wrapper::Local, call, arguments, context),
+            _ if call.matches(&SHELL) => self.shell(arguments, context),
+            _ if call.matches(&REMOTE) => self.search(Wrapper::Remote, call, words, context),
+            _ if interprets => self.search(Wrapper::Interpreter, call, words, context),
+            _ if call.matches(&LOCAL) => self.search(Wrapper::Local, call, words, context),
             program if rules::is_known(program) => {
                 if !context.may_be_other_code {
                     self.secrets.note_settings(program, arguments);
+                    self.secrets.visit_credentials(program, arguments, context.depth);
+                }
+                if !call.matches(&TEXT) {
+                    self.apply_verbs(call, context);
                 }
                 Ok(())
             }
             // In prose, "never run rm" is no command.
-            _ if context.guessed => Ok(()),
-            _ => self.search(Wrapper::Unknown, call, arguments, context),
+            _ if context.guessed && !rules::is_destructive_script(program.as_str()) => Ok(()),
+            _ => self.search(Wrapper::Unknown, call, words, context),
         }
     }
 

@@ -46,6 +46,18 @@ fn literal_secrets_are_masked() {
         ("mysql -psecret -e 'DROP TABLE t'", "mysql -p█ -e 'DROP TABLE t'"),
         ("mysqladmin -uroot -p'se!cret' drop a", "mysqladmin -uroot -p'█' drop a"),
         ("ssh a 'mariadb -u root -psecret shop'", "ssh a 'mariadb -u root -p█ shop'"),
+        ("sudo acme --token abc123 deploy", "sudo acme --token █ deploy"),
+        ("curl -u sam:secret x", "curl -u sam:█ x"),
+        ("sudo curl --user=sam:secret x", "sudo curl --user=sam:█ x"),
+        ("redis-cli -a secret flushall", "redis-cli -a █ flushall"),
+        ("docker login -u sam -p secret", "docker login -u sam -p █"),
+        (
+            "curl -H 'X-Api-Key: abc' -H 'Cookie: a=b; c=d' x",
+            "curl -H 'X-Api-Key: █' -H 'Cookie: █' x",
+        ),
+        ("acme -H 'Authorization: Basic YTpi=='", "acme -H 'Authorization: Basic █'"),
+        ("echo ghp_0123456789abcdef | acme login", "echo █ | acme login"),
+        ("cat > a <<E\nURL=postgres://a:b@db\nE", "cat > a <<E\nURL=postgres://a:█@db\nE"),
         ("TOKEN=a ls; : > b", "TOKEN=█ ls; : > b"),
         ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
         ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),
@@ -135,6 +147,21 @@ fn what_may_run_or_name_a_target_stays_visible() {
         "mysql -p$B",
         "./mysql -pshop",
         "psql -p5433",
+        "rsync -u host:/path .",
+        "docker run -u 1000:1000 -p 80:80 a",
+        "psql --password shop2",
+        "acme --token shutdown",
+        "acme --token python3 a.py",
+        "acme --token 'A=1; reboot'",
+        "acme --reset-password Sam",
+        "gcloud secrets versions destroy 1 --secret db2",
+        "curl -H 'X-Object-Key: invoices' x",
+        "sudo -H 'token: a; reboot'",
+        "acme delete sk-production-cluster-2",
+        "sudo ghp_0123456789abcdef/run",
+        "ghp_0123456789abcdef",
+        "rm -r ghp_0123456789abcdef",
+        "cat <<E\na://b:$(reboot)@c\nE",
         "docker run --name mysql -p3306:3306 a",
         "acme destroy mysql -pproduction",
         "TOKEN=abc echo 'unparsable",
@@ -178,7 +205,7 @@ proptest! {
     fn masking_keeps_every_match(line in random_line()) {
         let line = format!("A_TOKEN={line}");
         let rules = |line: &str| {
-            analyze(line, None).map(|all| all.matches.iter().map(|m| m.rule.id).collect::<Vec<_>>())
+            analyze(line).map(|all| all.matches.iter().map(|m| &m.rule.id).collect::<Vec<_>>())
         };
         prop_assert_eq!(rules(&masked(&line, "").line), rules(&line));
     }

@@ -1,9 +1,10 @@
 use std::{fmt::Write, path::Path};
 
-use approval_shell::{analyze, rules};
+use approval_shell::{Location, RuleSet, analyze, rules};
+use proptest::{prelude::*, sample::select};
 use toml::{Table, Value};
 
-use crate::{PROJECT, matched};
+use crate::{PROJECT, matched, selected};
 
 /// An indented line continues the one before it.
 fn lines(list: &str) -> Vec<String> {
@@ -14,10 +15,7 @@ fn lines(list: &str) -> Vec<String> {
 
 #[track_caller]
 fn assert_all(held: bool, list: &str) {
-    let is_wrong = |line: &String| match analyze(line, Some(PROJECT)) {
-        Ok(analysis) => analysis.matches.is_empty() == held,
-        Err(_) => true,
-    };
+    let is_wrong = |line: &String| matched(line).is_empty() == held;
     let wrong: Vec<_> = lines(list).into_iter().filter(is_wrong).collect();
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
@@ -51,22 +49,108 @@ fn default_of_a_variable_may_be_the_program() {
 
 #[test]
 fn project_in_the_temporary_directory_is_not_temporary() {
-    let is_held = |line| !analyze(line, Some("/tmp/work/shop")).unwrap().matches.is_empty();
+    let is_held = |line| is_held_in("/tmp/work/shop", None, line);
+    assert!(is_held("cd /tmp && rm -rf work"));
     for line in ["rm -rf src", "rm -rf /tmp/work/shop/src", "rm -rf /tmp/work", "rm -rf /tmp/w*"] {
         assert!(is_held(line), "{line}");
     }
     assert!(!is_held("rm -rf /tmp/work/shop/dist /tmp/other"));
 }
 
+fn is_held_in(directory: &str, git_root: Option<&str>, line: &str) -> bool {
+    !selected(RuleSet::built_in(), line, Location { directory, git_root, ..PROJECT }).is_empty()
+}
+
 #[test]
-fn absolute_path_is_not_rebuildable_without_a_project() {
-    for project in [None, Some("/")] {
-        assert_eq!(analyze("rm -rf /home/ada/shop/dist", project).unwrap().matches.len(), 1);
+fn paths_are_judged_from_the_git_root() {
+    let shop = PROJECT.git_root;
+    for (directory, git_root, line, is_held) in [
+        ("/home/ada/shop/web", shop, "rm a.py /home/ada/shop/b.py", false),
+        ("/home/ada/shop/src", shop, "rm -r cache", true),
+        ("/home/ada/shop/data", shop, "rm a.log", true),
+        ("/home/ada/shop/tools/build", shop, "rm -r scripts", true),
+        ("/home/ada/shop", None, "rm -r dist", false),
+        ("/home/ada/shop", None, "rm a.py", true),
+        ("/home/ada/shop", Some("/home/ada"), "rm a.py", true),
+        ("/home/ada", None, "rm -r build", true),
+        ("/var", None, "rm -r cache", true),
+        ("/", Some("/"), "rm -r /var/cache", true),
+        ("", None, "rm -r /home/ada/shop/dist", true),
+    ] {
+        assert_eq!(is_held_in(directory, git_root, line), is_held, "{line} in {directory}");
+    }
+}
+
+#[test]
+fn policies_see_the_rules_that_only_the_hook_waives() {
+    for line in [
+        "rm a.py",
+        "echo a > b; rm b",
+        "cd /tmp && rm -r shop",
+        "D=/tmp/shop; rm -r $D",
+        "kubectl delete ns a --context kind-dev",
+    ] {
+        assert!(matched(line).is_empty(), "{line}");
+        assert_eq!(analyze(line).unwrap().matches.len(), 1, "{line}");
+    }
+}
+
+#[test]
+fn match_has_its_programs_rule_and_only_the_words_of_the_pattern() {
+    for (line, id, words) in [
+        ("A=x terraform -chdir=x destroy", "infra-destroy", "terraform destroy"),
+        ("git push x --force", "git-force-push", "git push --force"),
+        ("aws rds delete-x", "cloud-delete", "aws delete"),
+        ("heroku config:unset X", "cloud-delete", "heroku unset"),
+        ("eksctl delete cluster x", "infra-destroy", "eksctl delete"),
+        ("gh repo delete x", "git-delete-remote", "gh repo delete"),
+        ("kafka-topics --delete", "database-drop", "kafka-topics delete"),
+        ("psql -c 'DROP TABLE x'", "database-drop", "drop table"),
+        ("./x purgex", "other-delete", "purge"),
+        ("./deploy-x.sh", "deploy", "deploy .sh"),
+    ] {
+        let matches = analyze(line).unwrap().matches;
+        let found: Vec<_> = matches.iter().map(|one| (&*one.rule.id, &*one.words)).collect();
+        assert_eq!(found, [(id, words)]);
+    }
+}
+
+/// Words that exempt a command in another position.
+const ORDINARY_NAMES: &[&str] = &[
+    "logs", "config", "status", "list", "test", "dev", "local", "build", "check", "preview",
+    "install", "cache", "service", "help",
+];
+
+const ADDITIONS: &[&str] = &[
+    "--version 2.1.0",
+    "--name NAME",
+    "--label=NAME",
+    "--config NAME/a.yml",
+    "shop-NAME",
+    "pkg.dev/NAME",
+    "shop NAME",
+];
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn ordinary_words_switch_no_rule_off(
+        name in select(ORDINARY_NAMES),
+        directory in select(&["", "/usr/local/bin/", "/opt/dev/test/"][..]),
+        addition in select(ADDITIONS),
+    ) {
+        for rule in file()["rule"].as_array().unwrap() {
+            for example in examples(rule, "holds") {
+                let line = format!("{directory}{example} {}", addition.replace("NAME", name));
+                prop_assert!(matched(&line).contains(&rule["id"].as_str().unwrap()), "{line}");
+            }
+        }
     }
 }
 
 fn file() -> Table {
-    include_str!("../../rules.toml").parse().unwrap()
+    concat!(include_str!("../../rules.toml"), include_str!("../../lists.toml")).parse().unwrap()
 }
 
 fn examples<'a>(rule: &'a Value, key: &str) -> Vec<&'a str> {
@@ -78,15 +162,27 @@ fn every_rule_holds_and_passes_its_examples() {
     for (rule, source) in rules().iter().zip(file()["rule"].as_array().unwrap()) {
         let holds = examples(source, "holds");
         let passes = examples(source, "passes");
-        assert!(!holds.is_empty() && !passes.is_empty(), "{rule:?} needs examples");
-        assert!(std::ptr::eq(approval_shell::rule(rule.id).unwrap(), rule), "{rule:?} is repeated");
+        assert!(!holds.is_empty() && !passes.is_empty(), "{} needs examples", rule.id);
+        assert!(
+            std::ptr::eq(approval_shell::rule(&rule.id).unwrap(), rule),
+            "{} is repeated",
+            rule.id
+        );
         for line in holds {
-            assert_eq!(matched(line), [rule.id], "{line}");
+            assert_eq!(matched(line), [&*rule.id], "{line}");
         }
         for line in passes {
             assert_eq!(matched(line), [""; 0], "{line}");
         }
     }
+}
+
+fn alternatives<'a>(file: &'a Table, list: &'a Value) -> Vec<&'a str> {
+    let expand = |entry: &'a str| match entry.strip_prefix('$') {
+        Some(set) => alternatives(file, &file["sets"][set]),
+        None => vec![entry],
+    };
+    list.as_str().unwrap().split('|').map(str::trim).flat_map(expand).collect()
 }
 
 #[test]
@@ -98,24 +194,28 @@ fn reference_page_is_current() {
             items.iter().map(|item| format!("`{}`", item.replace('|', "\\|"))).collect();
         items.join(separator)
     };
-    let list = |key: &str| {
-        code(file["disposable"][key].as_str().unwrap().split('|').map(str::trim).collect(), ", ")
-    };
+    let list = |section: &str, key: &str| code(alternatives(&file, &file[section][key]), ", ");
     let mut generated = String::from("\n## Rules\n\n| rule | holds | passes |\n|---|---|---|\n");
     for (rule, source) in rules().iter().zip(file["rule"].as_array().unwrap()) {
         let [holds, passes] = ["holds", "passes"].map(|key| code(examples(source, key), "<br>"));
         writeln!(generated, "| `{}`<br>{} | {holds} | {passes} |", rule.id, rule.sentence).unwrap();
     }
-    writeln!(
-        generated,
-        "\n## Disposable paths\n\n- Directories: {}. Below {}, only `node_modules` and `__pycache__` count.\n- Files: {}.\n- Nothing below {}.\n- Outside the project, what is in {}.",
-        list("directories"),
-        list("source"),
-        list("files"),
- list("data"),
-        list("outside"),
-    )
-    .unwrap();
+    generated += "\n## Lists\n\n| list | entries |\n|---|---|\n";
+    for (label, section, key) in [
+        ("Destructive verbs", "verbs", "destructive"),
+        ("Strongest verbs", "verbs", "strongest"),
+        ("Rebuildable directories", "paths", "directories"),
+        ("Rebuildable files", "paths", "files"),
+        ("Source directories", "paths", "source"),
+        ("Rebuildable in source directories", "paths", "generated"),
+        ("Data directories", "paths", "data"),
+        ("Temporary directories", "paths", "outside"),
+        ("Source and text files", "paths", "editable"),
+        ("Protected files", "paths", "protected"),
+        ("Files that `>` may not overwrite", "paths", "stores"),
+    ] {
+        writeln!(generated, "| {label} | {} |", list(section, key)).unwrap();
+    }
 
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/shell-rules.md");
     let page = std::fs::read_to_string(&path).unwrap();

@@ -1,11 +1,11 @@
 use approval_shell::analyze;
 
 fn commands(line: &str) -> Vec<&str> {
-    analyze(line, None).unwrap().commands.into_iter().map(|span| &line[span]).collect()
+    analyze(line).unwrap().commands.into_iter().map(|span| &line[span]).collect()
 }
 
 fn matches(line: &str) -> Vec<&str> {
-    analyze(line, None).unwrap().matches.into_iter().map(|found| &line[found.span]).collect()
+    analyze(line).unwrap().matches.into_iter().map(|found| &line[found.span]).collect()
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn match_includes_the_text_that_feeds_it() {
 
 #[test]
 fn any_way_to_work_elsewhere_changes_the_directory() {
-    let changes = |line| analyze(line, None).unwrap().changes_directory;
+    let changes = |line| analyze(line).unwrap().changes_directory;
     for line in [
         "cd a",
         "ls; (pushd a)",

@@ -153,6 +153,7 @@ fn rule_inherits_unset_keys_from_the_defaults() {
 #[test]
 fn every_rule_key_is_parsed() {
     let expected = Rule {
+        shell_rules: Default::default(),
         title: Some(Title::try_from("Deploy to {workspace}".to_owned()).unwrap()),
         description: "Puts a release into production".to_owned(),
         severity: Severity::High,

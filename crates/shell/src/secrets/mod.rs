@@ -4,8 +4,11 @@
 //! masked wherever it stands. Any other value could be code, and is masked only where the walk
 //! knows that it is not: in an assignment, or in an option of a known program.
 
+mod spellings;
+
 use std::{collections::BTreeSet, ops::Range};
 
+use self::spellings::{credential, header_value, is_secret_option, prefixed_tokens};
 use crate::{
     secret_names::{Place, is_secret},
     syntax::{Text, Word, expanded_names, is_name_byte},
@@ -33,9 +36,12 @@ const MIN_QUERY_SECRET_BYTES: usize = 16;
 const MYSQL_CLIENTS: [&str; 6] =
     ["mysql", "mysqladmin", "mysqldump", "mariadb", "mariadb-admin", "mariadb-dump"];
 
+/// In programs whose names start like this, `--password` prompts, and a database follows it.
+const PROMPTING_CLIENTS: [&str; 6] = ["mysql", "mariadb", "psql", "pg", "dropdb", "dropuser"];
+
 /// The secrets that free text shows by their form alone.
 pub(crate) fn plain_secrets(text: &str) -> Vec<Range<usize>> {
-    let mut found: Vec<_> = bearer_tokens(text).collect();
+    let mut found: Vec<_> = bearer_tokens(text).chain(prefixed_tokens(text)).collect();
     let mut start = 0;
     for word in text.split([' ', '\t', '\n', '`']) {
         let named = named_value(word).into_iter().chain(query_secrets(word));
@@ -164,14 +170,55 @@ impl Secrets {
     pub(crate) fn visit(&mut self, word: &Word, depth: usize) {
         let text = word.as_str();
         let named = named_value(text).into_iter().chain(query_secrets(text));
-        let named = named.map(|(name, value)| (Some(name.to_owned()), value));
-        let others = url_passwords(text).chain(bearer_tokens(text)).map(|value| (None, value));
-        for (name, range) in named.chain(others) {
-            let continues = word.text.is_expanded(range.end);
-            let value = word.text.slice(range);
-            if value.is_literal() && !continues {
-                self.candidates.push(Candidate { value, name, depth });
+        for (name, range) in named {
+            self.add(word, range, Some(name), depth);
+        }
+        self.visit_document(word, depth);
+    }
+
+    /// Finds the secrets that their form gives away, in text of any language.
+    pub(crate) fn visit_document(&mut self, word: &Word, depth: usize) {
+        let text = word.as_str();
+        for range in url_passwords(text).chain(bearer_tokens(text)).chain(prefixed_tokens(text)) {
+            self.add(word, range, None, depth);
+        }
+    }
+
+    /// Finds `--token X` and `-H 'X-Api-Key: X'` in a complete command.
+    pub(crate) fn visit_options(&mut self, words: &[&Word], depth: usize) {
+        let mut prompts = false;
+        for pair in words.windows(2) {
+            let option = pair[0].as_str();
+            let value = pair[1].as_str();
+            let program = option.rsplit('/').next().unwrap_or(option);
+            prompts |= PROMPTING_CLIENTS.iter().any(|client| program.starts_with(client));
+            if matches!(option, "-H" | "--header") || value.starts_with("--header=") {
+                if let Some(range) = header_value(value) {
+                    self.add(pair[1], range, None, depth);
+                }
+            } else if !prompts && is_secret_option(option, value) {
+                self.add(pair[1], 0..value.len(), None, depth);
             }
+        }
+    }
+
+    /// Finds `-u user:X` and the like, in the arguments of a known program that runs no other.
+    pub(crate) fn visit_credentials(&mut self, program: &str, arguments: &[&Word], depth: usize) {
+        let subcommand = arguments.first().map_or("", |word| word.as_str());
+        let mut previous = "";
+        for word in arguments.iter().take_while(|word| word.as_str() != "--") {
+            if let Some(range) = credential(program, subcommand, previous, word.as_str()) {
+                self.add(word, range, None, depth);
+            }
+            previous = word.as_str();
+        }
+    }
+
+    fn add(&mut self, word: &Word, range: Range<usize>, name: Option<&str>, depth: usize) {
+        let continues = word.text.is_expanded(range.end);
+        let value = word.text.slice(range);
+        if value.is_literal() && !continues {
+            self.candidates.push(Candidate { value, name: name.map(str::to_owned), depth });
         }
     }
 
@@ -261,7 +308,7 @@ impl Secrets {
             && value.pieces().len() == 1;
         let is_data = is_in(&self.assignments) || variable.is_none() && is_in(&self.settings);
         // No list has every way to read a variable, so a dangerous command is never a secret.
-        let is_dangerous = || crate::analyze(text, None).is_ok_and(|all| !all.matches.is_empty());
+        let is_dangerous = || crate::analyze(text).is_ok_and(|all| !all.matches.is_empty());
         is_one_word || is_data && !is_dangerous()
     }
 }

@@ -1,0 +1,27 @@
+//! Reads the file that `shell_rules` names.
+
+use std::{error::Error, sync::Arc};
+
+use approval_api::digest::sha256_hex;
+use approval_shell::RuleSet;
+use toml::Spanned;
+
+use super::ReadFile;
+use crate::parse::document::FileErrors;
+
+/// The rules, and the SHA-256 of their file.
+pub(super) fn load(
+    path: &Spanned<String>,
+    read: ReadFile<'_>,
+    errors: &mut FileErrors<'_>,
+) -> Option<(Arc<RuleSet>, String)> {
+    let parse = || -> Result<_, Box<dyn Error>> {
+        let text = String::from_utf8(read(path.get_ref())?)?;
+        let rules = RuleSet::parse(&text)?;
+        rules.check_examples()?;
+        Ok((Arc::new(rules), sha256_hex(text)))
+    };
+    let report =
+        |why| errors.add(&path.span(), format!("cannot use the file in shell_rules: {why}"));
+    parse().map_err(report).ok()
+}

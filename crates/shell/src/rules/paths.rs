@@ -1,0 +1,180 @@
+//! Decides from its spelling where a path lies, and what losing it would cost.
+
+use super::{
+    DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES, SYSTEM,
+    TEMPLATES, glob::any_glob,
+};
+use crate::Location;
+
+/// The limit of common file systems.
+const MAX_NAME_BYTES: usize = 255;
+
+/// A path without `.` and `..`, in which each component ends with a slash. It starts with `/`, or
+/// with `./` or `~/` if the starting directory or the home directory is unknown.
+pub(crate) type Path = String;
+
+/// The directories against which paths are judged.
+pub(crate) struct Roots {
+    pub(crate) start: Path,
+    home: Path,
+    /// The Git root or, without one, the starting directory.
+    project: Option<Path>,
+    pub(crate) has_repository: bool,
+}
+
+impl Roots {
+    pub(crate) fn new(location: Location<'_>) -> Self {
+        let absolute = |path: &str| join("/", path.strip_prefix('/')?);
+        let start = absolute(location.directory).unwrap_or_else(|| "./".to_owned());
+        let home = location.home.and_then(absolute).unwrap_or_else(|| "~/".to_owned());
+        let may_be_project = |path: &Path| path != "/" && !home.starts_with(path);
+        let repository = location.git_root.and_then(absolute).filter(may_be_project);
+        let has_repository = repository.is_some();
+        let is_plain = may_be_project(&start) && !any_glob(&SYSTEM, &start);
+        let project = repository.or_else(|| is_plain.then(|| start.clone()));
+        Self { start, home, project, has_repository }
+    }
+
+    /// `None` if the path could be anywhere.
+    pub(crate) fn resolve(&self, directory: Option<&Path>, path: &str) -> Option<Path> {
+        // `.*` can match `..`, and braces can hide any path.
+        let may_climb = |part: &str| part.starts_with(['.', '[']) && is_glob(part);
+        if path.is_empty() || path.contains('{') || components(path).rev().skip(1).any(may_climb) {
+            return None;
+        }
+        match path.split_once('/').unwrap_or((path, "")) {
+            ("", rest) => join("/", rest),
+            ("~", rest) => join(&self.home, rest),
+            _ if path.starts_with('~') => None,
+            _ => join(directory?, path),
+        }
+    }
+
+    pub(crate) fn contains(&self, path: &str) -> bool {
+        path == self.start || self.project.as_ref().is_some_and(|project| path.starts_with(project))
+    }
+
+    /// The part of `path` below the project, in lower case.
+    fn in_project(&self, path: &str) -> Option<String> {
+        path.strip_prefix(self.project.as_ref()?).map(str::to_ascii_lowercase)
+    }
+
+    pub(crate) fn is_rebuildable(&self, path: &str) -> bool {
+        // An agent that works in `tools/build` does not make everything there rebuildable.
+        let below_start = path.strip_prefix(&self.start).map(str::to_ascii_lowercase);
+        self.in_project(path).is_some_and(|inside| has_rebuildable_name(&inside))
+            && below_start.is_none_or(|inside| has_rebuildable_name(&inside))
+    }
+
+    /// Whether it is inside `/tmp` or a cache in the home directory. A project or a home directory
+    /// can itself lie in `/tmp`.
+    pub(crate) fn is_temporary(&self, path: &str) -> bool {
+        if self.project.as_ref().is_some_and(|project| may_overlap(path, project)) {
+            return false;
+        }
+        let path = match path.strip_prefix(&self.home).filter(|_| self.home != "/") {
+            Some(inside) => format!("~/{}", inside.to_ascii_lowercase()),
+            None => path.to_ascii_lowercase(),
+        };
+        let contains_it = |directory: &str| {
+            let inside = path.strip_prefix(directory).and_then(|rest| rest.strip_prefix('/'));
+            // `/tmp/*` includes the files of every other program.
+            let is_named = |name: &str| name.contains(char::is_alphanumeric);
+            inside.is_some_and(|inside| {
+                directory.starts_with('~') || components(inside).next().is_some_and(is_named)
+            })
+        };
+        !has_data(&path) && OUTSIDE.iter().any(|directory| contains_it(directory))
+    }
+
+    /// Whether it is in the project, and neither data, a dump, a key nor a copy of those.
+    pub(crate) fn is_ordinary_file(&self, path: &str) -> bool {
+        let name = file_name(path);
+        let mut stems = name.match_indices(['.', '-', '_', '~']).map(|(at, _)| &name[..at]);
+        let is_ordinary =
+            |inside: String| !has_data(&inside) && !components(&inside).any(|part| part == ".git");
+        self.in_project(path).is_some_and(is_ordinary)
+            && name.len() <= MAX_NAME_BYTES
+            && !any_glob(&PROTECTED, &name)
+            && !stems.any(|stem| any_glob(&PROTECTED, stem))
+    }
+
+    /// Whether it is JSON in a directory for data. Elsewhere, JSON is mostly output or settings.
+    pub(crate) fn is_json_data(&self, path: &str) -> bool {
+        file_name(path).contains(".json")
+            && has_data(self.in_project(path).as_deref().unwrap_or(path))
+    }
+}
+
+/// Whether it is source code, text or a `.bak` file.
+pub(crate) fn is_editable(path: &str) -> bool {
+    any_glob(&EDITABLE, &file_name(path))
+}
+
+/// Whether it is `.env`, a database, a data file or a disk.
+pub(crate) fn is_store(path: &str) -> bool {
+    let name = file_name(path);
+    (any_glob(&STORES, &name) || path.starts_with("/dev/") && any_glob(&STORES, path))
+        && !any_glob(&TEMPLATES, &name)
+}
+
+fn file_name(path: &str) -> String {
+    components(path).next_back().unwrap_or_default().to_ascii_lowercase()
+}
+
+fn has_data(path: &str) -> bool {
+    components(path).any(|part| any_glob(&DATA, part))
+}
+
+fn has_rebuildable_name(path: &str) -> bool {
+    let is_generated = components(path).any(|part| any_glob(&GENERATED, part));
+    let mut above_source = components(path).take_while(|part| !any_glob(&SOURCE, part));
+    !has_data(path)
+        && (is_generated
+            || above_source.any(|part| any_glob(&DIRECTORIES, part))
+            || any_glob(&FILES, &file_name(path)))
+}
+
+fn join(directory: &str, relative: &str) -> Option<Path> {
+    let mut path = directory.to_owned();
+    for part in components(relative) {
+        if part == ".." {
+            path.truncate(path.trim_end_matches('/').rfind('/')? + 1);
+        } else {
+            path.extend([part, "/"]);
+        }
+    }
+    Some(path)
+}
+
+/// Expands the first `{a,b}`. Any other brace stays, and makes the path unknown.
+pub(crate) fn expand_braces(path: &str) -> Vec<String> {
+    const MAX_ALTERNATIVES: usize = 32;
+    let split = path.split_once('{').and_then(|(head, rest)| Some((head, rest.split_once('}')?)));
+    match split {
+        Some((head, (list, tail)))
+            if (1..MAX_ALTERNATIVES).contains(&list.matches(',').count()) =>
+        {
+            list.split(',').map(|one| format!("{head}{one}{tail}")).collect()
+        }
+        _ => vec![path.to_owned()],
+    }
+}
+
+pub(crate) fn components(path: &str) -> impl DoubleEndedIterator<Item = &str> {
+    path.split('/').filter(|part| !matches!(*part, "" | "."))
+}
+
+pub(crate) fn is_glob(part: &str) -> bool {
+    part.contains(['*', '?', '['])
+}
+
+/// Whether one path may be the other or contain it. Either can have wildcards.
+pub(crate) fn may_overlap(one: &str, other: &str) -> bool {
+    let may_select = |part: &str, name: &str| match part.split_once(['*', '?', '[']) {
+        Some((prefix, _)) => name.starts_with(prefix),
+        None => part.eq_ignore_ascii_case(name),
+    };
+    let mut pairs = one.split_terminator('/').zip(other.split_terminator('/'));
+    pairs.all(|(one, other)| may_select(one, other) || may_select(other, one))
+}

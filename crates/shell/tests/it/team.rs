@@ -1,0 +1,112 @@
+//! A team's own file of rules.
+
+use approval_shell::RuleSet;
+
+use crate::{PROJECT, selected};
+
+const RULES: &str = r#"
+[[rule]]
+id = "payout"
+sentence = "Pays merchants"
+commands = ["shopctl payouts send|delete !$help"]
+holds = ["shopctl payouts send"]
+
+[[rule]]
+id = "kubernetes-apply"
+except = ["$kubectl apply --context staging !--server"]
+passes = ["kubectl --context=staging apply -f a"]
+
+[[rule]]
+id = "deploy"
+except = ["make deploy-docs"]
+
+[[rule]]
+id = "delete-files"
+except = ["rm scratch/*", "sudo ..."]
+
+[[rule]]
+id = "database-drop"
+except = ["psql --dbname=scratch"]
+"#;
+
+#[test]
+fn own_rules_are_found_behind_wrappers_and_hide_no_built_in_rule() {
+    let rules = RuleSet::parse(RULES).unwrap();
+    for (line, expected) in [
+        ("shopctl payouts list", &[][..]),
+        ("echo shopctl payouts send", &[]),
+        ("ssh a 'sudo shopctl payouts send'", &["payout"]),
+        ("shopctl payouts delete", &["other-delete", "payout"]),
+        ("shopctl run dropdb a", &["database-drop"]),
+    ] {
+        assert_eq!(selected(&rules, line, PROJECT), expected, "{line}");
+    }
+}
+
+#[test]
+fn exception_applies_only_to_what_the_hook_selects() {
+    let rules = RuleSet::parse(RULES).unwrap();
+    for line in [
+        "timeout 9 kubectl apply -f a --context staging",
+        "make deploy-docs",
+        "rm -rf scratch/a",
+        "psql --dbname scratch -c 'DROP TABLE t'",
+    ] {
+        assert!(selected(&rules, line, PROJECT).is_empty(), "{line}");
+        assert_eq!(rules.analyze(line).unwrap().matches.len(), 1, "{line}");
+    }
+}
+
+#[test]
+fn exception_covers_one_command_and_nothing_that_resembles_it() {
+    let rules = RuleSet::parse(RULES).unwrap();
+    for line in [
+        "kubectl apply --context staging; kubectl apply",
+        "kubectl apply --context staging -f <(kubectl apply)",
+        "kubectl apply --context staging --context prod",
+        "kubectl apply --context prod -n staging",
+        "kubectl apply --context staging2",
+        "kubectl apply --context staging --server=prod",
+        "kubectl apply --context staging --prune",
+        "kubectl apply --context staging $MORE",
+        "kubectl apply --context staging {--context,prod}",
+        "kubectl apply --field-manager --context=staging",
+        "kubectl apply -- --context staging",
+        "kubectl apply # --context staging",
+        "cat a | xargs kubectl apply --context staging",
+        "ssh a kubectl apply --context staging",
+        "make deploy-docs deploy",
+        "make -s deploy deploy-docs",
+        "rm -rf src scratch/a",
+        "rm -rf scratch/../src",
+        "cd /srv && rm -rf scratch/a",
+        "sudo rm -rf src",
+        r"psql --dbname scratch -c '\c shop' -c 'DROP TABLE t'",
+    ] {
+        assert!(!selected(&rules, line, PROJECT).is_empty(), "{line}");
+    }
+}
+
+#[test]
+fn invalid_file_is_refused_with_its_problem() {
+    for (text, problem) in [
+        (String::new(), "no [[rule]]"),
+        ("\n[[rule".to_owned(), "line 2"),
+        (format!("{RULES}[paths]"), "unknown key `paths`"),
+        (format!("{RULES}[sets]\nhelp = '$help'"), "contains itself"),
+        (RULES.replace("commands", "command"), "rule 1: unknown key"),
+        (RULES.replace("$help", "$hepl"), "unknown set"),
+        (RULES.replace("Pays merchants", ""), "`sentence`"),
+        (RULES.replace("shopctl", "./shopctl"), "without a directory"),
+        (RULES.replace("kubernetes-apply", "kubernetes-aply"), "not a built-in rule"),
+        (RULES.replace("\"payout\"", "'publish'"), "is built in"),
+        (RULES.replace("delete-files", "deploy"), "used twice"),
+        (RULES.replace("deploy-docs", "@docs"), "only have operands and options"),
+        (RULES.replace("send|", ""), "`payout` does not hold it"),
+        (RULES.replace("=staging", "=prod"), "`kubernetes-apply` holds it"),
+    ] {
+        let error = RuleSet::parse(&text).and_then(|rules| rules.check_examples()).unwrap_err();
+        assert!(error.to_string().contains(problem), "{error}");
+    }
+    RuleSet::parse(RULES).unwrap().check_examples().unwrap();
+}
