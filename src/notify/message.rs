@@ -95,8 +95,15 @@ impl Style {
 
 /// An approval as a message may show it.
 fn summary(approval: &approval::Approval, policy: &Policy) -> Approval {
-    let title = policy.message_title(&approval.request.operation);
-    Approval { title, ..convert::summary(approval, policy) }
+    let operation = &approval.request.operation;
+    let mut summary = convert::summary(approval, policy);
+    summary.title = policy.message_title(operation);
+    // A command can contain a secret that the hook did not recognise.
+    let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
+    for (shown, warning) in shown.zip(policy.rule(&operation.action).shell_warnings(operation)) {
+        shown.command = warning.words;
+    }
+    summary
 }
 
 impl Notice {

@@ -116,7 +116,7 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn message_names_the_dangerous_command_and_what_it_does() {
+async fn message_says_what_a_command_does_without_its_text() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
@@ -126,15 +126,15 @@ async fn message_names_the_dangerous_command_and_what_it_does() {
     let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
     let server = server.spawn().await;
     until_followed(&database, "chat").await;
-    let asked = request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb a"}));
+    let asked =
+        request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb s3cret"}));
     server.caller("backend").await.ask(asked).await.expect("held");
     let message = chat.next().await.json().to_string();
     for expected in [
-        "terraform destroy, and 2 more commands (1 dangerous), for w1",
+        "terraform destroy; Drops or empties a database or a table: dropdb, for w1",
         "Destroys infrastructure: terraform destroy",
-        "Drops or empties a database or a table: dropdb a",
     ] {
-        assert!(message.contains(expected), "{message}");
+        assert!(message.contains(expected) && !message.contains("s3cret"), "{message}");
     }
 }
 
