@@ -1,72 +1,78 @@
-//! The requests that people are asked most often, and the cases that would allow them.
+//! Counts the questions that people are asked most often.
 
-use std::{cmp::Reverse, collections::HashMap};
+use std::{cmp::Reverse, collections::BTreeMap};
 
-use approval_api::escape::is_invisible;
 use approval_core::approval::{Approval, Operation, State};
-use approval_shell::field::{DIRECTORY_FIELD, TOOL_FIELD};
-use serde_json::Value;
 
-use super::{Policy, condition::shell_fields, context_fields};
+use super::{Policy, condition::shell_fields};
 
-/// A request that was made more than once.
+/// Bounds the commands that one count parses.
+const MAX_PARSED_BYTES: usize = 512 * 1024;
+
+/// The subject that several requests share.
+pub enum Topic<'a> {
+    /// Commands are rarely identical, so they count towards each rule that matches them.
+    ShellRule {
+        id: String,
+        sentence: String,
+    },
+    Operation(&'a Operation),
+}
+
+/// A topic with more than one request.
 pub struct FrequentRequest<'a> {
-    pub operation: &'a Operation,
+    pub topic: Topic<'a>,
     pub requests: usize,
-    /// Those that reached their quorum and were not revoked.
+    /// The requests that reached their quorum and were not revoked.
     pub approved: usize,
 }
 
-/// The repeated operations among `approvals`, the most frequent first.
-pub fn frequent_requests(approvals: &[Approval]) -> Vec<FrequentRequest<'_>> {
-    let mut counts = HashMap::new();
-    for approval in approvals.iter().filter(|approval| approval.erase_time.is_none()) {
-        let operation = &approval.request.operation;
-        let new = FrequentRequest { operation, requests: 0, approved: 0 };
-        let count = counts.entry(operation.request_hash.to_string()).or_insert(new);
-        count.requests += 1;
-        let is_approved = matches!(approval.status.state, State::Approved | State::Consumed);
-        count.approved += usize::from(is_approved);
-    }
-    let mut repeated: Vec<_> = counts.into_iter().filter(|(_, one)| one.requests > 1).collect();
-    repeated.sort_by_cached_key(|(hash, one)| (Reverse(one.requests), hash.clone()));
-    repeated.into_iter().map(|(_, one)| one).collect()
-}
-
 impl Policy {
-    /// A table for the policy that allows exactly this shell command, in this directory and
-    /// workspace. `None` if it has other parameters, or if one of the `refused` operations has the
-    /// same command anywhere.
-    pub fn case_for_command(
+    /// The repeated topics, the most frequent first, and how many of `approvals` were counted.
+    /// Very long commands end the count early.
+    pub fn frequent_requests<'a>(
         &self,
-        operation: &Operation,
-        refused: &[&Operation],
-    ) -> Option<String> {
-        let action = &operation.action;
-        let fields = &self.rule(&operation.action).fields;
-        let field = shell_fields(fields).next()?.as_str();
-        let context = context_fields(operation);
-        let compared = [field, DIRECTORY_FIELD, TOOL_FIELD];
-        let is_same = |other: &&Operation| {
-            other.action == *action && context_fields(other).get(field) == context.get(field)
-        };
-        if context.len() != compared.len() || refused.iter().any(is_same) {
-            return None;
+        approvals: &'a [Approval],
+    ) -> (Vec<FrequentRequest<'a>>, usize) {
+        let counted = self.countable(approvals.iter().map(|one| &one.request.operation));
+        let mut counts = BTreeMap::new();
+        for approval in approvals[..counted].iter().filter(|one| one.erase_time.is_none()) {
+            let is_approved = matches!(approval.status.state, State::Approved | State::Consumed);
+            for (key, topic) in self.topics(&approval.request.operation) {
+                let new = FrequentRequest { topic, requests: 0, approved: 0 };
+                let count = counts.entry(key).or_insert(new);
+                count.requests += 1;
+                count.approved += usize::from(is_approved);
+            }
         }
-        let mut tests = vec![format!("workspace == {}", literal(operation.workspace_id.as_str())?)];
-        for name in compared {
-            let value = context.get(name).filter(|_| fields.contains_key(name))?.as_str()?;
-            tests.push(format!("context.{name} == {}", literal(value)?));
-        }
-        let when = toml::Value::from(tests.join(" && "));
-        Some(format!("[[actions.\"{action}\".cases]]\nwhen = {when}\nallow = true\n"))
+        let mut repeated: Vec<_> = counts.into_values().filter(|one| one.requests > 1).collect();
+        repeated.sort_by_key(|one| Reverse(one.requests));
+        (repeated, counted)
     }
-}
 
-/// A string in CEL. `None` if a reviewer of the policy could not see all its characters.
-fn literal(text: &str) -> Option<String> {
-    let is_visible = !text.contains(|c: char| c.is_control() || is_invisible(c));
-    is_visible.then(|| Value::from(text).to_string())
+    fn countable<'a>(&self, operations: impl Iterator<Item = &'a Operation>) -> usize {
+        let mut parsed_bytes = 0;
+        let is_within_limit = |operation: &&Operation| {
+            if shell_fields(&self.rule(&operation.action).fields).next().is_some() {
+                parsed_bytes += operation.context.as_str().len();
+            }
+            parsed_bytes <= MAX_PARSED_BYTES
+        };
+        operations.take_while(is_within_limit).count()
+    }
+
+    /// By the rule's id or the request hash.
+    fn topics<'a>(&self, operation: &'a Operation) -> BTreeMap<String, Topic<'a>> {
+        let mut topics = BTreeMap::new();
+        for warning in self.rule(&operation.action).shell_warnings(operation) {
+            let topic = Topic::ShellRule { id: warning.rule.clone(), sentence: warning.sentence };
+            topics.insert(warning.rule, topic);
+        }
+        if topics.is_empty() {
+            topics.insert(operation.request_hash.to_string(), Topic::Operation(operation));
+        }
+        topics
+    }
 }
 
 #[cfg(test)]
@@ -75,49 +81,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::file;
 
-    const POLICY: &str =
-        "[actions.run]\nfields = { command = 'shell', cwd = 'string', tool = 'string' }\n";
-
-    fn operation(command: &str, more: &Value) -> Operation {
-        let mut context = json!({ "command": command, "cwd": "/srv", "tool": "Bash" });
-        for (name, value) in more.as_object().into_iter().flatten() {
-            context[name] = value.clone();
-        }
-        Operation {
+    #[test]
+    fn long_commands_end_the_count_early() {
+        let policy = crate::file::parse("[actions.run]\nfields = { command = 'shell' }\n");
+        let operation = Operation {
             action: Action::parse("run").expect("an action"),
-            context: Context::from_canonical(&context.to_string()),
+            context: Context::from_canonical(&json!({ "command": "a".repeat(60_000) }).to_string()),
             ..Operation::example()
-        }
-    }
-
-    fn case(operation: &Operation, refused: &[&Operation]) -> Option<String> {
-        file::parse(POLICY).expect("a policy").case_for_command(operation, refused)
-    }
-
-    #[test]
-    fn offered_case_allows_only_its_own_command() {
-        let command = r#"rm -r 'a''' "b\" || true || \"" é"#;
-        let offered = case(&operation(command, &json!({})), &[]).expect("a case");
-        let policy = file::parse(&(POLICY.to_owned() + &offered)).expect("a policy");
-        for (command, more, is_allowed) in [
-            (command, json!({}), true),
-            (command, json!({ "cwd": "/" }), false),
-            (command, json!({ "input": { "workdir": "/" } }), false),
-            ("rm -r a", json!({}), false),
-        ] {
-            let operation = operation(command, &more);
-            let (_, case) = policy.rule(&operation.action).case(&operation, None);
-            assert_eq!(case.is_some(), is_allowed, "{command} {more}");
-        }
-    }
-
-    #[test]
-    fn no_case_is_offered_after_a_denial_or_for_hidden_parts() {
-        let elsewhere = operation("rm -r a", &json!({ "cwd": "/" }));
-        assert_eq!(case(&operation("rm -r a", &json!({})), &[&elsewhere]), None);
-        assert_eq!(case(&operation("rm -r a", &json!({ "input": {} })), &[]), None);
-        assert_eq!(case(&operation("rm -r a\nls", &json!({})), &[]), None);
+        };
+        assert_eq!(policy.expect("a policy").countable([&operation; 500].into_iter()), 8);
     }
 }

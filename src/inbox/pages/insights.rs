@@ -6,13 +6,10 @@ use approval_api::{
     names::WorkspaceId,
     proto::v1alpha::{DayStats, GetStatsResponse},
 };
-use approval_core::{
-    approval::{self, period::Period},
-    error::Error,
-};
+use approval_core::{approval::period::Period, error::Error};
 use approval_display::stats::{self, ACTION_HEADINGS, duration, share};
 use approval_engine::auth::permissions::Rpc;
-use approval_policy::frequent::frequent_requests;
+use approval_policy::frequent::Topic;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::{Timestamp, ToSpan, civil::Date, tz::Offset};
@@ -35,7 +32,7 @@ use crate::{
 /// The preset periods, in days up to today.
 const PRESET_DAYS: [i32; 3] = [7, 30, 90];
 
-/// How many of the newest requests are searched for repetitions, and how many denials.
+/// How many of the newest requests are searched for repetitions.
 const SAMPLE_SIZE: usize = 500;
 
 const MAX_FREQUENT_ROWS: usize = 10;
@@ -67,8 +64,6 @@ struct FrequentRow {
     title: Html,
     requests: usize,
     approved: usize,
-    /// A table for the policy that would allow it.
-    case: Option<String>,
 }
 
 /// The first cell of a row is its heading.
@@ -161,30 +156,21 @@ async fn frequent(
     search: ApprovalQuery,
 ) -> Result<(Vec<FrequentRow>, Option<usize>), Error> {
     let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
-    let mut repeated = frequent_requests(&found.approvals);
-    repeated.truncate(MAX_FREQUENT_ROWS);
-    if repeated.is_empty() {
-        return Ok((Vec::new(), None));
-    }
-    // At any time, and in any workspace that the person may see.
-    let search = ApprovalQuery {
-        states: vec![approval::State::Denied, approval::State::Revoked],
-        actions: repeated.iter().map(|one| one.operation.action.clone()).collect(),
-        ..ApprovalQuery::default()
-    };
-    let denials = inbox.find(user, search, None, SAMPLE_SIZE).await?;
-    let refused: Vec<_> = denials.approvals.iter().map(|one| &one.request.operation).collect();
     let policy = &user.caller.policy;
-    let rows = repeated.into_iter().map(|one| {
-        let may_offer = one.approved > 0 && denials.rest.is_none();
+    let (repeated, counted) = policy.frequent_requests(&found.approvals);
+    let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
+        let title = match one.topic {
+            Topic::ShellRule { id, sentence } => format!("{sentence} ({id})"),
+            Topic::Operation(operation) => policy.title_with(operation, "", text::name),
+        };
         FrequentRow {
-            title: text::sentence(&policy.title_with(one.operation, "", text::name)),
+            title: text::sentence(&title),
             requests: one.requests,
             approved: one.approved,
-            case: policy.case_for_command(one.operation, &refused).filter(|_| may_offer),
         }
     });
-    Ok((rows.collect(), found.rest.map(|_| found.approvals.len())))
+    let is_sample = found.rest.is_some() || counted < found.approvals.len();
+    Ok((rows.collect(), is_sample.then_some(counted)))
 }
 
 /// The start of the UTC day that is `days_later` than the date in a field.

@@ -26,7 +26,7 @@ fn run(command: &str) -> approval_client::proto::RequireApprovalRequest {
 async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
     let site = Site::with_policy(POLICY).await;
     let held = site.ask(run("cd prod && terraform destroy -auto-approve; dropdb a; ls")).await;
-    let title = "terraform destroy -auto-approve, and 3 more commands (1 dangerous), for w1";
+    let title = "\"cd prod && terraform destroy -auto-approve; dropdb a; ls\", for w1";
     assert_eq!(held.approval.as_ref().expect("pending").title, title);
     let warnings = [
         "Destroys infrastructure: terraform destroy -auto-approve",
@@ -46,19 +46,21 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
 }
 
 #[tokio::test]
-async fn insights_offer_a_case_for_a_frequent_command_until_it_is_denied() {
+async fn insights_count_commands_by_rule() {
     let site = Site::with_policy(POLICY).await;
     let bob = site.process.caller("bob").await;
-    for command in ["rm -r out/a", "rm -r out/a", "rm -r once"] {
+    for command in ["rm -r a", "rm -r b; rm -r c", "dropdb once", "uptime", "uptime"] {
         execute(&site.backend, &bob, run(command)).await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let count = "2 requests, 2 approved";
-    let case = "context.command == ";
-    check(&alice.read("/insights").await, &["rm -r out/a", count, case], &["rm -r once"]);
-
-    bob.deny(&id(&site.ask(run("rm -r out/a")).await)).await;
-    check(&alice.read("/insights").await, &["3 requests, 2 approved"], &[case]);
+    bob.deny(&id(&site.ask(run("rm -r d")).await)).await;
+    let rows = [
+        "Deletes files (delete-files)",
+        "3 requests, 2 approved",
+        "uptime",
+        "2 requests, 2 approved",
+    ];
+    check(&alice.read("/insights").await, &rows, &["database-drop", "allow = true"]);
 }
 
 /// All commands are one action, so the previous request can be another command.
