@@ -125,7 +125,9 @@ impl Walker<'_, '_> {
         let Directories { current, is_lost, .. } = &self.directories;
         let bases = current.iter().map(|base| base.as_ref().filter(|_| !is_lost));
         let found: Candidates = bases.map(|base| self.roots.resolve(base, path)).collect();
-        self.spend(found.iter().flatten().map(|path| WORD_COST + path.len()).sum())?;
+        // Each component is later compared with several lists.
+        let cost = |path: &Path| path.len() + 2 * WORD_COST * path.matches('/').count();
+        self.spend(found.iter().flatten().map(cost).sum())?;
         Ok(found)
     }
 

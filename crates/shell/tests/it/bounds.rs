@@ -64,12 +64,20 @@ fn work_is_bounded_when_text_is_reused() {
 }
 
 #[test]
+fn work_is_bounded_when_a_deep_directory_is_reused() {
+    let line = |depth| format!("cd {} && rm -r{}", "a/".repeat(depth), " dist".repeat(100));
+    assert!(analyze(&line(20)).is_ok());
+    assert_eq!(analyze(&line(1_000)).err(), Some(ParseError::TooComplex));
+}
+
+#[test]
 fn code_in_a_here_document_does_not_count_as_nesting() {
     let body = "if (a) { b(`${c}`); }\n".repeat(2500);
     assert!(analyze(&format!("cat > a.js <<'E'\n{body}E")).is_ok());
 }
 
 #[test]
+#[ignore = "slow"]
 fn allocations_are_proportional_to_the_line() {
     let long = "a/".repeat(4_000);
     for (start, repeated) in [

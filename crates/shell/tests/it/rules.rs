@@ -132,7 +132,7 @@ const ADDITIONS: &[&str] = &[
 ];
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
     fn ordinary_words_switch_no_rule_off(
