@@ -86,7 +86,10 @@ impl Installation {
                 let text = toml_text::remove_tables(text, "topics", |entry| {
                     let person = OnBehalfOf::parse(toml_text::string(entry, "person"));
                     let Some(person) = person.ok().filter(is_own) else { return false };
-                    changes.removed.push(Removal::of_topic(entry));
+                    changes.removed.push(match new_topic {
+                        NewTopic::IfOneWasRemoved => Removal::of_lost_topic(entry),
+                        NewTopic::Always | NewTopic::Never => Removal::of_topic(entry),
+                    });
                     old_name = Some(person);
                     true
                 })?;

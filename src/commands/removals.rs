@@ -37,6 +37,10 @@ pub(super) enum Removal {
     Topic {
         digest: String,
     },
+    /// The topic of a lost phone. Its owner stays, and needs another one.
+    LostTopic {
+        digest: String,
+    },
     /// A principal of an identity provider or a certificate authority.
     Login {
         principal: Principal,
@@ -53,6 +57,10 @@ impl Removal {
         Self::Token { digest: sha256_hex(string(entry, "sha256")) }
     }
 
+    pub(super) fn of_lost_topic(entry: &Table) -> Self {
+        Self::LostTopic { digest: sha256_hex(string(entry, "topic")) }
+    }
+
     /// For an entry of a topics file.
     pub(super) fn of_topic(entry: &Table) -> Self {
         Self::Topic { digest: sha256_hex(string(entry, "topic")) }
@@ -66,22 +74,28 @@ pub(super) struct Record {
     pub(super) removal: Removal,
 }
 
-/// Appends to the record. A failure is only a warning, because it must not keep anybody from
-/// removing a stolen credential.
+/// Appends to the record. After a failure it prints the lines instead, because nothing may keep
+/// anybody from removing a stolen credential.
 pub(super) fn record(config: &Config, removals: Vec<Removal>) {
     let file = &config.database.removals_file;
-    if !removals.is_empty()
-        && let Err(error) = append(file, removals)
+    let lines = to_lines(removals);
+    if !lines.is_empty()
+        && let Err(error) = append(file, &lines)
     {
-        eprintln!(
-            "warning: cannot write {}: {error}. A restore will undo removals and erasures; set \
-             database.removals_file to a writable path.",
+        eprint!(
+            "warning: cannot write {}: {error}. Append these lines to database.removals_file, or a \
+             restore will undo the change:\n{lines}",
             file.display()
         );
     }
 }
 
-fn append(path: &Path, removals: Vec<Removal>) -> Result<()> {
+fn to_lines(removals: Vec<Removal>) -> String {
+    let records = removals.into_iter().map(|removal| Record { time: Timestamp::now(), removal });
+    records.map(|record| format!("{}\n", serde_json::json!(record))).collect()
+}
+
+fn append(path: &Path, lines: &str) -> Result<()> {
     let path = std::path::absolute(path)?;
     let dir = File::open(path.parent().unwrap_or(&path))?;
     let mut file = OpenOptions::new().append(true).create(true).mode(0o600).open(&path)?;
@@ -95,10 +109,7 @@ fn append(path: &Path, removals: Vec<Removal>) -> Result<()> {
         // A crash has left half a line.
         Some(_) => text.push('\n'),
     }
-    for removal in removals {
-        text += &serde_json::to_string(&Record { time: Timestamp::now(), removal })?;
-        text.push('\n');
-    }
+    text += lines;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
     Ok(dir.sync_all()?)
@@ -127,7 +138,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("removals.jsonl");
         fs::write(&file, "{\"ti").unwrap();
-        append(&file, vec![Removal::Passkey { id: Uuid::max() }]).unwrap();
+        append(&file, &to_lines(vec![Removal::Passkey { id: Uuid::max() }])).unwrap();
         assert!(read(&file).unwrap_err().to_string().starts_with("line 1 of"));
 
         let text = fs::read_to_string(&file).unwrap();

@@ -3,7 +3,7 @@
 use approval_engine::feed::cursor::Cursor;
 use std::cmp::Reverse;
 
-use approval_api::names::WorkspaceId;
+use approval_api::{names::WorkspaceId, proto::NoticeKind};
 use approval_core::{
     approval::{Approval, State},
     error::Error,
@@ -199,6 +199,10 @@ impl Inbox {
             )
         });
         let mut details = details.await.map_err(Error::internal)?;
+        if details.command_heading.is_some() {
+            // That heading has their sentences, and the commands are marked.
+            card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
+        }
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
         details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         if approval.erase_time.is_none() {

@@ -53,7 +53,7 @@ impl PendingRequests {
         }
         let least_urgent = large.max_by_key(|(_, one)| {
             let total = totals[&one.request.operation.requested_by];
-            (total, Reverse(policy.severity(&one.request)), one.status.expire_time)
+            (total, Reverse(policy.severity(&one.request)), size(one), one.status.expire_time)
         });
         least_urgent.map(|(index, _)| index)
     }

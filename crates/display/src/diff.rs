@@ -153,7 +153,7 @@ impl Differ {
 type Edit = (DiffTag, Range<usize>, Range<usize>);
 
 /// Emphasises the words between the common start and the common end of two lines.
-pub(super) fn emphasise(old: &mut Line, new: &mut Line) {
+fn emphasise(old: &mut Line, new: &mut Line) {
     fn common_words(pairs: impl Iterator<Item = (char, char)>) -> usize {
         let mut bytes = 0;
         let mut boundary = 0;

@@ -179,6 +179,7 @@ impl UnlistedActions {
 
 /// Whether an operation needs an approval.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "the large one is usual, and is never stored")]
 pub enum Requirement {
     /// Approval is required on these terms, unless one of their budgets has room.
     Approval(Terms),

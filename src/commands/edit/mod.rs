@@ -41,10 +41,6 @@ impl Edit {
         prepare().with_context(|| format!("cannot change {}", path.display()))
     }
 
-    pub(super) fn changes_file(&self) -> bool {
-        self.new_file.is_some()
-    }
-
     /// A new private file with the owner of `like`, who must be able to back it up after a `sudo`.
     pub(super) fn secret(path: &Path, secret: &str, like: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;

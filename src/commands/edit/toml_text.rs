@@ -13,7 +13,7 @@ pub(in crate::commands) fn parse(text: &str) -> Result<Document<&str>> {
     Document::parse(text).map_err(|error| anyhow!("invalid TOML: {}", error.message()))
 }
 
-fn tables<'a>(root: &'a Table, key: &str) -> Vec<&'a Table> {
+pub(in crate::commands) fn tables<'a>(root: &'a Table, key: &str) -> Vec<&'a Table> {
     let array = root.get(key).and_then(Item::as_array_of_tables);
     array.map(|array| array.iter().collect()).unwrap_or_default()
 }

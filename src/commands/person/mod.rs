@@ -11,13 +11,18 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use approval_api::names::Principal;
 use approval_command::files::{named_by, path_beside};
 use approval_engine::{
-    auth::tokens::{self, AUTHENTICATOR, Tokens},
+    auth::{
+        PASSKEYS,
+        tokens::{self, AUTHENTICATOR, Tokens},
+    },
     executor::Executor,
 };
+use approval_policy::Role;
 use approval_store::Store;
 
 use super::{
     edit::{Edit, apply, toml_text},
+    files::read_policy,
     init::{
         names::Approver,
         print_setup,
@@ -30,7 +35,7 @@ use super::{
 };
 use crate::config::Config;
 
-mod policy;
+pub(super) mod policy;
 
 const NOT_CHANGED: &str = "nothing was changed";
 
@@ -126,47 +131,46 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let policy::Removed { text, principals, obstacle, mut kept_rights } =
         policy::remove(&old_text, name, &holders, &named_by(policy_file))?;
 
-    let mut edits = Vec::new();
-    let mut removed = Vec::new();
-    match Edit::new(tokens_file, |text| without_tokens(text, &principals, &mut removed)) {
-        Ok(edit) => edits.push(edit),
-        Err(error) => kept_rights.push(format!("the tokens of {name} still work: {error:#}")),
-    }
-    match installation.replace_topics(&name.to_string(), &principals, NewTopic::Never) {
-        Ok(topics) => {
-            edits.extend(topics.edits);
-            removed.extend(topics.removed);
-        }
-        Err(error) => kept_rights.push(format!("{name} still gets notifications: {error:#}")),
-    }
-    // Last, because a repeated command needs the policy to know the person's principals.
-    match Edit::new(policy_file, |_| Ok(text)) {
-        Ok(edit) => edits.push(edit),
-        Err(error) => kept_rights.push(format!("{name} keeps all roles: {error:#}")),
-    }
-    let owner = open_as_owner(config).await?;
-    let mut keys = owner.store.passkeys(None).await?;
-    // Keys that are already removed count, too, so that an interrupted command can be repeated.
-    keys.retain(|key| {
-        principals.contains(&key.principal) && (is_usable(key) || key.register_time.is_some())
-    });
-    let is_known = !keys.is_empty() || edits.iter().any(Edit::changes_file) || obstacle.is_some();
-
+    let mut failures = Vec::new();
+    let mut is_known = obstacle.is_some();
+    let mut record_step = |what: &str, step: Result<bool>| match step {
+        Ok(found) => is_known |= found,
+        Err(error) => failures.push(format!("cannot remove {what}: {error:#}")),
+    };
+    record_step("the tokens", remove_tokens(config, tokens_file, &principals));
+    record_step("the topic", remove_topics(installation, name, &principals));
+    let owner = open_as_owner(config).await;
+    let passkeys = match &owner {
+        Ok(owner) => remove_passkeys(&owner.store, installation, &principals).await,
+        Err(error) => Err(anyhow!("{error:#}")),
+    };
+    record_step("the passkeys", passkeys);
     let logins = principals.iter().filter(|one| policy::is_external(one));
-    removed.extend(logins.map(|one| Removal::Login { principal: one.clone() }));
-    removals::record(config, removed);
-    if !keys.is_empty() {
-        remove_records(&owner.store, config, &keys, Some(&*installation.policy)).await?;
+    removals::record(config, logins.map(|one| Removal::Login { principal: one.clone() }).collect());
+    // A repeated command needs the person's entry to know their principals.
+    let text = match failures.is_empty() || obstacle.is_some() {
+        true => text,
+        false => policy::with_entry_of(&text, name, &installation.policy),
+    };
+    is_known |= text != old_text;
+    let validated = |_: &str| policy::parse(&text, &named_by(policy_file)).map(|_| text.clone());
+    if let Err(error) = Edit::new(policy_file, validated).and_then(|edit| apply(vec![edit])) {
+        failures.push(format!("cannot remove the roles: {error:#}"));
     }
-    apply(edits)?;
+    kept_rights.extend(failures);
     // The token is void, whether or not its file is still there.
     drop(fs::remove_file(token_file(installation, name)));
     // Also for an unknown name, because an earlier command may have ended before these steps.
     if let Err(error) = installation.reload().await {
         kept_rights.push(format!("{NOT_RELOADED}: {error:#}"));
     }
-    // After the reload, so that the agent cannot make another request.
-    cancel_requests(&owner.store, &principals).await?;
+    if let Ok(owner) = &owner {
+        // After the reload, so that the agent cannot make another request.
+        let cancelled = cancel_requests(&owner.store, &principals).await;
+        kept_rights.extend(cancelled.err().map(|error| format!("{error:#}")));
+        // Only a hint, so it must not fail the removal.
+        drop(print_approvers_without_passkey(&owner.store, policy_file).await);
+    }
 
     if let Some(why) = &obstacle {
         print_line!("The policy still names {name}: {why}.");
@@ -182,6 +186,50 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     match obstacle {
         Some(_) => print_line!("Removed the credentials of {name}."),
         None => print_line!("Removed {name}."),
+    }
+    Ok(())
+}
+
+/// Returns whether there were any, like the next two functions.
+fn remove_tokens(config: &Config, file: &Path, holders: &[Principal]) -> Result<bool> {
+    let mut removed = Vec::new();
+    let edit = Edit::new(file, |text| without_tokens(text, holders, &mut removed))?;
+    let found = !removed.is_empty();
+    removals::record(config, removed);
+    apply(vec![edit]).map(|()| found)
+}
+
+fn remove_topics(installation: &Installation, name: &Approver, own: &[Principal]) -> Result<bool> {
+    let topics = installation.replace_topics(&name.to_string(), own, NewTopic::Never)?;
+    let found = !topics.removed.is_empty();
+    removals::record(&installation.config, topics.removed);
+    apply(topics.edits).map(|()| found)
+}
+
+async fn remove_passkeys(
+    store: &Store,
+    installation: &Installation,
+    own: &[Principal],
+) -> Result<bool> {
+    let mut keys = store.passkeys(None).await?;
+    // Keys that are already removed count, too, so that an interrupted command can be repeated.
+    keys.retain(|key| {
+        own.contains(&key.principal) && (is_usable(key) || key.register_time.is_some())
+    });
+    if !keys.is_empty() {
+        remove_records(store, &installation.config, &keys, Some(&installation.policy)).await?;
+    }
+    Ok(!keys.is_empty())
+}
+
+/// The policy counts them towards its quorums, although they cannot approve.
+async fn print_approvers_without_passkey(store: &Store, policy_file: &Path) -> Result<()> {
+    let keys = store.passkeys(None).await?;
+    for (principal, roles) in read_policy(policy_file)?.named_roles() {
+        let has_key = keys.iter().any(|key| key.principal == *principal && is_usable(key));
+        if principal.authenticator() == PASSKEYS && roles.contains(&Role::Approver) && !has_key {
+            print_line!("{principal} is named as an approver, but has no passkey or invitation.");
+        }
     }
     Ok(())
 }

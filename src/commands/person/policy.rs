@@ -7,6 +7,7 @@ use approval_api::names::Principal;
 use approval_core::approval::people::{Actor, Person};
 use approval_engine::auth::{PASSKEYS, tokens::AUTHENTICATOR};
 use approval_policy::{Policy, Role, file};
+use toml_edit::Array;
 
 use crate::commands::edit::toml_text::{self, string, strings};
 use crate::commands::init::{names::Approver, templates};
@@ -14,7 +15,7 @@ use crate::commands::init::{names::Approver, templates};
 /// Reads a file that the policy names.
 pub(super) type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
 
-pub(super) fn parse(text: &str, read: ReadFile<'_>) -> Result<Policy> {
+pub(in crate::commands) fn parse(text: &str, read: ReadFile<'_>) -> Result<Policy> {
     file::parse_with(text, read).map_err(|errors| {
         anyhow!(errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
     })
@@ -147,8 +148,30 @@ pub(super) fn remove(
     Ok(Removed { text, principals: Vec::from_iter(principals), obstacle, kept_rights })
 }
 
+/// Adds the person's entry in the `[[people]]` of `old` again. It grants nothing.
+pub(super) fn with_entry_of(text: &str, name: &Approver, old: &Policy) -> String {
+    let mut listed = old.people().listed.iter();
+    let Some(person) = listed.find(|person| person.name.as_str() == name.to_string()) else {
+        return text.to_owned();
+    };
+    let principals = Array::from_iter(person.principals.iter().map(Principal::as_str));
+    let aliases = Array::from_iter(person.aliases.iter().map(|alias| alias.as_str()));
+    let entry =
+        format!("[[people]]\nname = \"{name}\"\nprincipals = {principals}\naliases = {aliases}");
+    toml_text::append(text, &entry)
+}
+
 fn roles(policy: &Policy, principal: &Principal) -> BTreeSet<Role> {
     policy.named_roles().remove(principal).unwrap_or_default()
+}
+
+/// The text in which no binding names these principals.
+pub(in crate::commands) fn without_bindings(text: &str, names: &[&str]) -> Result<String> {
+    let text = toml_text::remove_tables(text, "bindings", |binding| {
+        strings(binding, "groups").is_empty()
+            && strings(binding, "principals").iter().all(|one| names.contains(one))
+    })?;
+    toml_text::remove_principals(&text, names)
 }
 
 fn without_person(
@@ -159,11 +182,7 @@ fn without_person(
 ) -> Result<String> {
     let names: Vec<&str> = principals.iter().map(Principal::as_str).collect();
     let text = toml_text::remove_tables(text, "people", |person| string(person, "name") == name)?;
-    let text = toml_text::remove_tables(&text, "bindings", |binding| {
-        strings(binding, "groups").is_empty()
-            && strings(binding, "principals").iter().all(|one| names.contains(one))
-    })?;
-    let text = toml_text::remove_principals(&text, &names)?;
+    let text = without_bindings(&text, &names)?;
     let new = parse(&text, read).context("it would otherwise be invalid")?;
     ensure!(
         new.people().listed.iter().all(|person| person.name.as_str() != name)

@@ -4,7 +4,7 @@ use approval_api::{
     digest::Context,
     escape::{exact, prose},
     names::WorkspaceId,
-    proto::{self, ApprovalState, BudgetExcessCause, NoticeKind},
+    proto::{self, ApprovalState, BudgetExcessCause},
 };
 use approval_core::approval::Approval;
 use approval_display as display;
@@ -15,7 +15,7 @@ use approval_display::{
     parameters::Parameters,
 };
 use approval_policy::{
-    Policy,
+    Policy, Rule,
     severity::Severity,
     title::{Title, words},
     unshown::Unshown,
@@ -118,9 +118,6 @@ impl Card {
             identifiers.insert(0, ("requester", exact(&summary.requested_by)));
             text::requester(&summary.requested_by, &summary.on_behalf_of)
         };
-        let mut notices = notices(&summary);
-        // The heading has their sentences, and the commands are marked.
-        notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
@@ -142,7 +139,7 @@ impl Card {
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
             previous_denial: None,
-            notices,
+            notices: notices(&summary),
             is_stale: summary.stale_time().is_some(),
             last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
             identifiers,
@@ -251,8 +248,8 @@ pub(in crate::inbox) struct OperationDetails {
     /// For a shell command: the action's name, and the heading that replaces the title. The title
     /// would repeat the command.
     pub(in crate::inbox) command_heading: Option<(String, String)>,
-    /// Whether the parameters mark their differences from the last approved request.
-    pub(in crate::inbox) marks_changes: bool,
+    /// If the parameters mark their differences from the last approved command: its old words.
+    pub(in crate::inbox) replaced_words: Option<Vec<String>>,
     /// The warning about highlighted lines. Empty if there are none.
     pub(in crate::inbox) highlights: String,
     pub(in crate::inbox) comparison: Option<Comparison>,
@@ -305,11 +302,13 @@ impl OperationDetails {
             let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
             comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
         }
+        let (marked, replaced_words) = marked.unzip();
+        let replaces_title = is_command && !title_has_wording(&policy.display_rule(operation));
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
-            marks_changes: marked.is_some(),
+            replaced_words,
             parameters: marked.unwrap_or(parameters),
-            command_heading: is_command
+            command_heading: replaces_title
                 .then(|| (words(&operation.action), command_heading(summary))),
             unshown: Unshown::of(&operation.context),
             highlights: display::highlights(summary),
@@ -322,6 +321,17 @@ impl OperationDetails {
             needs_passkey: false,
         }
     }
+}
+
+/// Whether a title says more than `Run {command} in {workspace}`, so that approvers must read it.
+fn title_has_wording(rule: &Rule) -> bool {
+    let title = rule.title.as_ref().map_or("", Title::as_str);
+    title.split([' ', ',', ':']).any(|word| {
+        let field =
+            word.strip_prefix('{').and_then(|word| rule.fields.get(word.strip_suffix('}')?));
+        field.is_none_or(|kind| kind.as_str() != "shell")
+            && !["", "Run", "for", "in", "on", "{workspace}"].contains(&word)
+    })
 }
 
 /// The sentence of every rule that matches.

@@ -29,6 +29,10 @@ title = "Refund {amount} in {workspace}"
 fields = { amount = "number", currency = "string" }
 money.amount = { currency = "currency", decimals = { EUR = 2 } }
 
+[actions.as_root]
+title = "As root on all hosts of {workspace}, run {command}"
+fields = { command = "shell" }
+
 [actions.upload]
 max_pending = 100
 "#;
@@ -89,6 +93,15 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
 }
 
 #[tokio::test]
+async fn title_with_its_own_wording_stays_the_heading() {
+    let site = Site::with_policy(POLICY).await;
+    let held = id(&site.ask(request_with("w1", "as_root", json!({ "command": "dropdb a" }))).await);
+    let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    let page = alice.read(&format!("/approvals/{held}")).await;
+    check(&page, &["<h1", "As root on all hosts", "</h1>", "Drops or empties"], &[]);
+}
+
+#[tokio::test]
 async fn requests_of_the_readers_own_agent_come_first() {
     let site = Site::with_policy(POLICY).await;
     let older = id(&site.ask(run("dropdb a", "bob")).await);
@@ -107,8 +120,14 @@ async fn large_requests_push_no_other_out_of_the_inbox_or_its_search() {
         let context = json!({ "name": format!("file-{number}"), "data": "x".repeat(60_000) });
         last = id(&site.ask(request_with("w1", "upload", context)).await);
     }
+    let medium = request_with("w2", "secret_write", json!({ "data": "x".repeat(5_000) }));
+    let medium = id(&site.ask(medium).await);
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    check(&alice.read("/").await, &["Large requests that are not listed: 6.", &urgent], &[]);
+    check(
+        &alice.read("/").await,
+        &["Large requests that are not listed: 6.", &urgent, &medium],
+        &[],
+    );
     check(&alice.read("/?words=payments").await, &[&urgent], &["not listed"]);
     check(&alice.read("/?words=file-39").await, &[&last], &["not listed"]);
 }

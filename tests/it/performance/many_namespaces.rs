@@ -51,7 +51,7 @@ async fn signer_and_notifier_follow_wake_ups_and_sweep_for_lost_ones() {
     owner.batch_execute(INSERT_LOGS).await.expect("logs");
     // As if the endpoint had followed all logs from the beginning.
     let follow =
-        "INSERT INTO approval_authority.endpoints VALUES ('audit', gen_random_uuid(), '-infinity');
+        "INSERT INTO approval_authority.endpoints VALUES ('audit', gen_random_uuid(), '-infinity', now());
         INSERT INTO approval_authority.endpoint_cursors VALUES ('audit', '*', 0, 0)";
     owner.batch_execute(follow).await.expect("a cursor");
     let receiver = Receiver::new().await;

@@ -147,7 +147,8 @@ async fn removal_is_not_confirmed_before_the_server_has_reloaded() {
 
     let unreached = remove(unused_address()).await;
     assert!(unreached.code == Some(1) && unreached.err.contains("needs a reload"), "{unreached:?}");
-    assert!(unreached.out.ends_with("policy.toml.\n"), "a repeat needs it longest: {unreached:?}");
+    let last_update = unreached.out.lines().rfind(|line| line.starts_with("Updated")).unwrap();
+    assert!(last_update.ends_with("policy.toml."), "a repeat needs it longest: {unreached:?}");
     assert!(!installation.read("ntfy-topics.toml").contains("Bob"));
     agent.ask(request("bob", "deploy")).await.expect("the server still has the old files");
 

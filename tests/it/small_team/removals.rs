@@ -89,6 +89,9 @@ async fn person_whom_a_quorum_needs_loses_all_credentials_and_requests() {
 #[ignore = "slow"]
 async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
     let old = Installation::new(&["--ntfy", "http://127.0.0.1:1"]).await;
+    let policy =
+        old.read("policy.toml").replace("\"passkeys:bob\"", "\"passkeys:bob\", \"corp:bob\"");
+    fs::write(old.dir.join("policy.toml"), policy).unwrap();
     let admin = unused_address();
     let (server, address) = start(with_admin(&old, admin, &["serve"])).await;
     for person in ["alice", "bob"] {
@@ -139,7 +142,8 @@ async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
     ntfy.accepts_clearing();
     let site = Installation::new(&["--ntfy", &format!("http://{}", ntfy.address)]).await;
     let admin = unused_address();
-    let (_server, address) = start(with_admin(&site, admin, &["serve"])).await;
+    let (server, address) = start(with_admin(&site, admin, &["serve"])).await;
+    site.succeeds(&["backup", ARCHIVE]).await;
     let [alice, lost] = ["alice", "bob"].map(|name| topic_of(&site, name));
     site.until_endpoints_have_started(2).await;
     site.add_passkey("bob").await;
@@ -163,4 +167,23 @@ async fn lost_phone_loses_its_topic_and_other_topics_are_not_disturbed() {
         let message = ntfy.next().await.json();
         assert!(message["topic"] != lost && message.to_string().contains("alice"), "{message}");
     }
+
+    terminate(server).await;
+    fs::remove_dir_all(site.dir.join("postgres")).unwrap();
+    fs::remove_file(site.dir.join("ntfy-topics.toml")).unwrap();
+    assert!(site.succeeds(&["restore", ARCHIVE]).await.contains("Send bob their new topic"));
+    assert!(topic_of(&site, "bob") != lost && topic_of(&site, "alice") == alice);
+}
+
+#[tokio::test]
+async fn token_and_roles_are_removed_without_the_database() {
+    let site = Installation::new(&[]).await;
+    // The database is missing, as if its volume were not mounted.
+    fs::write(site.dir.join("postgres.used"), "").unwrap();
+    let removed = run(with_admin(&site, unused_address(), &["person", "remove", "bob"])).await;
+    assert_refused(&removed, "cannot remove the passkeys");
+    assert!(!site.read("tokens.toml").contains("bob"));
+    let policy = approval_policy::file::parse(&site.read("policy.toml")).unwrap();
+    assert!(policy.named_roles().keys().all(|one| !one.as_str().contains("bob")));
+    assert_eq!(policy.people().listed.len(), 2, "a repeated command needs his entry");
 }

@@ -3,27 +3,32 @@
 use std::iter::once;
 
 use super::{Line, Parameters, Row};
-use crate::diff::emphasise;
 
 /// A front end may fold a longer line, which would hide its mark.
 const MAX_MARKED_LINE_BYTES: usize = 1_000;
 
 impl Parameters {
-    /// A copy in which everything that differs from `earlier` is emphasised. `None` if marks cannot
-    /// show every difference, or if the two run different programs.
-    pub fn with_changes_marked(&self, mut earlier: Self) -> Option<Self> {
+    /// A copy in which everything that differs from `earlier` is emphasised, and the words that only
+    /// `earlier` has there, escaped. Show those too, because `--dry-run` may be among them.
+    ///
+    /// `None` if marks cannot show every difference, or if the two run different programs.
+    pub fn with_changes_marked(&self, mut earlier: Self) -> Option<(Self, Vec<String>)> {
         let has_folds = self.blocks().any(|(_, block)| block.folded_lines() > 0);
         if has_folds || self.diff.is_some() || self.rows.len() != earlier.rows.len() {
             return None;
         }
         let mut marked = self.clone();
+        let mut replaced = Vec::new();
         for (old, new) in earlier.rows.iter_mut().zip(&mut marked.rows) {
             if old.name != new.name || lines(old).count() != lines(new).count() {
                 return None;
             }
-            lines(old).zip(lines(new)).try_for_each(|(old, new)| mark(old, new))?;
+            for (old, new) in lines(old).zip(lines(new)) {
+                replaced.push(mark(old, new)?);
+            }
         }
-        (marked != *self).then_some(marked)
+        replaced.retain(|words| !words.is_empty());
+        (marked != *self || !replaced.is_empty()).then_some((marked, replaced))
     }
 }
 
@@ -32,26 +37,31 @@ fn lines(row: &mut Row) -> impl Iterator<Item = &mut Line> {
     once(&mut row.line).chain(sections.flat_map(|section| &mut section.lines))
 }
 
-fn mark(old: &mut Line, new: &mut Line) -> Option<()> {
+/// Emphasises the words between the common start and the common end, and returns the old ones.
+fn mark(old: &Line, new: &mut Line) -> Option<String> {
     // The policy's highlights look the same as these marks.
     if !new.emphasis.is_empty() || old.indent() != new.indent() || old.number != new.number {
         return None;
     }
     if old.text == new.text {
-        return Some(());
+        return Some(String::new());
     }
-    let is_other_program =
-        new.is_command && old.text.split(' ').next() != new.text.split(' ').next();
-    if is_other_program || new.text.is_empty() || new.text.len() > MAX_MARKED_LINE_BYTES {
+    let [old_words, new_words] = [&old.text, &new.text].map(|text| Vec::from_iter(text.split(' ')));
+    let is_same = |(old, new): &(&&str, &&str)| old == new;
+    let start = old_words.iter().zip(&new_words).take_while(is_same).count();
+    if new.is_command && start == 0 || old.text.len().max(new.text.len()) > MAX_MARKED_LINE_BYTES {
         return None;
     }
-    emphasise(old, new);
-    // A removed word, such as `--dry-run`, has no place to mark.
-    let word_count = |line: &Line| line.text.split_whitespace().count();
-    if new.text[new.emphasis.clone()].trim().is_empty() || word_count(new) < word_count(old) {
-        new.emphasis = 0..new.text.len();
+    let from_the_end = old_words[start..].iter().rev().zip(new_words[start..].iter().rev());
+    let end = from_the_end.take_while(is_same).count();
+    let [removed, added] =
+        [&old_words, &new_words].map(|words| words[start..words.len() - end].join(" "));
+    if !added.is_empty() {
+        let offset: usize = new_words[..start].iter().map(|word| word.len() + 1).sum();
+        new.emphasis = offset..offset + added.len();
     }
-    Some(())
+    // A single space can matter, as after a backslash, but cannot be marked.
+    (!added.is_empty() || !removed.is_empty()).then_some(removed)
 }
 
 #[cfg(test)]
@@ -71,22 +81,24 @@ mod tests {
     #[test]
     fn every_difference_is_marked_or_none_is() {
         for (command, directory, expected) in [
-            ("deploy prod --check", "/srv/a", Some("prod")),
-            ("deploy staging --check", "/srv/b", Some("b")),
-            ("deploy staging", "/srv/a", Some("deploy staging")),
-            ("deploy staging2", "/srv/a", Some("deploy staging2")),
+            ("deploy prod --check", "/srv/a", Some("staging → prod")),
+            ("deploy staging --check", "/srv/b", Some("/srv/a → /srv/b")),
+            ("deploy staging", "/srv/a", Some("--check → ")),
+            ("deploy staging --now", "/srv/a", Some("--check → --now")),
             ("deploy prod --check; ls", "/srv/a", None),
             ("ship staging --check", "/srv/a", None),
             ("deploy staging --check", "/srv/a", None),
         ] {
             let earlier = parameters("deploy staging --check", "/srv/a");
-            let marks =
-                parameters(command, directory).with_changes_marked(earlier).map(|mut all| {
+            let marks = parameters(command, directory).with_changes_marked(earlier).map(
+                |(mut all, replaced)| {
                     let lines = all.rows.iter_mut().flat_map(lines);
-                    lines
+                    let marks = lines
                         .map(|line| line.text[line.emphasis.clone()].to_owned())
-                        .collect::<String>()
-                });
+                        .collect::<String>();
+                    format!("{} → {marks}", replaced.concat())
+                },
+            );
             assert_eq!(marks.as_deref(), expected, "{command} in {directory}");
         }
     }

@@ -218,6 +218,7 @@ async fn passkeys(database: &Database) {
     let owner = database.owners_store();
     let store = database.store();
     let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
+    store.take_endpoint("phone", true).await.unwrap();
     let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
     let credential = serde_json::json!({});
     assert!(

@@ -1,6 +1,6 @@
 //! Makes a restored database safe to use, for `restore` and `migrate --new-history`.
 
-use std::{collections::BTreeSet, path::Path};
+use std::collections::BTreeSet;
 
 use anyhow::{Result, anyhow, bail};
 use approval_api::{escape::quoted, names::Namespace, selector::Selector};
@@ -13,19 +13,18 @@ use approval_engine::{
     background::checkpoint_file,
     executor::Executor,
 };
-use approval_store::{
-    Store, approvals::erase::NotErased, client::pooler::SessionMode, passkeys::PasskeyState,
-};
+use approval_store::{Store, client::pooler::SessionMode, passkeys::PasskeyState};
 use jiff::Timestamp;
-use toml_edit::Table;
 
+use self::repeat_removals::repeat_removals;
 use super::{
-    edit::{Edit, apply, toml_text},
     files::read_policy,
     owner_stops,
-    removals::{self, Record, Removal},
+    removals::{self, Record},
 };
 use crate::config::Config;
+
+mod repeat_removals;
 
 const TIME_FORMAT: &str = "%F %T UTC";
 
@@ -66,13 +65,13 @@ pub(super) async fn begin_histories(
     for namespace in to_stop {
         owner_stops::stop_after_restore(&begun.store, namespace).await?;
     }
-    repeat_removals(config, &begun.store, &removals).await?;
+    let backup_time = backup_time.or(store.last_restored_event_time().await?);
+    repeat_removals(config, &begun.store, &removals, backup_time).await?;
     begun.store.end_restored_logins().await?;
     begun.end().await?;
 
-    let backup_time = backup_time.or(store.last_restored_event_time().await?);
     print_backup_time(config, backup_time, &removals);
-    if let Err(error) = print_access(config, store, &removals).await {
+    if let Err(error) = print_access(config, store).await {
         eprintln!("warning: cannot list who has access: {error:#}");
     }
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
@@ -89,67 +88,6 @@ pub(super) async fn begin_histories(
     Ok(())
 }
 
-/// Removes the recorded credentials and data again, wherever the backup has brought them back.
-async fn repeat_removals(config: &Config, store: &Store, records: &[Record]) -> Result<()> {
-    for Record { removal, .. } in records {
-        match removal {
-            Removal::Passkey { id } => {
-                if let Some(key) = store.passkey(*id).await?
-                    && key.state != PasskeyState::Removed
-                {
-                    store.remove_passkeys(&[*id]).await?;
-                    print_line!("Removed the passkey {id} of {} again.", key.principal.subject());
-                }
-            }
-            Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
-                Ok(()) => print_line!("Erased {id} again."),
-                Err(NotErased::InForce) => print_line!(
-                    "{id} is not erased, because its denial is active again. Lift the denial, and \
-                     run `erase {id} --namespace {namespace}`."
-                ),
-                Err(NotErased::Missing | NotErased::Already) => {}
-            },
-            Removal::Start
-            | Removal::Token { .. }
-            | Removal::Topic { .. }
-            | Removal::Login { .. } => {}
-        }
-    }
-    if let Some(tokens) = &config.auth.tokens {
-        remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;
-    }
-    for file in config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref()) {
-        remove_entries(file, "topics", "person", Removal::of_topic, records)?;
-    }
-    Ok(())
-}
-
-/// Removes the recorded `[[key]]` tables from a file. `owner_key` names the owner of each.
-fn remove_entries(
-    file: &Path,
-    key: &str,
-    owner_key: &str,
-    identify: fn(&Table) -> Removal,
-    records: &[Record],
-) -> Result<()> {
-    // A job that only migrates need not have the server's files.
-    if !file.exists() {
-        return Ok(());
-    }
-    let edit = Edit::new(file, |text| {
-        toml_text::remove_tables(text, key, |entry| {
-            let removal = identify(entry);
-            let is_removed = records.iter().any(|record| record.removal == removal);
-            if is_removed {
-                let owner = quoted(toml_text::string(entry, owner_key));
-                print_line!("Removing the old entry of {owner} from the {key} again.");
-            }
-            is_removed
-        })
-    });
-    apply(vec![edit?])
-}
-
 fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &[Record]) {
     match backup_time.map(|time| time.strftime(TIME_FORMAT)) {
         Some(time) => {
@@ -161,12 +99,17 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
     // An archive has its time in whole seconds.
     let is_after_backup =
         |start: Timestamp| backup_time.is_none_or(|time| time.as_second() < start.as_second());
-    let gap = match records.first() {
+    let gap = match records.first().zip(records.last()) {
         None => "is missing".to_owned(),
-        Some(first) if is_after_backup(first.time) => {
+        Some((first, _)) if is_after_backup(first.time) => {
             format!("begins only at {}", first.time.strftime(TIME_FORMAT))
         }
-        Some(_) => return print_line!("Applied the removals and erasures in {file}."),
+        Some((_, last)) => {
+            let end = last.time.strftime(TIME_FORMAT);
+            return print_line!(
+                "Applied the removals and erasures in {file}, which ends at {end}. Repeat any later ones."
+            );
+        }
     };
     print_line!(
         "{file} {gap}, so removals and erasures after the backup may be undone. If you have a \
@@ -175,7 +118,7 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
 }
 
 /// Lists the principals that have a role and a credential, and the groups that have a role.
-async fn print_access(config: &Config, store: &Store, records: &[Record]) -> Result<()> {
+async fn print_access(config: &Config, store: &Store) -> Result<()> {
     let Some(policy) = &config.policy.file else { return Ok(()) };
     let policy = read_policy(policy)?;
     let tokens = match &config.auth.tokens {
@@ -205,13 +148,6 @@ async fn print_access(config: &Config, store: &Store, records: &[Record]) -> Res
         }
         for key in own_keys {
             print_line!("    passkey {} {}", key.id, quoted(&key.name));
-        }
-        let login = Removal::Login { principal: principal.clone() };
-        if let Some(record) = records.iter().rfind(|record| record.removal == login) {
-            let time = record.time.strftime(TIME_FORMAT);
-            print_line!(
-                "    was removed at {time}; if that still holds, run `person remove` again"
-            );
         }
     }
     for binding in policy.bindings() {

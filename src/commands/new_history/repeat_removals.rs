@@ -1,0 +1,132 @@
+//! Applies the record of removals to a restored database and to the restored files.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use approval_api::{escape::quoted, names::Principal};
+use approval_command::files::named_by;
+use approval_store::{Store, approvals::erase::NotErased, passkeys::PasskeyState};
+use jiff::Timestamp;
+use toml_edit::Table;
+
+use crate::{
+    commands::{
+        edit::{Edit, apply, toml_text},
+        init::names::random_topic,
+        person::policy,
+        removals::{Record, Removal},
+    },
+    config::Config,
+};
+
+/// Removes the recorded credentials and data again, wherever the backup has brought them back.
+pub(super) async fn repeat_removals(
+    config: &Config,
+    store: &Store,
+    records: &[Record],
+    backup_time: Option<Timestamp>,
+) -> Result<()> {
+    for Record { removal, time } in records {
+        match removal {
+            Removal::Passkey { id } => {
+                if let Some(key) = store.passkey(*id).await?
+                    && key.state != PasskeyState::Removed
+                {
+                    store.remove_passkeys(&[*id]).await?;
+                    print_line!("Removed the passkey {id} of {} again.", key.principal.subject());
+                }
+            }
+            Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
+                Ok(()) => print_line!("Erased {id} again."),
+                Err(NotErased::InForce) => print_line!(
+                    "{id} is not erased, because its denial is active again. Lift the denial, and \
+                     run `erase {id} --namespace {namespace}`."
+                ),
+                Err(NotErased::Missing | NotErased::Already) => {}
+            },
+            // Unlike a credential, a login can have been given its roles back before the backup.
+            Removal::Login { principal } if Some(*time) >= backup_time => {
+                remove_login(config, principal)?
+            }
+            Removal::Start
+            | Removal::LostTopic { .. }
+            | Removal::Token { .. }
+            | Removal::Topic { .. }
+            | Removal::Login { .. } => {}
+        }
+    }
+    // A job that only migrates need not have the server's files.
+    if let Some(tokens) = config.auth.tokens.as_ref().filter(|tokens| tokens.file.exists()) {
+        remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;
+    }
+    let topics_files = config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref());
+    for file in topics_files.filter(|file| file.exists()) {
+        remove_entries(file, "topics", "person", Removal::of_topic, records)?;
+        replace_lost_topics(file, records)?;
+    }
+    Ok(())
+}
+
+/// Removes the recorded `[[key]]` tables from a file. `owner_key` names the owner of each.
+fn remove_entries(
+    file: &Path,
+    key: &str,
+    owner_key: &str,
+    identify: fn(&Table) -> Removal,
+    records: &[Record],
+) -> Result<()> {
+    let edit = Edit::new(file, |text| {
+        toml_text::remove_tables(text, key, |entry| {
+            let removal = identify(entry);
+            let is_removed = records.iter().any(|record| record.removal == removal);
+            if is_removed {
+                let owner = quoted(toml_text::string(entry, owner_key));
+                print_line!("Removing the old entry of {owner} from the {key} again.");
+            }
+            is_removed
+        })
+    });
+    apply(vec![edit?])
+}
+
+/// Gives each person whose phone was lost another topic. The record does not know their latest one.
+fn replace_lost_topics(file: &Path, records: &[Record]) -> Result<()> {
+    let edit = Edit::new(file, |text| {
+        let mut edited = text.to_owned();
+        for entry in
+            toml_text::tables(toml_text::parse(text)?.as_table(), "topics").into_iter().rev()
+        {
+            let lost = Removal::of_lost_topic(entry);
+            if records.iter().any(|record| record.removal == lost) {
+                let span = entry["topic"].span().context("a topic has no position")?;
+                edited.replace_range(span, &format!("\"{}\"", random_topic()));
+                let person = quoted(toml_text::string(entry, "person"));
+                print_line!("Send {person} their new topic, which is in {}.", file.display());
+            }
+        }
+        Ok(edited)
+    });
+    apply(vec![edit?])
+}
+
+/// Takes the roles of a login away, and distrusts it.
+fn remove_login(config: &Config, login: &Principal) -> Result<()> {
+    let Some(file) = &config.policy.file else { return Ok(()) };
+    let read = named_by(file);
+    let edit = Edit::new(file, |text| {
+        let mut text = policy::without_bindings(text, &[login.as_str()])?;
+        if !policy::parse(&text, &read)?.people().distrusted.contains(login) {
+            text = toml_text::distrust(&text, login.as_str())?;
+        }
+        let has_roles = policy::parse(&text, &read)?.named_roles().contains_key(login);
+        ensure!(!has_roles, "its bindings must be written as [[bindings]] tables");
+        Ok(text)
+    });
+    apply(vec![edit.with_context(|| {
+        format!(
+            "{login} was removed after the backup; remove it from the policy, or delete its line \
+             from {}",
+            config.database.removals_file.display()
+        )
+    })?])
+}
