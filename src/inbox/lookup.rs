@@ -199,8 +199,13 @@ impl Inbox {
             )
         });
         let mut details = details.await.map_err(Error::internal)?;
-        if details.command_heading.is_some() {
-            // That heading has their sentences, and the commands are marked.
+        // That heading has the warnings' sentences. But only the built-in rules mark lines, so a
+        // warning of a team's rule must still name its command among several.
+        let lines = details.parameters.blocks().flat_map(|(_, block)| block.lines());
+        let marks: Vec<bool> =
+            lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
+        let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
+        if details.command_heading.is_some() && (is_marked || marks.len() == 1) {
             card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         }
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));

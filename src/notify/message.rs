@@ -95,13 +95,13 @@ impl Style {
 
 /// An approval as a message may show it.
 fn summary(approval: &approval::Approval, policy: &Policy) -> Approval {
-    let operation = &approval.request.operation;
-    let mut summary = convert::summary(approval, policy);
-    summary.title = policy.message_title(operation);
+    let description = policy.describe(&approval.request.operation);
+    let mut summary = convert::described(approval, policy, &description);
+    summary.title = description.message_title();
     // A command can contain a secret that the hook did not recognise.
     let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
-    for (shown, warning) in shown.zip(policy.rule(&operation.action).shell_warnings(operation)) {
-        shown.command = warning.words;
+    for (shown, warning) in shown.zip(description.shell_warnings()) {
+        shown.command.clone_from(&warning.words);
     }
     summary
 }

@@ -17,7 +17,11 @@ use approval_core::{
     error::Error,
 };
 use approval_display::{notices::balance, parameters::Highlights};
-use approval_policy::{Policy, severity::Severity};
+use approval_policy::{
+    Policy,
+    severity::Severity,
+    title::{Description, Style},
+};
 use approval_store::{approvals::runs::EarlierRuns, workspaces::Workspace};
 use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
@@ -46,19 +50,28 @@ pub(crate) fn with_context(
 
 /// Converts an approval without its context, which can be large.
 pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
+    described(approval, policy, &policy.describe(&approval.request.operation))
+}
+
+/// A [`summary`] for a caller that needs the description, too.
+pub(crate) fn described(
+    approval: &Approval,
+    policy: &Policy,
+    description: &Description<'_>,
+) -> proto::Approval {
     let operation = &approval.request.operation;
     let highlights = match &*policy.display_rule(operation) {
         rule if rule.highlight.is_empty() => Highlights::default(),
         rule => Highlights::new(&operation.context, &presentation(rule)),
     };
-    let warnings = policy.rule(&operation.action).shell_warnings(operation).into_iter();
+    let warnings = description.shell_warnings().cloned();
     let warnings = warnings.map(|warning| proto::ShellWarning {
         rule: warning.rule,
         sentence: warning.sentence,
         command: warning.command,
         match_count: warning.count.try_into().unwrap_or(i32::MAX),
     });
-    let mut summary = without_highlights(approval, policy);
+    let mut summary = without_highlights(approval, policy, description.title("", Style::PLAIN));
     summary.display = Some(proto::DisplayHints {
         shell_warnings: warnings.collect(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
@@ -69,7 +82,7 @@ pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
 }
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
-fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
+fn without_highlights(approval: &Approval, policy: &Policy, title: String) -> proto::Approval {
     let request = &approval.request;
     let status = &approval.status;
     let operation = &request.operation;
@@ -97,7 +110,7 @@ fn without_highlights(approval: &Approval, policy: &Policy) -> proto::Approval {
         recent_denials: request.recent_denials.cast_signed(),
         version: status.version.cast_signed(),
         self_approval: request.self_approval,
-        title: policy.title(operation),
+        title,
         close_time: closing.as_ref().map(|closing| timestamp(closing.time)),
         closed_by: name(closing.as_ref().and_then(|closing| closing.by.as_ref())),
         close_reason: name(closing.as_ref().and_then(|closing| closing.reason.as_ref())),
@@ -209,9 +222,10 @@ pub fn permission(
             (proto::Outcome::Denied, approval, Some(duration(*retry_after)), false)
         }
     };
+    let title = policy.title(&about.request.operation);
     Ok(proto::RequireApprovalResponse {
         outcome: outcome.into(),
-        approval: Some(with_context(without_highlights(about, policy), about)?),
+        approval: Some(with_context(without_highlights(about, policy, title), about)?),
         retry_after,
         replayed,
         obstacle: obstacle.unwrap_or_default(),

@@ -64,7 +64,7 @@ impl Policy {
     /// By the rule's id or the request hash.
     fn topics<'a>(&self, operation: &'a Operation) -> BTreeMap<String, Topic<'a>> {
         let mut topics = BTreeMap::new();
-        for warning in self.rule(&operation.action).shell_warnings(operation) {
+        for warning in self.describe(operation).shell_warnings().cloned() {
             let topic = Topic::ShellRule { id: warning.rule.clone(), sentence: warning.sentence };
             topics.insert(warning.rule, topic);
         }

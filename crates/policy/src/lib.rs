@@ -44,7 +44,6 @@ mod required;
 pub mod routes;
 mod series;
 pub mod severity;
-pub mod shell;
 pub mod title;
 pub mod unshown;
 

@@ -147,9 +147,12 @@ impl RequestLine {
         });
         // A title abbreviates long values.
         let is_complete = !has_cut_amount && !card.title.contains('…');
-        // It names only one command of a line.
+        // It may name only one command of a line, or shorten its placeholders.
         let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
-        let is_in_title = |name: &str| is_complete && !is_shell(name) && in_title.contains(&name);
+        let is_whole = |name: &str| card.whole_commands.iter().any(|field| field == name);
+        let is_in_title = |name: &str| {
+            is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
+        };
         fields.retain(|name, value| common.get(name) != Some(value) && !is_in_title(name));
         let is_long =
             length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n'));

@@ -1,5 +1,6 @@
 //! Insights: which requests deserve a person's time, and which do not.
 
+use approval_policy::title::Style;
 use std::sync::Arc;
 
 use approval_api::{
@@ -161,7 +162,9 @@ async fn frequent(
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
         let title = match one.topic {
             Topic::ShellRule { id, sentence } => format!("{sentence} ({id})"),
-            Topic::Operation(operation) => policy.title_with(operation, "", text::name),
+            Topic::Operation(operation) => {
+                policy.describe(operation).title("", Style { name: text::name, command: None })
+            }
         };
         FrequentRow {
             title: text::sentence(&title),

@@ -30,7 +30,7 @@ impl BudgetUseRow {
         let used = convert::budget_use(event, policy)?;
         let receipt_path = format!("/approvals/{}/receipt", used.id);
         Ok(Self {
-            heading: text::sentence(&policy.title_with(&event.operation(), "", text::name)),
+            heading: text::title(&policy.describe(&event.operation()), ""),
             requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
             context: match record::is_erased(&used) {
                 true => ERASED.to_owned(),

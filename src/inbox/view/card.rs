@@ -53,6 +53,10 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) title_has_values: bool,
     pub(in crate::inbox) title_has_workspace: bool,
     pub(in crate::inbox) heading: Html,
+    /// How many lines of its commands match a rule.
+    pub(in crate::inbox) dangerous_lines: usize,
+    /// The shell fields that a placeholder shows in full.
+    pub(in crate::inbox) whole_commands: Vec<String>,
     /// The first parameter that differs among the requests of a list with this title, or empty.
     pub(in crate::inbox) difference: Html,
     /// What the action does, from the policy.
@@ -105,7 +109,8 @@ impl Card {
         let now = reader.now;
         let request = &approval.request;
         let expire_time = approval.status.expire_time;
-        let summary = as_of(now, reader.summary(approval), approval);
+        let description = policy.describe(&request.operation);
+        let summary = as_of(now, reader.described(approval, &description), approval);
         let buttons = Buttons::of(reader, approval, &summary);
         let rule = policy.actions().get(&request.operation.action);
         let is_pending = summary.state() == ApprovalState::Pending;
@@ -128,11 +133,9 @@ impl Card {
             title_has_workspace: rule
                 .and_then(|rule| rule.title.as_ref())
                 .is_none_or(|title| title.as_str().contains("{workspace}")),
-            heading: text::with_options(&policy.title_with(
-                &request.operation,
-                reader.workspace_name(approval),
-                text::name,
-            )),
+            heading: text::title(&description, reader.workspace_name(approval)),
+            dangerous_lines: description.dangerous_lines(),
+            whole_commands: description.whole_commands().cloned().collect(),
             difference: sentence(""),
             reason: prose(&summary.reason),
             reasons: display::reasons(&summary).map(prose).collect(),

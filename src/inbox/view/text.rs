@@ -1,8 +1,9 @@
 //! Untrusted text within a page. Each piece is bidi-isolated, so it cannot reorder the words around
 //! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
 
-use approval_api::escape::{is_mark, quoted};
+use approval_api::escape::{exact_line, is_mark, quoted};
 use approval_display::subject;
+use approval_policy::title::{Description, Style};
 use askama::filters::HtmlSafeOutput;
 
 /// HTML that was escaped here.
@@ -12,6 +13,10 @@ pub(in crate::inbox) type Html = HtmlSafeOutput<String>;
 /// [`quoted`] escapes them.
 const ISOLATE_START: char = '\u{2068}';
 const ISOLATE_END: char = '\u{2069}';
+
+/// These surround a command until its title is HTML. Escaped text has no control characters.
+const CODE_START: char = '\u{3}';
+const CODE_END: char = '\u{4}';
 
 /// The maximum length of an option that stays on one line. A longer one might not fit on a phone.
 const MAX_OPTION_BYTES: usize = 16;
@@ -65,6 +70,16 @@ pub(in crate::inbox) fn with_options(text: &str) -> Html {
         }
     };
     HtmlSafeOutput(sentence(text).0.split(' ').map(word).collect::<Vec<_>>().join(" "))
+}
+
+/// An operation's title. A command is set as code, so it needs no quotes.
+pub(in crate::inbox) fn title(description: &Description<'_>, workspace_name: &str) -> Html {
+    let code = |source: &str| format!("{CODE_START}{}{CODE_END}", isolated(&exact_line(source)));
+    let title = description.title(workspace_name, Style { name, command: Some(code) });
+    let html = with_options(&title).0;
+    HtmlSafeOutput(
+        html.replace(CODE_START, "<code class=\"command\">").replace(CODE_END, "</code>"),
+    )
 }
 
 /// Renders a name outside a sentence.

@@ -4,7 +4,6 @@ use std::collections::{BTreeSet, HashMap};
 
 use approval_api::{
     digest::RequestHash,
-    escape::quoted,
     names::{Namespace, WorkspaceId},
     proto::{self, NoticeKind},
 };
@@ -14,7 +13,10 @@ use approval_core::{
 };
 use approval_display::{self as display, notices::Notice};
 use approval_engine::auth::{Caller, Scope, permissions::Rpc};
-use approval_policy::unshown::Unshown;
+use approval_policy::{
+    title::{Description, Style},
+    unshown::Unshown,
+};
 use approval_store::{approvals::runs::EarlierRuns, workspaces::Paths};
 use jiff::Timestamp;
 
@@ -82,15 +84,24 @@ impl Reader<'_> {
 
     /// An approval with its `reader_view`, but without its context.
     pub(crate) fn summary(&self, approval: &Approval) -> proto::Approval {
+        self.described(approval, &self.caller.policy.describe(&approval.request.operation))
+    }
+
+    /// A [`summary`](Self::summary) for a caller that needs the description, too.
+    pub(crate) fn described(
+        &self,
+        approval: &Approval,
+        description: &Description<'_>,
+    ) -> proto::Approval {
         let policy = &self.caller.policy;
         let operation = &approval.request.operation;
-        let mut summary = convert::summary(approval, policy);
+        let mut summary = convert::described(approval, policy, description);
         if !self.may_list(approval) {
             convert::hide_last_run(&mut summary, &self.caller.principal);
         }
         let name = self.workspace_name(approval);
         if !name.is_empty() {
-            summary.title = policy.title_with(operation, name, quoted);
+            summary.title = description.title(name, Style::PLAIN);
         }
         let runs = self.runs.get(&operation.request_hash);
         let runs = runs.filter(|_| approval.state() == State::Pending && self.may_list(approval));

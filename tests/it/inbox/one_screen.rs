@@ -102,12 +102,13 @@ async fn title_with_its_own_wording_stays_the_heading() {
 }
 
 #[tokio::test]
-async fn requests_of_the_readers_own_agent_come_first() {
+async fn requests_of_the_readers_own_agent_come_first_with_commands_as_code() {
     let site = Site::with_policy(POLICY).await;
     let older = id(&site.ask(run("dropdb a", "bob")).await);
-    let own = id(&site.ask(run("dropdb b", "alice")).await);
+    let own = id(&site.ask(run("dropdb \"b\"", "alice")).await);
     let list = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
     assert!(list.find(&own).unwrap() < list.find(&older).unwrap());
+    check(&list, &["<code class=\"command\"><bdi>dropdb &quot;b&quot;</bdi></code>"], &[]);
 }
 
 #[tokio::test]

@@ -8,8 +8,8 @@ use super::{Line, Parameters, Row};
 const MAX_MARKED_LINE_BYTES: usize = 1_000;
 
 impl Parameters {
-    /// A copy in which everything that differs from `earlier` is emphasised, and the words that only
-    /// `earlier` has there, escaped. Show those too, because `--dry-run` may be among them.
+    /// A copy in which everything that differs from `earlier` is emphasised, and the words that
+    /// only `earlier` has, escaped. Show those too, because `--dry-run` may be among them.
     ///
     /// `None` if marks cannot show every difference, or if the two run different programs.
     pub fn with_changes_marked(&self, mut earlier: Self) -> Option<(Self, Vec<String>)> {

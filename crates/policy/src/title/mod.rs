@@ -1,5 +1,7 @@
 //! Titles of operations: the words that approvers read first.
 
+use std::{borrow::Cow, collections::BTreeMap};
+
 use approval_api::{
     escape::{is_invisible, quoted},
     names::Action,
@@ -9,11 +11,15 @@ use serde::Deserialize;
 use serde_json::Value;
 
 pub(crate) use self::request::RequestLine;
-use super::{Policy, Rule, condition::FieldType, context_fields, routes::REQUEST_FIELD};
+use self::shell::ShellField;
+pub use self::shell::ShellWarning;
+use super::{Policy, Rule, condition::shell_fields, context_fields, routes::REQUEST_FIELD};
 use crate::InvalidValue;
 
 mod request;
-pub(crate) mod shell;
+mod shell;
+#[cfg(test)]
+mod shell_tests;
 
 /// The placeholder for the workspace in a title.
 const WORKSPACE_PLACEHOLDER: &str = "workspace";
@@ -32,6 +38,54 @@ enum Detail {
     Message,
     /// Each context field is replaced with `…`.
     Workspace,
+}
+
+/// How a title escapes and sets off the requester's text.
+#[derive(Clone, Copy, Debug)]
+pub struct Style {
+    pub name: fn(&str) -> String,
+    /// For a front end that can set a command as code. `None`: it is quoted if necessary.
+    pub command: Option<fn(&str) -> String>,
+}
+
+impl Style {
+    pub const PLAIN: Self = Self { name: quoted, command: None };
+}
+
+/// An operation whose shell commands are analysed. See [`Policy::describe`].
+#[derive(Debug)]
+pub struct Description<'a> {
+    operation: &'a Operation,
+    title: Title,
+    rule: Cow<'a, Rule>,
+    commands: BTreeMap<String, ShellField>,
+}
+
+impl Description<'_> {
+    /// [`Policy::title`], with the workspace's display name unless that is empty.
+    pub fn title(&self, workspace_name: &str, style: Style) -> String {
+        self.title.render(self.operation, workspace_name, Some(self), style, Detail::All)
+    }
+
+    /// See [`Policy::message_title`].
+    pub fn message_title(&self) -> String {
+        self.title.render(self.operation, "", Some(self), Style::PLAIN, Detail::Message)
+    }
+
+    /// The rules that match the shell fields, each once for a field.
+    pub fn shell_warnings(&self) -> impl Iterator<Item = &ShellWarning> {
+        self.commands.values().flat_map(|field| &field.warnings)
+    }
+
+    /// The shell fields whose placeholder renders their whole value.
+    pub fn whole_commands(&self) -> impl Iterator<Item = &String> {
+        self.commands.iter().filter(|(_, field)| field.is_whole).map(|(name, _)| name)
+    }
+
+    /// How many displayed lines of the shell fields belong to a match.
+    pub fn dangerous_lines(&self) -> usize {
+        self.commands.values().map(|field| field.matched_pieces).sum()
+    }
 }
 
 /// What an action does, such as `Delete workspace {workspace}`.
@@ -72,15 +126,16 @@ impl Title {
         names.map(|(name, _)| name).filter(|name| *name != WORKSPACE_PLACEHOLDER)
     }
 
-    /// Renders the title of one operation, formatting values with `name`.
+    /// Renders the title of one operation.
     fn render(
         &self,
         operation: &Operation,
         workspace_name: &str,
-        rule: Option<&Rule>,
-        name: fn(&str) -> String,
+        described: Option<&Description<'_>>,
+        style: Style,
         detail: Detail,
     ) -> String {
+        let name = style.name;
         // Most titles need no context, which can be large.
         let context = match detail != Detail::Workspace && self.has_values() {
             true => context_fields(operation),
@@ -89,10 +144,14 @@ impl Title {
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();
         for (field, words) in parts.filter_map(|part| part.split_once('}')) {
-            let amount = rule.and_then(|rule| rule.money.get(field)?.format(field, &context));
-            let command = rule
-                .filter(|rule| rule.fields.get(field) == Some(&FieldType::Shell))
-                .and_then(|rule| shell::render(&context, field, &rule.shell_rules, name, detail));
+            let amount =
+                described.and_then(|all| all.rule.money.get(field)?.format(field, &context));
+            let command = described.and_then(|all| all.commands.get(field));
+            let command = command.and_then(|command| match detail {
+                Detail::All => command.render(style),
+                Detail::Message => Some(command.effects()),
+                Detail::Workspace => None,
+            });
             let request = context.get(field).filter(|_| field == REQUEST_FIELD);
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
             let formatted =
@@ -145,31 +204,31 @@ impl Policy {
     /// What an operation does, for approvers: "Delete workspace w1". Values are quoted if they
     /// could look like a part of the sentence.
     pub fn title(&self, operation: &Operation) -> String {
-        self.title_with(operation, "", quoted)
+        self.describe(operation).title("", Style::PLAIN)
     }
 
-    /// Like `title`, but adds the workspace's display name unless that is empty, and formats
-    /// values with `name`.
-    pub fn title_with(
-        &self,
-        operation: &Operation,
-        workspace_name: &str,
-        name: fn(&str) -> String,
-    ) -> String {
+    /// Analyses the operation's shell commands, once for all of its titles and warnings.
+    pub fn describe<'a>(&'a self, operation: &'a Operation) -> Description<'a> {
         let rule = self.display_rule(operation);
-        self.title_of(operation).render(operation, workspace_name, Some(&rule), name, Detail::All)
+        let analyse = |field: &String| {
+            (
+                field.to_owned(),
+                ShellField::new(&context_fields(operation), field, &rule.shell_rules),
+            )
+        };
+        let commands = shell_fields(&rule.fields).map(analyse).collect();
+        Description { operation, title: self.title_of(operation), rule, commands }
     }
 
     /// Like `title`, but without the values in the query of `{request}` and the text of a shell
     /// command. A message leaves the service, and both can hold a secret under any name.
     pub fn message_title(&self, operation: &Operation) -> String {
-        let rule = self.display_rule(operation);
-        self.title_of(operation).render(operation, "", Some(&rule), quoted, Detail::Message)
+        self.describe(operation).message_title()
     }
 
     /// The title without context values, for readers who may not see the operation's parameters.
     pub fn title_alone(&self, operation: &Operation) -> String {
-        self.title_of(operation).render(operation, "", None, quoted, Detail::Workspace)
+        self.title_of(operation).render(operation, "", None, Style::PLAIN, Detail::Workspace)
     }
 
     fn title_of(&self, operation: &Operation) -> Title {
@@ -230,7 +289,7 @@ mod tests {
             ..Operation::example()
         };
         [Detail::All, Detail::Workspace]
-            .map(|detail| title.render(&operation, "", None, quoted, detail))
+            .map(|detail| title.render(&operation, "", None, Style::PLAIN, detail))
     }
 
     #[test]
@@ -284,7 +343,7 @@ mod tests {
             let workspace_id = WorkspaceId::parse("w1").expect("short");
             let operation = Operation { workspace_id, context, ..Operation::example() };
             [Detail::All, Detail::Message, Detail::Workspace]
-                .map(|detail| title.render(&operation, "", None, quoted, detail))
+                .map(|detail| title.render(&operation, "", None, Style::PLAIN, detail))
         };
         assert_eq!(render("/a/b", "")[..2], ["DELETE /a/b on w1"; 2]);
         assert_eq!(

@@ -1,66 +1,117 @@
-//! A field of the type `"shell"` in a title.
+//! A field of the type `"shell"` in titles and warnings.
 
-use approval_api::escape::exact_line;
+use approval_api::escape::{exact_line, quoted};
 use approval_shell::{RuleSet, field::ShellLine, shorten_placeholders};
 use serde_json::{Map, Value};
 
-use super::{Detail, MAX_VALUE_CHARS, abbreviate};
+use super::{MAX_VALUE_CHARS, Style, abbreviate};
 
 /// Maximum length of a line or a command in a title or a warning. The page shows all of it.
 const MAX_COMMAND_CHARS: usize = 120;
 
-/// `None` if the field is no string. `name` formats a value.
-pub(super) fn render(
-    context: &Map<String, Value>,
-    field: &str,
-    rules: &RuleSet,
-    name: fn(&str) -> String,
-    detail: Detail,
-) -> Option<String> {
-    let line = ShellLine::parse_with(context, field, rules);
-    if detail == Detail::Message {
-        return Some(effects(line.as_ref()));
-    }
-    let source = context.get(field)?.as_str().filter(|source| !source.is_empty())?;
-    let dangerous = line.and_then(|line| dangerous_part(&line, name));
-    Some(dangerous.unwrap_or_else(|| shorten(source, name)))
+/// A shell rule that matches a command of an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ShellWarning {
+    pub rule: String,
+    /// The effect of the matching commands, without a final period: `Destroys infrastructure`.
+    pub sentence: String,
+    /// The first command that matches, escaped and shortened.
+    pub command: String,
+    /// Only the literal words of its pattern, for messages that leave the service.
+    pub words: String,
+    /// How many commands match.
+    pub count: usize,
 }
 
-/// `Destroys infrastructure: terraform destroy`. Masking misses some secrets, so this has no text
-/// of the line.
-fn effects(line: Option<&ShellLine<'_>>) -> String {
-    let rules = line.into_iter().flat_map(ShellLine::rules);
-    let effects: Vec<_> =
-        rules.map(|found| format!("{}: {}", found.rule.sentence, found.words)).collect();
-    if effects.is_empty() { "A shell command".to_owned() } else { effects.join("; ") }
+/// The analysis of one field.
+#[derive(Debug, Default)]
+pub(super) struct ShellField {
+    pub(super) warnings: Vec<ShellWarning>,
+    /// How many of its [pieces](ShellLine::pieces) are part of a match.
+    pub(super) matched_pieces: usize,
+    /// Whether it is one line that needs no shortening.
+    pub(super) is_whole: bool,
+    /// The line, or its worst command if the line is long.
+    shown: String,
+    directory: Option<String>,
+    /// The commands and the matches outside `shown`.
+    omitted: (usize, usize),
 }
 
-/// The whole line if it is short, or else `terraform destroy, in /srv/infra, and 6 more commands`.
-/// `None` if no rule matches.
-fn dangerous_part(line: &ShellLine<'_>, name: fn(&str) -> String) -> Option<String> {
-    let worst = line.rules().first()?.first;
-    let is_short = shorten_placeholders(line.source).chars().count() <= MAX_COMMAND_CHARS;
-    let (shown, omitted) = if is_short { (line.source, (0, 0)) } else { (worst, line.others()) };
-    let mut part = command(shown, name);
-    if let Some(directory) = line.directory {
-        part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, name));
-    }
-    let plural = |count| if count == 1 { "" } else { "s" };
-    Some(match omitted {
-        (0, 0) => part,
-        (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
-        (0, matches) => format!("{part}, with {matches} more dangerous part{}", plural(matches)),
-        (commands, matches) => {
-            format!("{part}, and {commands} more command{} ({matches} dangerous)", plural(commands))
+impl ShellField {
+    pub(super) fn new(context: &Map<String, Value>, field: &str, rules: &RuleSet) -> Self {
+        let source = context.get(field).and_then(Value::as_str).unwrap_or_default();
+        let is_whole = source.chars().count() <= MAX_COMMAND_CHARS && !source.contains('\n');
+        let line = ShellLine::parse_with(context, field, rules);
+        let matches = line.as_ref().map(ShellLine::rules).unwrap_or_default();
+        let Some((line, worst)) = line.zip(matches.first()) else {
+            return Self { is_whole, shown: source.to_owned(), ..Self::default() };
+        };
+        let is_short = shorten_placeholders(source).chars().count() <= MAX_COMMAND_CHARS;
+        let (shown, omitted) =
+            if is_short { (source, (0, 0)) } else { (worst.first, line.others()) };
+        let warnings = matches.into_iter().map(|found| ShellWarning {
+            rule: found.rule.id.to_string(),
+            sentence: found.rule.sentence.to_string(),
+            words: found.words,
+            command: shorten(found.first, plain_or_quoted(found.first)),
+            count: found.count,
+        });
+        Self {
+            warnings: warnings.collect(),
+            matched_pieces: line.pieces().iter().filter(|(.., is_match)| *is_match).count(),
+            shown: shown.to_owned(),
+            directory: line.directory.map(str::to_owned),
+            omitted,
+            is_whole,
         }
-    })
+    }
+
+    /// `Destroys infrastructure: terraform destroy`. Masking misses some secrets, so this has no
+    /// text of the line.
+    pub(super) fn effects(&self) -> String {
+        let effects: Vec<_> = self
+            .warnings
+            .iter()
+            .map(|found| format!("{}: {}", found.sentence, found.words))
+            .collect();
+        if effects.is_empty() { "A shell command".to_owned() } else { effects.join("; ") }
+    }
+
+    /// The whole line if it is short, or else `terraform destroy, in /srv, and 6 more commands`.
+    /// `None` if the field is empty or no string.
+    pub(super) fn render(&self, style: Style) -> Option<String> {
+        let format = match style.command {
+            _ if self.shown.is_empty() => return None,
+            Some(format) => format,
+            None if self.warnings.is_empty() => quoted,
+            None => plain_or_quoted(&self.shown),
+        };
+        let mut part = shorten(&self.shown, format);
+        if let Some(directory) = &self.directory {
+            part += &format!(", in {}", abbreviate(directory, MAX_VALUE_CHARS, style.name));
+        }
+        let plural = |count| if count == 1 { "" } else { "s" };
+        Some(match self.omitted {
+            (0, 0) => part,
+            (commands, 0) => format!("{part}, and {commands} more command{}", plural(commands)),
+            (0, matches) => {
+                format!("{part}, with {matches} more dangerous part{}", plural(matches))
+            }
+            (commands, matches) => {
+                format!(
+                    "{part}, and {commands} more command{} ({matches} dangerous)",
+                    plural(commands)
+                )
+            }
+        })
+    }
 }
 
 /// A command needs no quotes if it has nothing that separates the parts of a title.
-pub(crate) fn command(source: &str, name: fn(&str) -> String) -> String {
+fn plain_or_quoted(source: &str) -> fn(&str) -> String {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || " -_./=:@~*+$".contains(c);
-    let format = if source.chars().all(is_plain) { exact_line } else { name };
-    shorten(source, format)
+    if source.chars().all(is_plain) { exact_line } else { quoted }
 }
 
 /// Placeholders go first, because they tell an approver nothing.
