@@ -156,7 +156,7 @@ async fn small_team_guide_works() {
     let token = dir.join("alice-agent.token");
     let topic = word(&printed, &ntfy_url);
     laptop.run(&format!("mkdir .claude; {line} --yes <{} >connected &", token.display())).await;
-    phone.sign_in_with_passkey(&notification_link(topic, "is connected").await).await;
+    phone.sign_in_with_passkey(&notification_link(topic, "A shell command").await).await;
     approve(&mut phone).await;
     laptop.run("wait $!; grep 'was approved' connected").await;
     let hook = installed_hook(laptop_home.path());
@@ -176,7 +176,7 @@ async fn small_team_guide_works() {
     // The command is held until Alice approves. On a slow machine, the first attempt times out.
     let attempt = format!("{hook} && {COMMAND}");
     laptop.run(&format!("mkdir drafts; {attempt} &")).await;
-    let link = notification_link(topic, COMMAND).await;
+    let link = notification_link(topic, "Deletes files: rm").await;
     phone.sign_in_with_passkey(&link).await;
     laptop.run("test -d drafts").await;
     approve(&mut phone).await;
