@@ -1338,7 +1338,7 @@ type DisplayHints struct {
 	HighlightedLines int32 `protobuf:"varint,2,opt,name=highlighted_lines,json=highlightedLines,proto3" json:"highlighted_lines,omitempty"`
 	// The strings of ActionPolicy.highlight that those lines contain.
 	Highlights []string `protobuf:"bytes,3,rep,name=highlights,proto3" json:"highlights,omitempty"`
-	// The built-in rules that match its fields of the type "shell".
+	// The shell rules that match its fields of the type "shell".
 	ShellWarnings []*ShellWarning `protobuf:"bytes,4,rep,name=shell_warnings,json=shellWarnings,proto3" json:"shell_warnings,omitempty"`
 	// The action's title, money or diff has changed since the request. Show the
 	// context as it is, without ActionPolicy.money and ActionPolicy.diff.
@@ -1655,7 +1655,7 @@ func (x *Repetition) GetRestoreTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// A built-in rule that matches a shell command. The server parses the command.
+// A rule that matches a shell command. The server parses the command.
 type ShellWarning struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The rule's id, such as "git-discard".
