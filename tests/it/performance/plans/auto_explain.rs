@@ -36,6 +36,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "ping",
     "record_restore",
     "release_budgets",
+    "last_restored_event_time",
     "restored_revisions",
     "rights",
     "role_exists",
