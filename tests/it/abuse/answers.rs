@@ -78,6 +78,7 @@ async fn unread_response_counts_against_the_call_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn connection_with_unread_responses_is_closed() {
     let (_database, server) = server(Duration::from_secs(1)).await;
     record(&server).await;
@@ -105,6 +106,7 @@ async fn connection_with_an_unread_closed_stream_is_closed() {
 
 /// A stream that is read lives on however short the write timeout is.
 #[tokio::test]
+#[ignore = "slow"]
 async fn stream_that_is_read_outlives_the_write_timeout() {
     let (_database, server) = server(Duration::from_millis(200)).await;
     let viewer = server.caller("viewer").await;

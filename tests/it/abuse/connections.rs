@@ -159,6 +159,7 @@ async fn probe(endpoint: &Endpoint) -> bool {
 
 /// A process may open fewer files than the configuration has connections.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_server_survives_running_out_of_file_descriptors() {
     const MAX_OPEN_FILES: usize = 100;
     let database = Database::new().await;

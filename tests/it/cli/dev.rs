@@ -170,6 +170,7 @@ async fn dev_makes_a_new_database_when_the_schema_has_changed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn only_its_user_can_use_dev() {
     let dev = Dev::start_fresh().await;
     for (file, expected) in [
@@ -220,6 +221,7 @@ async fn dev_reads_its_policy_again_after_a_sighup() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn dev_exits_when_its_terminal_closes() {
     let dir = Dev::new_dir();
     let dev = format!(

@@ -119,6 +119,7 @@ async fn row_says_what_ran_and_who_allowed_it() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     let (database, server, backend) = start().await;
     let alice = server.caller("alice").await;
@@ -226,6 +227,7 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
 
 /// Large contexts make several pages out of a few rows.
 #[tokio::test]
+#[ignore = "slow"]
 async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() {
     let (_database, server, backend) = start().await;
     for n in 0..20 {

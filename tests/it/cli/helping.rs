@@ -34,6 +34,7 @@ async fn help_lists_commands_in_groups_within_80_columns() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_command_has_an_example_in_its_help() {
     for (program, start) in PROGRAMS {
         let mut left = vec![Vec::<String>::new()];

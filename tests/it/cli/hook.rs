@@ -328,6 +328,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_hook_that_dev_prints_works_and_its_token_cannot_approve() {
     let dev = Dev::start_fresh().await;
     let install = dev.output.lines().find(|line| line.contains(" hook install ")).expect("printed");

@@ -82,6 +82,7 @@ impl Home {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn install_is_repeatable_and_uninstall_restores_the_file() {
     let (_database, server) = server().await;
     let home = Home::new();

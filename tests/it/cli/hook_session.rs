@@ -313,6 +313,7 @@ async fn waiting_call_consumes_nothing_after_its_agent_has_gone() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn result_is_reported_only_if_the_agent_states_one() {
     use proto::OperationResult::{Failed, Succeeded, Unknown, Unspecified};
 

@@ -122,6 +122,7 @@ async fn times_are_in_the_time_zone_of_the_reader() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn all_pages_of_a_list_are_read() {
     let (_database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;

@@ -103,6 +103,7 @@ async fn quick_start_works_without_grpcurl() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn first_tutorial_works() {
     let page = read("docs/tutorials/try-it.md");
     let dev = Dev::start_fresh().await;

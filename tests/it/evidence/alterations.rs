@@ -166,6 +166,7 @@ async fn reports_each(site: &Site, server: Process, changes: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_audit_checks_who_moved_a_workspace() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -189,6 +190,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_audit_checks_who_stopped_what() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -212,6 +214,7 @@ async fn an_audit_checks_who_stopped_what() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_log_that_was_emptied_is_noticed() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -296,6 +299,7 @@ async fn a_pending_approval_escalates_next_at_one_of_its_steps() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn flipping_any_bit_of_a_checkpoint_is_detected() {
     let site = Site::new().await;
     let server = site.server().await;

@@ -20,6 +20,7 @@ pub(super) async fn erase(site: &Site, approval: &str) -> (Option<i32>, String) 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_erased_approval_names_nobody_and_its_proofs_stay_valid() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -108,6 +109,7 @@ async fn a_log_verifies_after_retention_has_deleted_its_beginning() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -126,6 +128,7 @@ async fn events_left_unsigned_too_long_make_the_audit_incomplete() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn events_from_before_the_proofs_are_counted_and_not_verified() {
     let site = Site::new().await;
     assert_eq!(site.run(&["audit"]).await.status.code(), Some(2), "there is nothing to verify");

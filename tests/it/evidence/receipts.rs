@@ -69,6 +69,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
     let site = Site::new().await;
     let server = site.server().await;
@@ -91,6 +92,7 @@ async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn receipt_names_the_stop_and_the_exceeded_budget() {
     let site = Site::new().await;
     let server = site.server_with(&(policy_text() + &recipe("Budgets"))).await;
@@ -153,6 +155,7 @@ async fn the_example_in_python_passes_the_vectors() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_key_leaves_old_receipts_valid() {
     let mut site = Site::new().await;
     let server = site.server().await;

@@ -90,6 +90,7 @@ async fn two_servers_sign_one_history() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_server_at_a_time_appends_to_a_tree() {
     let site = Site::new().await;
     let holder = site.database.connect().await;

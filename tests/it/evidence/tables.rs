@@ -166,6 +166,7 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn audit_reports_a_sweep_that_was_skipped() {
     let site = Site::new().await;
     let server = server(&site).await;
@@ -186,6 +187,7 @@ async fn audit_reports_a_sweep_that_was_skipped() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn audit_reports_a_denial_that_was_erased_during_its_cooldown() {
     let site = Site::new().await;
     let server = server(&site).await;

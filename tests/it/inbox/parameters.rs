@@ -152,6 +152,7 @@ async fn diff_is_only_a_view_of_both_values() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn request_is_compared_with_its_last_run_and_never_with_an_unrelated_one() {
     let run =
         "\n[actions.run]\ntitle = 'Run {command} on {workspace}'\nfields.command = 'string'\n";

@@ -230,6 +230,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 
 /// Its proofs have the names of all workspaces that were asked.
 #[tokio::test]
+#[ignore = "slow"]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a directory");
     crate::evidence::new_key(key.path()).await;

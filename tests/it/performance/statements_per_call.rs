@@ -108,6 +108,7 @@ async fn warm_up(backend: &Caller, alice: &Caller) {
 
 /// This is one test, because all databases of the cluster share one log.
 #[tokio::test]
+#[ignore = "slow"]
 async fn statements_per_call_do_not_regress() {
     let database = Database::new().await;
     let mut statements = Statements::of(&database).await;

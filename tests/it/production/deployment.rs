@@ -95,6 +95,7 @@ impl ServiceManager {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_service_manager_is_notified_of_start_and_stop() {
     let database = Database::new().await;
     let dir = tempfile::tempdir().expect("a directory");

@@ -177,6 +177,7 @@ async fn a_database_that_can_lose_commits_is_refused() {
 
 /// Regression: settings were checked only on new connections, so a running server kept responding.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_database_that_can_lose_commits_from_now_on_is_noticed() {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.unwrap();

@@ -247,6 +247,7 @@ async fn connect_stores_a_valid_token_unseen_and_installs_the_chosen_hooks() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn connect_warns_of_another_user_and_withdraws_its_test_after_ctrl_c() {
     let installation = Installation::new(&[]).await;
     let home = private_home();

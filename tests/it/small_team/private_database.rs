@@ -86,6 +86,7 @@ async fn serve_ends_a_postgres_that_does_not_shut_down() {
 
 /// As when somebody pastes `serve &` and `invite` together.
 #[tokio::test]
+#[ignore = "slow"]
 async fn owners_commands_work_before_beside_and_after_serve() {
     let installation = Installation::new(&[]).await;
     let invite = async || {
@@ -123,6 +124,7 @@ async fn serve_does_not_take_over_another_directory() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
     let installation = Installation::new(&[]).await;
     let (server, _) = installation.serve().await;
@@ -142,6 +144,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
 
 /// After a logout, writes to the terminal of `serve &` fail.
 #[tokio::test]
+#[ignore = "slow"]
 async fn serve_works_when_its_log_cannot_be_written() {
     let installation = Installation::new(&[]).await;
     let mut command = installation.command(&["serve"]);

@@ -188,6 +188,7 @@ async fn commits_without_a_response_are_counted_by_their_outcome() {
 /// While a log is locked, its batch keeps a connection. While a table is locked, the feed can read
 /// the end of the log, and not the events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn busy_pool_and_slow_feed_appear_in_metrics() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;

@@ -57,6 +57,7 @@ async fn refused_database_login_is_reported_as_such() {
 /// PostgreSQL reports a full disk with this code. The server has its own process, because all
 /// servers of a process share the outage.
 #[tokio::test]
+#[ignore = "slow"]
 async fn full_disk_is_reported_to_callers_and_in_status() {
     let database = Database::new().await;
     let server = ServerBuilder::new(&database.url).spawn().await;

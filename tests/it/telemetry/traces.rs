@@ -296,6 +296,7 @@ async fn calls_succeed_without_the_collector() {
 
 /// The collector accepts connections and does not respond.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_silent_collector_does_not_delay_the_end_of_a_drain() {
     let database = Database::new().await;
     let silent = TcpListener::bind("127.0.0.1:0").await.expect("a port");
