@@ -6,7 +6,7 @@ use approval_core::approval::{Approval, Operation, State};
 
 use super::{Policy, condition::shell_fields};
 
-/// Bounds the commands that one count parses.
+/// Limits the commands that one count parses.
 const MAX_PARSED_BYTES: usize = 512 * 1024;
 
 /// The subject that several requests share.

@@ -71,7 +71,7 @@ impl fmt::Display for ParseError {
 
 impl std::error::Error for ParseError {}
 
-/// Where the hook's command starts. A path that is not absolute counts as unknown.
+/// Where the hook's command starts. A relative path counts as unknown.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Location<'a> {
     pub directory: &'a str,

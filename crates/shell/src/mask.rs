@@ -22,9 +22,9 @@ pub struct Masked {
 /// Replaces the secrets in `line`, and in its free-text `description`, with `masked-secret-` and 32
 /// hexadecimal digits of `keyed_hash`, which is called only if there is a secret.
 ///
-/// Secrets are the literal values of variables, options and headers with a secret's name, the
-/// credentials of well-known clients, a URL's password, a long token in its query, and tokens with
-/// a well-known prefix. A variable that the line expands stays visible. A line that cannot be
+/// Secrets are the literal values of variables, options and headers with a secret's name. So are
+/// the credentials of well-known clients, a URL's password, a long token in its query, and tokens
+/// with a well-known prefix. A variable that the line expands stays visible. A line that cannot be
 /// parsed is not masked.
 ///
 /// Always send the result, because text that imitates a placeholder is escaped here.

@@ -40,7 +40,7 @@ pub(super) struct InitArgs {
     #[arg(long = "approver", value_name = "NAME", required = true, value_parser = Approver::parse)]
     approvers: Vec<Approver>,
     /// Notify phones through this ntfy server, with a random topic for each person. That server
-    /// sees the commands that agents want to run.
+    /// can read the notifications.
     #[arg(long, value_name = "URL")]
     ntfy: Option<String>,
     /// Use this PostgreSQL database instead of a private one. The login must own the database and

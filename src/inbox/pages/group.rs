@@ -69,7 +69,7 @@ struct GroupPage {
 }
 
 /// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
-/// those that were too large to list.
+/// the requests that were too large to list.
 pub(super) fn render_page(
     user: &CurrentUser,
     query: &FormFields,

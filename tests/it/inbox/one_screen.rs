@@ -1,4 +1,4 @@
-//! A request is easy to find, fits on a phone, and says only true things.
+//! The request page on a phone, the inbox's order and size limit, raw values and notes.
 
 use approval_client::proto::RequireApprovalRequest;
 use nix::sys::signal::Signal;

@@ -35,7 +35,7 @@ pub struct Operation {
     /// is denied or blocked. Not stored.
     pub other_denial_hashes: Vec<RequestHash>,
     /// Identifies the settings with which its action was displayed when it was recorded. `None`
-    /// for a call that is not recorded yet.
+    /// until the call is recorded.
     pub display_digest: Option<Arc<str>>,
     /// The calling principal.
     pub requested_by: Principal,

@@ -10,7 +10,7 @@ const RULE_KEYS: [&str; 11] = [
     "holds", "passes",
 ];
 
-/// Bounds a term after its sets are expanded, and so stops a set that contains itself.
+/// Limits a term after its sets are expanded, and so stops a set that contains itself.
 const MAX_ALTERNATIVES: usize = 1_000;
 
 pub(crate) type List<T> = Cow<'static, [T]>;
@@ -28,9 +28,9 @@ pub struct Rule {
     pub(crate) deletes: List<Pattern>,
     /// Commands that match if they have a destructive verb.
     pub(crate) verbs: List<Pattern>,
-    /// Phrases in what a database client runs.
+    /// Phrases in a database client's queries.
     pub(crate) queries: List<List<Term>>,
-    /// Phrases in what an interpreter runs.
+    /// Phrases in an interpreter's code.
     pub(crate) code: List<List<Term>>,
     /// The names of files and programs that feed a database client.
     pub(crate) inputs: List<Glob>,

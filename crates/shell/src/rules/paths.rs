@@ -1,4 +1,4 @@
-//! Decides from its spelling where a path lies, and what losing it would cost.
+//! Classifies a path by its spelling: its location, and whether it is safe to delete.
 
 use super::{
     DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES, SYSTEM,

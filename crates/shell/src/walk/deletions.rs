@@ -241,7 +241,7 @@ impl<'r> Walker<'_, 'r> {
         }))
     }
 
-    /// Whether deleting `path` may delete what the line has moved or linked there.
+    /// Whether deleting `path` may delete a file that the line has moved or linked there.
     pub(super) fn was_filled(&mut self, path: &str) -> Result<bool, ParseError> {
         if self.deletions.filled.is_empty() {
             return Ok(false);

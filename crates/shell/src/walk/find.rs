@@ -28,7 +28,7 @@ impl Walker<'_, '_> {
             && self.finds_disposable_files(find, &Context::default())?)
     }
 
-    /// Whether all that `find` selects is disposable, because of where it looks or what for.
+    /// Whether the directories or patterns of `find` select only disposable files.
     pub(super) fn finds_disposable_files(
         &mut self,
         words: &[&Word],

@@ -36,7 +36,7 @@ impl<'r> Walker<'_, 'r> {
         Ok(Call::new(&strings, &context.mentions))
     }
 
-    /// Applies the rules to a program and its arguments, and follows what it runs.
+    /// Applies the rules to a program and its arguments, and to the commands that it runs.
     pub(super) fn run(&mut self, words: &[&Word], outer: &Context) -> Walked {
         let [program, arguments @ ..] = words else { return Ok(()) };
         self.secrets.keep_visible(program);

@@ -41,7 +41,7 @@ struct Walker<'a, 'r> {
     line: &'a str,
     rules: &'r RuleSet,
     roots: Roots,
-    /// Whether the exceptions apply that only narrow what the hook selects.
+    /// Whether to apply the exceptions that affect only the hook's selection.
     is_hook: bool,
     budget: usize,
     analysis: Analysis<'r>,

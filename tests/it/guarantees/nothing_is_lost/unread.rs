@@ -121,7 +121,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
          answer; the server held {before} KiB without them, {opened} with them, {after} at the end, {most} at most",
         read.saturating_duration_since(written)
     );
-    let limit = i64::try_from(STALLED_SUBSCRIBERS).expect("fits") * PER_CLIENT_KIB + OTHER_KIB;
+    let limit = i64::try_from(STALLED_SUBSCRIBERS).unwrap() * PER_CLIENT_KIB + OTHER_KIB;
     assert!(most - before < limit, "{} KiB more, and {limit} are allowed", most - before);
 
     // Finally some of them read. The others disconnect without blocking anything.
