@@ -1,6 +1,6 @@
 //! Looks for phrases in SQL and in the code of an interpreter, without parsing either.
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use super::{
     HARMLESS_CALLS, HARMLESS_RECEIVERS, STRONGEST,
@@ -15,6 +15,8 @@ const DYNAMIC_SQL: &[&str] = &["execute", "exec", "gexec", "prepare", "sp_execut
 const RUNS_QUERY: &[&str] = &["execute*", "exec", "prepare", "query*", "raw", "sql", "statement"];
 /// With one of these words, a string may be run as a command.
 const RUNS_COMMAND: &[&str] = &["system", "popen", "subprocess", "exec", "execsync", "spawn*"];
+/// After `m = new Map()`, `m.delete(key)` changes only memory.
+const COLLECTIONS: &[&str] = &["map", "set", "weakmap", "headers", "urlsearchparams", "formdata"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Language {
@@ -55,7 +57,10 @@ impl Code {
             } else if let Some(inside) = string_literal(rest) {
                 length = inside.start + inside.end;
                 strings.push(at + inside.start..at + inside.end);
-                tokens.push("'".to_owned());
+                // `method: "DELETE"` names an operation, so it is no mere text.
+                let is_method = tokens.last().is_some_and(|last| last == "method")
+                    && rest[inside].eq_ignore_ascii_case("delete");
+                tokens.push(if is_method { "delete" } else { "'" }.to_owned());
             } else if byte == b'`' {
                 // A template can contain code, so its words are tokens too.
                 match template_start.take() {
@@ -86,10 +91,17 @@ impl Code {
 
     /// The verb of the first call such as `delete_bucket(…)`.
     pub(crate) fn destructive_call(&self) -> Option<&'static str> {
+        let is_collection =
+            |tokens: &&[String]| tokens[1] == "new" && COLLECTIONS.contains(&&*tokens[2]);
+        let collections: BTreeSet<&str> =
+            self.tokens.windows(3).filter(is_collection).map(|tokens| &*tokens[0]).collect();
         self.tokens.windows(2).enumerate().find_map(|(at, pair)| {
             let name = Some(&pair[0]).filter(|_| pair[1] == "(")?;
             let before = self.tokens[..at].last().map_or("", String::as_str);
-            if any_glob(&HARMLESS_CALLS, name) || any_glob(&HARMLESS_RECEIVERS, before) {
+            if any_glob(&HARMLESS_CALLS, name)
+                || any_glob(&HARMLESS_RECEIVERS, before)
+                || name == "delete" && collections.contains(before)
+            {
                 return None;
             }
             name.split('_').find_map(|word| find_verb(&STRONGEST, word))

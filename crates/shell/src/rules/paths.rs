@@ -1,8 +1,8 @@
 //! Classifies a path by its spelling: its location, and whether it is safe to delete.
 
 use super::{
-    DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES, SYSTEM,
-    TEMPLATES, glob::any_glob,
+    CACHES, DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES,
+    SYSTEM, TEMPLATES, glob::any_glob,
 };
 use crate::Location;
 
@@ -131,6 +131,7 @@ fn has_rebuildable_name(path: &str) -> bool {
     let mut above_source = components(path).take_while(|part| !any_glob(&SOURCE, part));
     !has_data(path)
         && (is_generated
+            || any_glob(&CACHES, path) && !components(path).any(|part| any_glob(&SOURCE, part))
             || above_source.any(|part| any_glob(&DIRECTORIES, part))
             || any_glob(&FILES, &file_name(path)))
 }

@@ -205,7 +205,11 @@ impl<'r> Walker<'_, 'r> {
             && self.deletions.source_files <= MAX_SOURCE_FILES)
     }
 
-    fn is_disposable(&mut self, target: &Word, context: &Context) -> Result<bool, ParseError> {
+    pub(super) fn is_disposable(
+        &mut self,
+        target: &Word,
+        context: &Context,
+    ) -> Result<bool, ParseError> {
         if context.elsewhere {
             return Ok(false);
         }

@@ -41,7 +41,17 @@ impl<'r> Walker<'_, 'r> {
         let [program, arguments @ ..] = words else { return Ok(()) };
         self.secrets.keep_visible(program);
         let call = self.call(words, outer)?;
-        let context = self.with_exceptions(&call, words, outer);
+        let mut context = self.with_exceptions(&call, words, outer);
+        // Changing a database file is no worse than deleting it.
+        if let ("sqlite3" | "duckdb", [file, ..]) = (call.program.as_str(), arguments)
+            && !file.as_str().contains(':')
+            && !file.as_str().starts_with('-')
+            && !outer.repeats
+            && self.is_disposable(file, outer)?
+        {
+            let in_memory = Call::new(&[&call.program, ":memory:"], &outer.mentions);
+            context = self.with_exceptions(&in_memory, words, outer);
+        }
         self.note_directory(&call.program, arguments, &context)?;
         self.note_moves(&call.program, arguments, &context)?;
         if rules::is_known(&call.program) && !call.surely_installs() {

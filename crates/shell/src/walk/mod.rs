@@ -48,7 +48,7 @@ struct Walker<'a, 'r> {
     secrets: Secrets,
     deletions: Deletions<'r>,
     directories: Directories,
-    /// The names for production that the line has assigned to variables.
+    /// The names for production in the line's assignments, and in the files that it sources.
     environments: BTreeSet<String>,
     /// A function may replace `cd`.
     has_functions: bool,
@@ -182,7 +182,10 @@ impl Walker<'_, '_> {
             }
             context.repeats |= command.repeats;
             context.is_certain_cd = !self.has_functions
-                && command.words.first().is_some_and(|program| program.as_str() == "cd")
+                && command
+                    .words
+                    .first()
+                    .is_some_and(|program| matches!(program.as_str(), "cd" | "pushd"))
                 && before.chars().all(|c| c.is_whitespace() || "&;(".contains(c))
                 && operators_before(index + 1, &commands, source) == "&&";
             self.pipe_into(command, &commands[..index], source, &mut context)?;
@@ -238,7 +241,7 @@ impl Walker<'_, '_> {
             }
             self.assign(word);
             if command.words.is_empty() || declares {
-                self.environments.extend(parts(word).filter(|part| PRODUCTION.contains(&&**part)));
+                self.note_environment(word);
             }
             // `local` fails outside a function, and `declare` can convert a literal value.
             let exports = program == "export" && command.assignments.is_empty();
@@ -247,9 +250,16 @@ impl Walker<'_, '_> {
                 self.note_value(word, scope.end, context.depth)?;
             }
         }
+        if let ("source" | ".", [_, file]) = (program, &command.words[..]) {
+            self.note_environment(file);
+        }
         self.overwrite(command, source, &context)?;
         self.run(&command.words, &context)?;
         self.note_written_files(command, &context)
+    }
+
+    fn note_environment(&mut self, word: &Word) {
+        self.environments.extend(parts(word).filter(|part| PRODUCTION.contains(&&**part)));
     }
 }
 

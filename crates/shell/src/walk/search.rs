@@ -9,7 +9,7 @@ use std::rc::Rc;
 use super::{Context, Walked, Walker, deletions::Supplied, directories::DIRECTORY_OPTIONS};
 use crate::{
     rules::{self, Call, Code, Language, NOUNS, any_glob, is_destructive_script, program_name},
-    syntax::{Word, expanded_names},
+    syntax::{Text, Word, expanded_names},
 };
 
 /// Their value may be a program's name without being the command, as in `sudo -u git rm`.
@@ -187,11 +187,12 @@ impl Walker<'_, '_> {
     }
 
     /// Checks SQL that starts a value in a request, as in `{"query":"DROP TABLE t"}`.
-    pub(super) fn embedded_query(&mut self, word: &Word, context: &Context) -> Walked {
-        let text = word.as_str();
+    pub(super) fn embedded_query(&mut self, source: &Text, context: &Context) -> Walked {
+        let text = source.as_str();
+        self.spend(text.len())?;
         let values = text.match_indices(['"', '=']).map(|(at, _)| at + 1);
         match [0].into_iter().chain(values).find(|&at| starts_query(&text[at..])) {
-            Some(start) => self.code(Language::Query, &word.text.slice(start..text.len()), context),
+            Some(start) => self.code(Language::Query, &source.slice(start..text.len()), context),
             None => Ok(()),
         }
     }

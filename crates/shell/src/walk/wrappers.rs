@@ -25,7 +25,10 @@ impl Walker<'_, '_> {
             self.code_of(Language::Query, arguments, context)?;
         }
         if call.matches(&HTTP) {
-            arguments.iter().try_for_each(|word| self.embedded_query(word, context))?;
+            arguments.iter().try_for_each(|word| self.embedded_query(&word.text, context))?;
+            for input in context.stdin.iter() {
+                self.embedded_query(&input.text, &context.including(&input.span))?;
+            }
         }
         let interprets = call.matches(&INTERPRETER);
         if interprets {
@@ -34,6 +37,7 @@ impl Walker<'_, '_> {
         match call.program.as_str() {
             "find" | "fd" => self.find(words, context),
             "ssh" | "autossh" => self.ssh(arguments, context),
+            "node" if arguments.first().is_some_and(|first| first.as_str() == "--check") => Ok(()),
             "eval" => self.joined(arguments, context),
             "trap" => {
                 let action = arguments.iter().find(|word| !word.as_str().starts_with('-'));

@@ -205,6 +205,7 @@ fn reference_page_is_current() {
         ("Destructive verbs", "verbs", "destructive"),
         ("Strongest verbs", "verbs", "strongest"),
         ("Rebuildable directories", "paths", "directories"),
+        ("Rebuildable caches", "paths", "caches"),
         ("Rebuildable files", "paths", "files"),
         ("Source directories", "paths", "source"),
         ("Rebuildable in source directories", "paths", "generated"),
