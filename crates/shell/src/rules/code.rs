@@ -59,6 +59,7 @@ impl Code {
                 strings.push(at + inside.start..at + inside.end);
                 // `method: "DELETE"` names an operation, so it is no mere text.
                 let is_method = tokens.last().is_some_and(|last| last == "method")
+                    && !text[..at].trim_end().ends_with("==")
                     && rest[inside].eq_ignore_ascii_case("delete");
                 tokens.push(if is_method { "delete" } else { "'" }.to_owned());
             } else if byte == b'`' {

@@ -13,7 +13,7 @@ use crate::{
 const CODE_OPTIONS: [&str; 8] = ["-c", "-e", "-E", "-p", "-r", "--eval", "eval", "runner"];
 
 /// With one of these, a client can leave the database that its arguments name.
-const RECONNECTIONS: [&str; 6] = ["attach", ".open", ".read", "\\c", "connect", "use "];
+const RECONNECTIONS: [&str; 7] = ["attach", "-init", ".open", ".read", "\\c", "connect", "use "];
 
 /// Text that a command may receive.
 #[derive(Clone)]

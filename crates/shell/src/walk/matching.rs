@@ -10,6 +10,9 @@ use crate::{
 /// Stands for the arguments that `xargs` or `find` adds.
 const SUPPLIED_PATH: &str = "./{}";
 
+/// Changing a database file is no worse than deleting it.
+const SCRATCH_DATABASE_RULES: [&str; 3] = ["database-drop", "database-delete", "database-restore"];
+
 impl<'r> Walker<'_, 'r> {
     pub(super) fn report(&mut self, rule: &'r Rule, words: String, context: &Context) {
         if !context.excepted.iter().any(|id| *id == rule.id) {
@@ -42,15 +45,8 @@ impl<'r> Walker<'_, 'r> {
         self.secrets.keep_visible(program);
         let call = self.call(words, outer)?;
         let mut context = self.with_exceptions(&call, words, outer);
-        // Changing a database file is no worse than deleting it.
-        if let ("sqlite3" | "duckdb", [file, ..]) = (call.program.as_str(), arguments)
-            && !file.as_str().contains(':')
-            && !file.as_str().starts_with('-')
-            && !outer.repeats
-            && self.is_disposable(file, outer)?
-        {
-            let in_memory = Call::new(&[&call.program, ":memory:"], &outer.mentions);
-            context = self.with_exceptions(&in_memory, words, outer);
+        if self.opens_scratch_database(&call.program, arguments, outer)? {
+            context.excepted = SCRATCH_DATABASE_RULES.map(str::to_owned).into();
         }
         self.note_directory(&call.program, arguments, &context)?;
         self.note_moves(&call.program, arguments, &context)?;
@@ -59,6 +55,28 @@ impl<'r> Walker<'_, 'r> {
         }
         self.apply_own_rules(&call, words, &context)?;
         self.look_inside(&call, words, &context)
+    }
+
+    /// Whether the command works only on a database in memory, or in a file that `rm` may delete.
+    fn opens_scratch_database(
+        &mut self,
+        program: &str,
+        arguments: &[&Word],
+        context: &Context,
+    ) -> Result<bool, ParseError> {
+        let ("sqlite3" | "duckdb", [file, rest @ ..]) = (program, arguments) else {
+            return Ok(false);
+        };
+        let is_certain = self.is_hook
+            && context.supplied == Supplied::Nothing
+            && rest.iter().all(|word| word.text.is_literal());
+        Ok(is_certain
+            && match file.as_str() {
+                ":memory:" => true,
+                // An option or a URI.
+                name if name.starts_with('-') || name.contains(':') => false,
+                _ => !context.repeats && self.is_disposable(file, context)?,
+            })
     }
 
     /// Replaces the exceptions of the command around this one with its own.

@@ -250,7 +250,9 @@ impl Walker<'_, '_> {
                 self.note_value(word, scope.end, context.depth)?;
             }
         }
-        if let ("source" | ".", [_, file]) = (program, &command.words[..]) {
+        if let ("source" | ".", [_, file]) = (program, &command.words[..])
+            && !file.as_str().ends_with("/activate")
+        {
             self.note_environment(file);
         }
         self.overwrite(command, source, &context)?;
