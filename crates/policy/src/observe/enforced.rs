@@ -5,7 +5,7 @@
 
 use crate::routes::{
     GateRule, ParsedRequest, Refusal, RefuseRule, Route, Routes, Template, Tool, Transport,
-    matching::{closed::may_share_handler, index::tool_names},
+    matching::closed::may_share_handler,
     read::{form_fields::is_field, path::Path},
 };
 
@@ -63,8 +63,8 @@ impl Routes {
         if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
             return tool.is_guarded();
         }
-        let mut found = tool_names(name).into_iter().filter_map(|name| self.find_tool(&name));
-        found.any(Tool::is_guarded)
+        self.find_tool(name).is_some_and(Tool::is_guarded)
+            || self.other_guarded_tools(name).next().is_some()
             || self.tools.iter().any(|tool| tool.is_guarded() && is_field(&tool.tool, name))
     }
 }

@@ -213,9 +213,10 @@ impl GateRule {
     ) -> Result<Content, String> {
         let mut bound = call.bound.clone();
         let mut covered = self.covered(Location::Arguments, key);
-        let by_name = self.covered_by_name(key);
+        let mut by_name = self.covered_by_name(key);
         let params = bound.get_mut("params").and_then(Value::as_object_mut);
-        for value in params.into_iter().flat_map(Map::values_mut) {
+        for (name, value) in params.into_iter().flatten() {
+            by_name.secrets.has_prefixes = name == "_meta";
             *value = by_name.hide_secrets(value.as_str().unwrap_or_default())?.into();
         }
         let mut plain = String::new();
@@ -312,7 +313,7 @@ impl GateRule {
         let exempt = self.read_sources().chain(&self.redact).filter_map(Source::pointer);
         let exempt = exempt.filter_map(there).collect();
         Covered {
-            secrets: Secrets { names: &self.secret_fields, exempt },
+            secrets: Secrets { names: &self.secret_fields, exempt, has_prefixes: false },
             ignored: ignored.filter_map(there).collect(),
             hidden: hidden.filter_map(there).collect(),
             key,
@@ -321,7 +322,7 @@ impl GateRule {
 
     /// For the parts of a request into which no pointer leads, so that only names mark secrets.
     pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
-        let secrets = Secrets { names: &self.secret_fields, exempt: Vec::new() };
+        let secrets = Secrets { names: &self.secret_fields, ..Secrets::default() };
         Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
     }
 

@@ -23,13 +23,17 @@ pub(crate) struct Secrets<'a> {
     pub(crate) names: &'a [String],
     /// The paths of values that stay as they are: the route reads them, or hides them itself.
     pub(crate) exempt: Vec<Vec<String>>,
+    /// Whether a slash ends a vendor's prefix, as in MCP's `_meta`. Otherwise it marks a path.
+    pub(crate) has_prefixes: bool,
 }
 
 impl Secrets<'_> {
     fn has_name(&self, name: &str) -> bool {
         let is_listed = |listed: &String| letters(listed) == letters(name);
+        let unprefixed = name.split_once('/').filter(|_| self.has_prefixes).map(|(_, rest)| rest);
         // Some backends truncate a name at U+0000, and would read the value as another field's.
-        !name.contains('\0') && (is_secret_name(name) || self.names.iter().any(is_listed))
+        !name.contains('\0')
+            && (is_secret_name(unprefixed.unwrap_or(name)) || self.names.iter().any(is_listed))
     }
 
     /// Whether a field of a form or a query holds a secret. In `user[password][0]`, the last name

@@ -4,7 +4,9 @@
 
 use approval_api::names::Text;
 
-use crate::routes::{ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path};
+use crate::routes::{
+    GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path,
+};
 
 /// `refuse = "why"` on a route or a tool.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,23 +60,26 @@ impl ParsedRequest<'_> {
         self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
     }
 
-    /// Keeps a broader gated route from taking another spelling of a narrower one, whose quorum,
+    /// Keeps a gated route from taking another spelling of an earlier one, whose quorum,
     /// stops and denials would not apply. An action with refusals also closes the other methods.
     pub(crate) fn check_evades_no_gate(
         &self,
         held: &Route,
         path: &Path<'_>,
     ) -> Result<(), Refusal> {
-        let evaded =
-            self.routes.iter().find(|route| {
-                let has_method = route.request.is_for(self.request.method);
-                let is_narrower = has_method && held.request.includes(&route.request);
-                route.gate.as_ref().is_some_and(|gate| {
-                    is_narrower || gate.has_refusals && held.request.is_wildcard()
-                }) && route.request != held.request
-                    && closing_gate(&[&route.request], &held.request, path).is_some()
-            });
-        let Some(Route { request, .. }) = evaded.copied() else { return Ok(()) };
+        let position = self.routes.iter().position(|route| route.request == held.request);
+        let evaded = self.routes.iter().enumerate().find(|(at, route)| {
+            // Such a route would get the usual spelling of the path.
+            let has_precedence = position.is_none_or(|position| *at < position)
+                && route.request.is_for(self.request.method)
+                && route.request.may_overlap(&held.request);
+            let closes =
+                |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
+            route.gate.as_ref().is_some_and(closes)
+                && route.request != held.request
+                && closing_gate(&[&route.request], &held.request, path).is_some()
+        });
+        let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
         Err(Refusal::Unlisted(format!(
             "the policy does not list {} {}: some backends treat it as {request}",
             self.request.method, path.written

@@ -6,6 +6,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use approval_api::names::Namespace;
 use approval_core::approval::case_fold::fold;
+use approval_shell::secret_names::letters;
 
 use crate::routes::{
     Graphql, RefuseRule, Route, Routes, Tool,
@@ -25,6 +26,8 @@ pub(crate) struct RouteIndex {
     unindexed_routes: Vec<usize>,
     /// The first tool of each folded name.
     tools_by_name: HashMap<String, usize>,
+    /// Tools by the [`letters`] of their names.
+    tools_by_letters: HashMap<String, Vec<usize>>,
     /// Tools with `*` in their name.
     unindexed_tools: Vec<usize>,
     pub(crate) gated_methods: BTreeSet<String>,
@@ -77,6 +80,7 @@ impl Routes {
         if name.contains('*') {
             index.unindexed_tools.push(at);
         } else {
+            index.tools_by_letters.entry(letters(&name)).or_default().push(at);
             index.tools_by_name.entry(name).or_insert(at);
         }
         index.has_gated_tools |= tool.gate.is_some();
@@ -103,8 +107,8 @@ impl Routes {
         self.tools.get(*first)
     }
 
-    /// The rule that refuses a tool. A pattern does not open the [other names](tool_names) of a
-    /// refused one.
+    /// The rule that refuses a tool. A pattern does not open the other names of a refused
+    /// one.
     pub(crate) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
         self.find_tool(name)
             .into_iter()
@@ -115,11 +119,24 @@ impl Routes {
     /// The gated and refused tools that a server may run for a name that only a pattern lists.
     pub(crate) fn lookalike_tools(&self, name: &str) -> impl Iterator<Item = &Tool> {
         let has_pattern = self.find_tool(name).is_some_and(|tool| tool.tool.contains('*'));
-        let names = has_pattern.then(|| tool_names(name)).into_iter().flatten();
-        // If an entry matches the name as it was sent, the earlier pattern is its exception.
-        names
-            .filter_map(|other| self.find_tool(&other))
-            .filter(move |other| other.is_guarded() && !glob_matches(&other.tool, name))
+        has_pattern.then(|| self.other_guarded_tools(name)).into_iter().flatten()
+    }
+
+    /// The gated and refused tools that match a name only if a server ignores white space, a prefix
+    /// such as `server.`, or the separators between words.
+    pub(crate) fn other_guarded_tools(&self, name: &str) -> impl Iterator<Item = &Tool> {
+        let whole = fold(name.trim()).replace('-', "_");
+        let mut found: BTreeSet<usize> = BTreeSet::new();
+        for name in [&whole, whole.rsplit('.').next().unwrap_or_default()] {
+            // A pattern keeps its separators, or `drop_*` would match `dropdown`.
+            let matches =
+                |at: &&usize| glob_matches(&self.tools[**at].tool.replace('-', "_"), name);
+            found.extend(self.index.unindexed_tools.iter().filter(matches));
+            found.extend(self.index.tools_by_letters.get(&letters(name)).into_iter().flatten());
+        }
+        let similar = found.into_iter().map(|at| &self.tools[at]);
+        // If an entry matches the name as it was sent, an earlier pattern is its exception.
+        similar.filter(move |tool| tool.is_guarded() && !glob_matches(&tool.tool, name))
     }
 
     /// The routes that a backend may match under some interpretation of these paths, or in the name
@@ -152,19 +169,6 @@ impl Routes {
 fn fallbacks_last(mut routes: Vec<&Route>) -> Vec<&Route> {
     routes.sort_by_key(|route| route.is_fallback());
     routes
-}
-
-/// The names that a server may look a tool up by. Some servers ignore white space, a prefix such as
-/// `server.`, or the difference between `-` and `_`.
-pub(crate) fn tool_names(name: &str) -> [String; 5] {
-    let last = name.trim().rsplit('.').next().unwrap_or_default();
-    [
-        name.to_owned(),
-        name.trim().to_owned(),
-        last.to_owned(),
-        last.replace('-', "_"),
-        last.replace('_', "-"),
-    ]
 }
 
 impl RouteIndex {

@@ -238,6 +238,21 @@ impl Template {
             && self.matches(&Path::read(other.path()))
     }
 
+    /// Whether some path may match both templates. Suffixes and methods are ignored.
+    pub(crate) fn may_overlap(&self, other: &Self) -> bool {
+        let conflicts = |(own, other): (&Segment, &Segment)| {
+            own.kind == SegmentKind::Fixed
+                && other.kind == SegmentKind::Fixed
+                && !is_same(&own.name, &other.name)
+        };
+        let is_long_enough = |one: &Self, other: &Self| {
+            has_rest(&one.path) || one.path.len() >= min_segments(&other.path)
+        };
+        !self.path.iter().zip(&other.path).any(conflicts)
+            && is_long_enough(self, other)
+            && is_long_enough(other, self)
+    }
+
     /// Whether this template includes the other, and opens every gated path that the other opens.
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.includes(other)

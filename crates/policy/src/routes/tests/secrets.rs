@@ -197,7 +197,7 @@ fn invalid_json_is_refused_and_not_shown() {
 #[test]
 fn metadata_of_a_tool_call_is_masked_but_a_switch_in_a_header_is_not() {
     let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call",
-        "params":{"name":"connect","_meta":{"api_key":"hunter2"}}}"#;
+        "params":{"name":"connect","_meta":{"api_key":"hunter2","com.example/apiKey":"hunter2"}}}"#;
     let switch = "x-amz-bypass-governance-retention";
     let request = request_under(POLICY, ("POST /mcp", &[JSON, (switch, "true")], call)).unwrap();
     assert!(!request.to_string().contains("hunter2"));

@@ -22,11 +22,35 @@ fn held_wildcard_takes_only_what_cannot_reach_a_named_route() {
 }
 
 #[test]
+fn overlapping_route_takes_no_other_spelling_of_an_earlier_one() {
+    let purge = gating("POST /{workspace_id}/logs/purge", "delete_workspace");
+    for other in ["POST /prod/{rest...}", "POST /prod/logs/{name}"].map(holding) {
+        let purge_first = policy(&format!("{purge}{other}"));
+        let purge_last = policy(&format!("{other}{purge}"));
+        for (policy, line, expected) in [
+            (&purge_first, "POST /prod/logs/purge", "delete_workspace in prod"),
+            (&purge_first, "POST /prod/logs/purge.json", "403"),
+            (&purge_first, "POST /prod/logs/rotate", "secret_write in api"),
+            (&purge_last, "POST /prod/logs/purge", "secret_write in api"),
+        ] {
+            assert_eq!(brief(policy, (line, &[], "")), expected, "{line} with {other}");
+        }
+    }
+}
+
+#[test]
 fn pattern_does_not_take_another_name_of_a_gated_tool() {
-    let policy = policy(&ROUTES.replace("list*", "*"));
-    for (name, expected) in
-        [("delete-database", "403"), ("db.delete_database", "403"), ("list", "allow")]
-    {
+    for (gated, name, expected) in [
+        ("drop_db", "drop-db", "403"),
+        ("drop_db", "dropDb", "403"),
+        ("drop_db", "sql.drop_db", "403"),
+        ("sql.drop_db", "sql.drop-db", "403"),
+        ("sql-drop_db", "sql_drop_db", "403"),
+        ("sql-drop_*", "sql_drop-db", "403"),
+        ("drop_*", "dropdown", "allow"),
+        ("drop_db", "list", "allow"),
+    ] {
+        let policy = policy(&ROUTES.replace("list*", "*").replace("delete_database", gated));
         let call =
             json!({"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": name}});
         assert_eq!(brief(&policy, ("POST /mcp", &[JSON], &call.to_string())), expected, "{name}");
@@ -56,5 +80,15 @@ fn header_that_selects_the_operation_cannot_be_ignored() {
     for name in ["X-Amz-Target", "x-amz-*"] {
         let errors = file::parse(&format!("ignore = [\"header:{name}\"]\n{ROUTES}")).unwrap_err();
         assert!(format!("{errors:?}").contains("selects the operation"), "{errors:?}");
+    }
+}
+
+#[test]
+fn timestamp_of_a_retry_does_not_make_another_request() {
+    let policy = policy(ROUTES);
+    // pymilvus sends the first header, and boto3 the second.
+    for name in ["client-request-unixmsec", "x-amz-date"] {
+        let at = |time| context(&policy, ("DELETE /workspaces/w1", &[(name, time)], ""));
+        assert_eq!(at("1798416000000"), at("1798416000250"), "{name}");
     }
 }
