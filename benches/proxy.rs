@@ -384,7 +384,7 @@ async fn grpc_beside_envoy(bench: &Bench) {
             health(endpoint, callers).await
         };
         let what = format!("unary gRPC, {callers} callers");
-        by_turns(&what, &proxies, GRPC_ROUNDS, ", target 0.8", load).await;
+        by_turns(&what, &proxies, GRPC_ROUNDS, ", target 0.6", load).await;
     }
 }
 

@@ -115,12 +115,14 @@ impl Site {
         self.until_settled().await;
     }
 
-    /// Waits until stops are swept and, with `[evidence]`, until all events are signed.
+    /// Waits until stops are swept, or until the signer and the endpoint have read all events.
     async fn until_settled(&self) {
         let unsettled = match self.work {
             Work::Idle | Work::Writes => {
                 "SELECT (SELECT count(*) FROM approval_authority.events)
-                    > (SELECT coalesce(sum(signed_size), 0) FROM approval_authority.trees)"
+                    > (SELECT coalesce(sum(signed_size), 0) FROM approval_authority.trees)
+                OR (SELECT count(*) FROM approval_authority.events)
+                    > (SELECT coalesce(sum(revision), 0) FROM approval_authority.endpoint_cursors)"
             }
             _ => "SELECT EXISTS (SELECT FROM approval_authority.stops WHERE NOT is_swept)",
         };
