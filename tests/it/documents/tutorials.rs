@@ -94,6 +94,7 @@ async fn quick_start_works() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn quick_start_works_without_grpcurl() {
     let page = read("README.md");
     let (_, rest) = page.split_once("Without grpcurl, run `").expect("the alternative");

@@ -42,7 +42,7 @@ async def waits(approver, client, workspace):
 def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
     (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
     (tmp_path / "deleting.py").write_text(module)
-    first, second, denied, withdrawn, cancelled = (str(uuid4()) for _ in range(5))
+    first, second, denied, withdrawn, cancelled, stopped = (str(uuid4()) for _ in range(6))
 
     async def steps(client):
         with worker(client, tmp_path):
@@ -57,9 +57,11 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
         approver.cancel(cancelled)
         backend = Gate(run["authority"], run["tokens"]["backend"])
         backend.call(proto.WithdrawApprovalRequest(approval_id=approver.approvals(withdrawn)[0].id))
+        approver.call(proto.StopRequest(workspace_id=stopped, reason="a test"))
+        await client.start_workflow("DeleteWorkspace", stopped, id=stopped, task_queue="q")
         with worker(client, tmp_path):
             assert await client.get_workflow_handle(second).result() == f"deleted {second}"
-            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed"), (cancelled, "Closed")):
+            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed"), (cancelled, "Closed"), (stopped, "Refused")):
                 with pytest.raises(WorkflowFailureError) as failure:
                     await client.get_workflow_handle(workspace).result()
                 assert failure.value.cause.cause.type == error
