@@ -70,9 +70,9 @@ impl Installation {
         new_topic: NewTopic,
     ) -> Result<TopicChanges> {
         let is_own = |person: &OnBehalfOf| {
-            let actor = |one: &Principal| Actor { principal: one.clone(), alias: None };
+            let mut actors = principals.iter().map(Actor::without_alias);
             person.as_str() == name
-                || principals.iter().any(|one| self.policy.people().is_name_of(person, &actor(one)))
+                || actors.any(|actor| self.policy.people().is_name_of(person, &actor))
         };
         let mut changes = TopicChanges::default();
         for (file, servers) in self.topics_files()? {

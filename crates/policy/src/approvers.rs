@@ -23,7 +23,7 @@ pub(super) fn named<'a>(
         }
         named.extend(binding.principals.iter().filter(|one| !people.distrusted.contains(one)));
     }
-    Some(named.into_iter().map(|one| Actor { principal: one.clone(), alias: None }).collect())
+    Some(named.into_iter().map(Actor::without_alias).collect())
 }
 
 impl Policy {
@@ -87,7 +87,7 @@ impl Policy {
             self.approvers(&request.namespace, &request.operation.action, path);
         // The policy does not know the groups of a principal, so assume the best.
         let would_count = |principal: &&Principal| {
-            let actor = Actor { principal: (*principal).clone(), alias: None };
+            let actor = Actor::without_alias(principal);
             let mut verdicts = approval.status.verdicts.iter();
             verdicts.all(|verdict| verdict.approver != actor.principal)
                 && approval.would_count(&actor, &request.approvers_from, self.people())
@@ -108,8 +108,7 @@ impl Policy {
         let mut undecided = approval.clone();
         undecided.status.verdicts = Default::default();
         let (principals, _) = self.remaining_approvers(&undecided, path);
-        let mut actors =
-            principals.into_iter().map(|one| Actor { principal: one.clone(), alias: None });
+        let mut actors = principals.into_iter().map(Actor::without_alias);
         actors.find(|actor| self.people().is_name_of(owner, actor))
     }
 
@@ -194,7 +193,7 @@ impl Policy {
             let mut named = binding.principals.iter();
             binding.has_groups()
                 || named.any(|principal| {
-                    let requester = Actor { principal: principal.clone(), alias: None };
+                    let requester = Actor::without_alias(principal);
                     self.people().are_same_person(&requester, person)
                 })
         })

@@ -74,6 +74,11 @@ struct ResolvedActor<'a> {
 }
 
 impl Actor {
+    /// A principal that the policy names, or whose credential has no alias.
+    pub fn without_alias(principal: &Principal) -> Self {
+        Self { principal: principal.clone(), alias: None }
+    }
+
     /// The values of the issuer's `alias_claim`.
     pub(super) fn aliases(&self) -> impl Iterator<Item = &str> {
         self.alias.iter().flat_map(|alias| alias.as_str().split(ALIAS_SEPARATOR))
