@@ -4,6 +4,11 @@
 # rustup's programs, for shells that have not read its environment file.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
+# Lets rustc's allocator use huge pages, which saves page faults where the kernel grants them only on request.
+ifneq ($(findstring [madvise],$(shell cat /sys/kernel/mm/transparent_hugepage/enabled 2>/dev/null)),)
+binary test: export MALLOC_CONF ?= thp:always,metadata_thp:always
+endif
+
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.

@@ -31,6 +31,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     config.extern_path(".approvals.v1", "::approval_api::proto");
     config.extern_path(".approvals.v1alpha", "::approval_api::proto::v1alpha");
     config.extern_path(".envoy.service.auth.v3", "::approval_api::proto::envoy");
-    configure().compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
+    configure()
+        // The crate `approval-client` has these clients.
+        .client_mod_attribute("approvals.v1", "#[cfg(false)]")
+        .compile_fds_with_config(Message::decode(descriptors.as_slice())?, config)?;
     Ok(())
 }

@@ -17,6 +17,7 @@ use approval_command::{
 };
 use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use futures_util::FutureExt;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
@@ -325,7 +326,8 @@ fn redirect(arguments: &[OsString]) -> Option<ExitCode> {
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime = Runtime::new()?;
-    let done = runtime.block_on(command);
+    // Otherwise the scheduler would be compiled once for each command.
+    let done = runtime.block_on(command.boxed_local());
     // Exits without waiting for a thread that still reads from a pipe.
     runtime.shutdown_background();
     done

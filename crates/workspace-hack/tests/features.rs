@@ -10,6 +10,8 @@ const COMPILED_TWICE: [&str; 1] = ["refinery-core"];
 fn libraries_have_one_set_of_features() {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["tree", "--workspace", "--locked", "--prefix=none", "--format={p}|{f}"]);
+    // Without a target, the tree merges both copies of a library, and hides one's dependencies.
+    cargo.arg("--target=host-tuple");
     let output = cargo.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
