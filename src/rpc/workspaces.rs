@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server},
-    transport::deadline::run_unary,
+    transport::deadline::{self, run_unary},
 };
 
 /// The longest display name, in characters.
@@ -28,27 +28,36 @@ pub struct WorkspaceService {
     pub store: Store,
 }
 
+type Handler<Req, Resp> = deadline::Handler<WorkspaceService, Req, Resp>;
+
+const PUT: Handler<proto::PutWorkspaceRequest, proto::PutWorkspaceResponse> =
+    |service, caller, request| Box::pin(service.put(caller, request));
+const LIST: Handler<proto::ListWorkspacesRequest, proto::ListWorkspacesResponse> =
+    |service, caller, request| Box::pin(service.list(caller, request));
+const DELETE: Handler<proto::DeleteWorkspaceRequest, proto::DeleteWorkspaceResponse> =
+    |service, caller, request| Box::pin(service.delete(caller, request));
+
 #[tonic::async_trait]
 impl workspace_service_server::WorkspaceService for WorkspaceService {
     async fn put_workspace(
         &self,
         request: Request<proto::PutWorkspaceRequest>,
     ) -> Result<Response<proto::PutWorkspaceResponse>, Status> {
-        run_unary(self, request, Self::put).await
+        run_unary(self, request, PUT).await
     }
 
     async fn list_workspaces(
         &self,
         request: Request<proto::ListWorkspacesRequest>,
     ) -> Result<Response<proto::ListWorkspacesResponse>, Status> {
-        run_unary(self, request, Self::list).await
+        run_unary(self, request, LIST).await
     }
 
     async fn delete_workspace(
         &self,
         request: Request<proto::DeleteWorkspaceRequest>,
     ) -> Result<Response<proto::DeleteWorkspaceResponse>, Status> {
-        run_unary(self, request, Self::delete).await
+        run_unary(self, request, DELETE).await
     }
 }
 

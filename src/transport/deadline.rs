@@ -50,31 +50,34 @@ pub(crate) enum OnTimeout {
     Continue(Error),
 }
 
+/// The work of a unary call. Define each as a constant: inside an `async_trait` method, rustc 1.95
+/// is much slower to prove that a future is `Send`, and this crate took a sixth longer to compile.
+pub(crate) type Handler<S, Req, Resp> =
+    fn(S, Caller, Req) -> BoxFuture<'static, Result<Resp, Error>>;
+
 /// Runs a call within the client's deadline, and cancels it on a timeout. It reserves memory for a
 /// context.
-pub(crate) async fn run_unary<S: Clone, Req, Resp, W>(
+pub(crate) async fn run_unary<S: Clone, Req, Resp>(
     service: &S,
     request: Request<Req>,
-    work: impl FnOnce(S, Caller, Req) -> W,
+    work: Handler<S, Req, Resp>,
 ) -> Result<Response<Resp>, Status>
 where
     Req: Namespaced,
-    W: Future<Output = Result<Resp, Error>> + Send + 'static,
     Resp: Send + 'static,
 {
     run_unary_with(service, request, OnTimeout::Cancel, work).await
 }
 
 /// Like [`run_unary`], with a choice of what a timeout does.
-pub(crate) async fn run_unary_with<S: Clone, Req, Resp, W>(
+pub(crate) async fn run_unary_with<S: Clone, Req, Resp>(
     service: &S,
     mut request: Request<Req>,
     on_timeout: fn(CallState) -> OnTimeout,
-    work: impl FnOnce(S, Caller, Req) -> W,
+    work: Handler<S, Req, Resp>,
 ) -> Result<Response<Resp>, Status>
 where
     Req: Namespaced,
-    W: Future<Output = Result<Resp, Error>> + Send + 'static,
     Resp: Send + 'static,
 {
     let deadline = timeout_header::of(request.metadata());
