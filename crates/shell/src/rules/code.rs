@@ -57,7 +57,7 @@ impl Code {
             } else if let Some(inside) = string_literal(rest) {
                 length = inside.start + inside.end;
                 strings.push(at + inside.start..at + inside.end);
-                // `method: "DELETE"` names an operation, so it is no mere text.
+                // `method: "DELETE"` selects an operation, so this string counts as a word.
                 let is_method = tokens.last().is_some_and(|last| last == "method")
                     && !text[..at].trim_end().ends_with("==")
                     && rest[inside].eq_ignore_ascii_case("delete");

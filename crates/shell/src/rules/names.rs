@@ -1,7 +1,7 @@
 //! Finds a destructive verb in one name.
 
 use super::{
-    DESTRUCTIVE, HARMLESS, NOT_VERBS, REBUILDING, STRONGEST, TEST_SCRIPTS,
+    CACHE_CLEANUPS, DESTRUCTIVE, HARMLESS, NOT_VERBS, STRONGEST, TEST_SCRIPTS,
     format::Glob,
     glob::{any_glob, find_glob},
 };
@@ -12,7 +12,7 @@ pub(super) fn in_subcommand(text: &str) -> Option<&'static str> {
         return None;
     }
     let words = words(text.rsplit('.').next()?);
-    if is_harmless(&words) || any_glob(&REBUILDING, text) {
+    if is_harmless(&words) || any_glob(&CACHE_CLEANUPS, text) {
         return None;
     }
     words.iter().find_map(|word| find_verb(&DESTRUCTIVE, word))

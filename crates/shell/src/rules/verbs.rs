@@ -1,7 +1,8 @@
 //! Finds destructive verbs in the subcommands, the options and the name of any program.
 
 use super::{
-    LOOKUPS, REBUILDING, RULES, STRONGEST, TAKE_NAMES, TASK_RUNNERS, TEST_SCRIPTS, VALUE_OPTIONS,
+    CACHE_CLEANUPS, LOOKUPS, RULES, STRONGEST, TAKE_NAMES, TASK_RUNNERS, TEST_SCRIPTS,
+    VALUE_OPTIONS,
     glob::any_glob,
     is_known,
     names::{find_verb, in_script_name, in_subcommand, whole_word, words},
@@ -68,7 +69,7 @@ impl Call<'_> {
             let action = words(name).into_iter().find(|word| word != "force")?;
             let verb = match option.value {
                 Some("false") => None,
-                _ if any_glob(&REBUILDING, name) => None,
+                _ if any_glob(&CACHE_CLEANUPS, name) => None,
                 Some(value) if name == "action" => whole_word(&STRONGEST, value),
                 _ => find_verb(&STRONGEST, &action),
             };

@@ -205,11 +205,29 @@ impl<'r> Walker<'_, 'r> {
             && self.deletions.source_files <= MAX_SOURCE_FILES)
     }
 
-    pub(super) fn is_disposable(
+    /// Whether the command works only on a database in memory, or in a file that `rm` may delete.
+    pub(super) fn opens_scratch_database(
         &mut self,
-        target: &Word,
+        program: &str,
+        arguments: &[&Word],
         context: &Context,
     ) -> Result<bool, ParseError> {
+        let ("sqlite3" | "duckdb", [file, rest @ ..]) = (program, arguments) else {
+            return Ok(false);
+        };
+        let is_certain = self.is_hook
+            && context.supplied == Supplied::Nothing
+            && rest.iter().all(|word| word.text.is_literal());
+        Ok(is_certain
+            && match file.as_str() {
+                ":memory:" => true,
+                // An option or a URI.
+                name if name.starts_with('-') || name.contains(':') => false,
+                _ => !context.repeats && self.is_disposable(file, context)?,
+            })
+    }
+
+    fn is_disposable(&mut self, target: &Word, context: &Context) -> Result<bool, ParseError> {
         if context.elsewhere {
             return Ok(false);
         }

@@ -57,28 +57,6 @@ impl<'r> Walker<'_, 'r> {
         self.look_inside(&call, words, &context)
     }
 
-    /// Whether the command works only on a database in memory, or in a file that `rm` may delete.
-    fn opens_scratch_database(
-        &mut self,
-        program: &str,
-        arguments: &[&Word],
-        context: &Context,
-    ) -> Result<bool, ParseError> {
-        let ("sqlite3" | "duckdb", [file, rest @ ..]) = (program, arguments) else {
-            return Ok(false);
-        };
-        let is_certain = self.is_hook
-            && context.supplied == Supplied::Nothing
-            && rest.iter().all(|word| word.text.is_literal());
-        Ok(is_certain
-            && match file.as_str() {
-                ":memory:" => true,
-                // An option or a URI.
-                name if name.starts_with('-') || name.contains(':') => false,
-                _ => !context.repeats && self.is_disposable(file, context)?,
-            })
-    }
-
     /// Replaces the exceptions of the command around this one with its own.
     pub(super) fn with_exceptions(&self, call: &Call, words: &[&Word], outer: &Context) -> Context {
         // An expansion could add an option that overrides the one in the exception.

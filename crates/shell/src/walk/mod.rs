@@ -48,7 +48,7 @@ struct Walker<'a, 'r> {
     secrets: Secrets,
     deletions: Deletions<'r>,
     directories: Directories,
-    /// The names for production in the line's assignments, and in the files that it sources.
+    /// The words for production in the line's assignments, and in the paths after `source`.
     environments: BTreeSet<String>,
     /// A function may replace `cd`.
     has_functions: bool,
@@ -73,7 +73,7 @@ struct Context {
     /// It parses as bash, but may be in another language.
     may_be_other_code: bool,
     repeats: bool,
-    /// It is a `cd`, and the next command runs in the same shell and only if it succeeds.
+    /// It is a `cd` or `pushd`, and the next command runs in the same shell only if it succeeds.
     is_certain_cd: bool,
     /// The ids of the rules that have an exception for this very command.
     excepted: Rc<[String]>,
@@ -250,6 +250,7 @@ impl Walker<'_, '_> {
                 self.note_value(word, scope.end, context.depth)?;
             }
         }
+        // The path of a Python virtual environment says nothing about production.
         if let ("source" | ".", [_, file]) = (program, &command.words[..])
             && !file.as_str().ends_with("/activate")
         {

@@ -60,8 +60,9 @@ impl ParsedRequest<'_> {
         self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
     }
 
-    /// Keeps a gated route from taking another spelling of an earlier one, whose quorum,
-    /// stops and denials would not apply. An action with refusals also closes the other methods.
+    /// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. Under
+    /// `held`, it would escape that route's quorum, stops and denials. An action with refusals also
+    /// closes the other methods.
     pub(crate) fn check_evades_no_gate(
         &self,
         held: &Route,

@@ -107,8 +107,7 @@ impl Routes {
         self.tools.get(*first)
     }
 
-    /// The rule that refuses a tool. A pattern does not open the other names of a refused
-    /// one.
+    /// The rule that refuses a tool. If `drop_db` is refused, so is `drop-db`, despite a wildcard.
     pub(crate) fn tool_refusal(&self, name: &str) -> Option<&RefuseRule> {
         self.find_tool(name)
             .into_iter()
