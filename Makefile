@@ -4,11 +4,6 @@
 # rustup's programs, for shells that have not read its environment file.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 
-# Lets rustc's allocator use huge pages, which saves page faults where the kernel grants them only on request.
-ifneq ($(findstring [madvise],$(shell cat /sys/kernel/mm/transparent_hugepage/enabled 2>/dev/null)),)
-binary test: export MALLOC_CONF ?= thp:always,metadata_thp:always
-endif
-
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
@@ -124,10 +119,8 @@ test-checks: ## test check-architecture, check-sql and the checks before a relea
 list-checks:
 	@echo $(checks)
 
-# Builds both programs. Naming a test, here a tiny one, makes cargo enable the same features as for
-# `make test`, which then compiles no dependency again.
 binary: linker
-	cargo build --workspace --locked --bins --test features
+	cargo build --workspace --locked --bins
 
 # Comes before a build, so that a missing PostgreSQL fails at once.
 postgres:

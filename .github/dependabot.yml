@@ -8,9 +8,6 @@ updates:
     groups:
       compatible:
         update-types: [minor, patch]
-    ignore:
-      # Held back on purpose: see Cargo.toml.
-      - dependency-name: idna_adapter
 
   - package-ecosystem: npm
     directories: [/clients/typescript, /tools/node-*]
