@@ -7,10 +7,10 @@ export PATH := $(PATH):$(HOME)/.cargo/bin
 debug := $(or $(CARGO_TARGET_DIR),target)/debug
 
 # Cheap ones first.
-checks := fmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
+checks := fmt ruff biome shellcheck gofmt check-architecture check-sql test-checks deploy check-workflows buf check-api clippy rustdoc deny
 
 .DEFAULT_GOAL := run
-.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test bench failover dist dist-test image-test systemd-test compose-test lint advisories $(checks) list-checks binary linker postgres help
+.PHONY: run check test test-all test-extended update-snapshots docs update-docs pictures update-api-image fixtures agent-test bench failover dist dist-test image-test systemd-test compose-test lint format advisories $(checks) list-checks binary linker postgres help
 
 run: postgres binary ## start a local service; ARGS="--listen 127.0.0.1:50052" is passed to `dev`
 	pg_bin=$$(scripts/tool postgres) && PG_BIN=$$pg_bin $(debug)/approval-authority dev $(ARGS)
@@ -76,7 +76,25 @@ image-test: ## test a container image, IMAGE=NAME, with docker, podman or builda
 
 lint: $(checks) ## run all static checks
 
-fmt: ## check code formatting
+format: ## format the code of every language, and apply the safe fixes of ruff and Biome
+	cargo fmt --all
+	scripts/lint gofmt --fix
+	scripts/lint ruff --fix
+	scripts/lint biome --fix
+
+ruff: ## lint the Python code, and check its formatting
+	scripts/lint ruff
+
+biome: ## lint TypeScript, JavaScript and CSS, and check their formatting
+	scripts/lint biome
+
+shellcheck: ## lint the shell scripts
+	scripts/lint shellcheck
+
+gofmt: ## check the formatting of the Go code
+	scripts/lint gofmt
+
+fmt: ## check the formatting of the Rust code
 	cargo fmt --all --check
 	# rustfmt does not wrap comments. Tables cannot be wrapped.
 	! git grep -nE '^.{101,}$$' -- '*.rs' | grep -E ':[0-9]+: *//[/!]? [^|]'

@@ -5,7 +5,7 @@
 //! in an empty namespace in turn. Compare the ratios.
 //!
 //! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=dir` keeps
-//! the database for the next run, and for `tests/it/performance/plans/mod.rs`.
+//! the database for the next run, and for `tests/it/operations/performance/plans/mod.rs`.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,8 @@ use bench::{
 
 const CLOSED_APPROVALS: usize = 1_000_000;
 
-/// The namespace that is filled: the one that `tests/it/performance/plans/mod.rs` looks at.
+/// The namespace that is filled: the one that `tests/it/operations/performance/plans/mod.rs` looks
+/// at.
 const FULL_NAMESPACE: &str = "default";
 
 /// Closed approvals that are written at once.

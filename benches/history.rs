@@ -116,9 +116,10 @@ async fn main() {
         assert!(run.lines > approvals);
         let server = long.bench.server_pid().as_raw().cast_unsigned();
         let added = (peak_kib(server).expect("a server") - idle_kib) / 1024;
-        let client = match from_page {
-            true => "from the page".to_owned(),
-            false => format!("the whole client peaks at {} MiB", run.client_peak_kib / 1024),
+        let client = if from_page {
+            "from the page".to_owned()
+        } else {
+            format!("the whole client peaks at {} MiB", run.client_peak_kib / 1024)
         };
         let rows = run.lines - 1;
         let seconds = started.elapsed().as_secs_f64();
@@ -168,7 +169,6 @@ impl Site {
         let before = cpu();
         let mut run = Run::default();
         let mut client = Command::new(bench::approvalctl(Path::new(CURRENT_BINARY)))
-            .arg("history")
             .args(arguments)
             .args(["--server", &self.bench.servers[0].address])
             .env("APPROVAL_AUTHORITY_TOKEN", "viewer-token-for-benches")

@@ -2,6 +2,7 @@
 //! `make bench` runs it. Compare only ratios of one run.
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
+//! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -109,10 +110,15 @@ async fn compare(baseline: &Path) {
         ("cycle", DEFAULT_CALLERS),
         ("join", DEFAULT_CALLERS),
         ("budget", DEFAULT_CALLERS),
+        ("create", 256),
+        ("cycle", 256),
         ("create", 1),
         ("cycle", 1),
     ];
-    for (what, count) in parts.into_iter().filter(|(what, _)| is_selected(what)) {
+    let is_wanted = |(what, count): &(&str, usize)| {
+        is_selected(what) || is_selected(&format!("{what}-{count}"))
+    };
+    for (what, count) in parts.into_iter().filter(is_wanted) {
         let mut turns = Vec::new();
         for turn in 0..ROUNDS {
             let measured = async |bench: &Bench, build: &str| {

@@ -310,10 +310,8 @@ async fn through(what: &str, address: &str, count: usize, has_body: bool) -> Fig
     let path = if has_body { "uploads/a" } else { "workspaces/w1/files?page=2" };
     let url = format!("http://{address}/{path}");
     measure(what, vec![client; count], usize::MAX, move |client, _| {
-        let request = match has_body {
-            true => client.put(&url).body(vec![b'x'; BODY_BYTES]),
-            false => client.get(&url),
-        };
+        let request =
+            if has_body { client.put(&url).body(vec![b'x'; BODY_BYTES]) } else { client.get(&url) };
         async move {
             let answer = request.send().await.expect("an answer");
             assert_eq!(answer.text().await.expect("a body"), "done");

@@ -174,7 +174,9 @@ def is_signed_by_passkey(key, message, signature):
     algorithm, bits = der(*der(key, 0x30), 0x30, 3)
     n, e = map(big_endian, der(*der(bits[1:], 0x30), 2, 2))
     padded = b"\0\1" + (b"\0" + SHA256_PREFIX + digest).rjust(len(signature) - 2, b"\xff")
-    is_well_formed = algorithm == RSA_ALGORITHM and n.bit_length() >= 2048 and len(signature) == (n.bit_length() + 7) // 8
+    is_well_formed = (
+        algorithm == RSA_ALGORITHM and n.bit_length() >= 2048 and len(signature) == (n.bit_length() + 7) // 8
+    )
     return is_well_formed and big_endian(signature) < n and pow(big_endian(signature), e, n) == big_endian(padded)
 
 
@@ -183,7 +185,9 @@ def signed_statement(signed, must_be):
     assertion = signed["assertion"]
     authenticator, client_text = base64(assertion["authenticator_data"]), base64(assertion["client_data_json"])
     message = authenticator + sha256(client_text).digest()
-    must_be(is_signed_by_passkey(base64(assertion["public_key"]), message, base64(assertion["signature"])), "is invalid")
+    must_be(
+        is_signed_by_passkey(base64(assertion["public_key"]), message, base64(assertion["signature"])), "is invalid"
+    )
     client, statement = (json.loads(text, object_pairs_hook=members) for text in (client_text, signed["statement"]))
     must_be(statement["format"] == DECISION and 0 <= signed["index"] < signed["size"], "is malformed")
     leaf = sha256(b"\0" + signed["statement"].encode()).digest()
@@ -218,13 +222,16 @@ def check_verdict(verdict, event, time, request, passkeys, used):
         return f"the signature of {approver} proves nothing, because the context is not in this file"
     operation = sha256("\0".join(request[part] for part in ("workspace_id", "action", "context")).encode())
     cooldown_end = event["event_time"] + (0 if statement["allow_retry"] else request["deny_cooldown_ms"] * 1000)
-    is_denied = event["state"] == "DENIED" and (event.get("cooldown_end") == cooldown_end or event["type"] == "DENIAL_LIFTED")
+    is_denied = event["state"] == "DENIED" and (
+        event.get("cooldown_end") == cooldown_end or event["type"] == "DENIAL_LIFTED"
+    )
     is_stale = not is_denial and event["type"] in ("REVIEWED", "APPROVED") and "stale_time" in event
     for part, is_same in {
         "request": (statement["namespace"], statement["approval_id"]) == (request["namespace"], event["approval_id"]),
         "operation": statement["request_hash"] == operation.hexdigest(),
         "person": statement["approver"] == approver,
-        "decision": statement["decision"] == verdict["decision"] and (is_denied if is_denial else not statement["allow_retry"]),
+        "decision": statement["decision"] == verdict["decision"]
+        and (is_denied if is_denial else not statement["allow_retry"]),
         "reason": statement["reason"] == verdict["reason"],
         "last run": not is_stale or event["stale_time"] <= (statement["last_run"] or 0),
     }.items():
@@ -257,18 +264,27 @@ def check_verdicts(story, namespace, passkeys):
             time = event["event_time"] if is_own or event["version"] == version + 1 else verdict["verdict_time"]
             lines[-1].append(check_verdict(verdict, event, time, request, passkeys, used))
         if private is not ABSENT:
-            must(not decides or new and new[-1]["approver"] == private.get("actor"), "a decision lacks its actor's verdict")
+            must(
+                not decides or new and new[-1]["approver"] == private.get("actor"),
+                "a decision lacks its actor's verdict",
+            )
             version, earlier = event.get("version"), private.get("verdicts", [])
     return lines
 
 
 def check(receipt, keys, passkeys):
-    must(passkeys is None or passkeys["format"] == "approval-authority-passkeys/1", "the list of passkeys has another format", 2)
+    must(
+        passkeys is None or passkeys["format"] == "approval-authority-passkeys/1",
+        "the list of passkeys has another format",
+        2,
+    )
     must(receipt["format"] == "approval-authority-receipt/1", "the format is unknown", 2)
     must(receipt["limits"] == LIMITS, "the limits were changed")
     must(receipt["events"], "the receipt has no events", 2)
     known = receipt.keys() == {"format", "limits", "events"}
-    known = known and all({"leaf", "proof"} <= entry.keys() <= {"leaf", "private", "proof"} for entry in receipt["events"])
+    known = known and all(
+        {"leaf", "proof"} <= entry.keys() <= {"leaf", "private", "proof"} for entry in receipt["events"]
+    )
     must(known, "the receipt has unknown fields", 2)
     before, heads, story = None, set(), []
     for entry in receipt["events"]:
@@ -283,7 +299,11 @@ def check(receipt, keys, passkeys):
         must(event["format"] == 1, "an event has a newer format", 2)
         must(private is None or sha256(private.encode()).hexdigest() == event["private"], "a private part was changed")
         # The use of a budget has one event.
-        place = (event["id"], 1, index) if event["type"] == "BUDGET_USED" else (event["approval_id"], event["version"], index)
+        place = (
+            (event["id"], 1, index)
+            if event["type"] == "BUDGET_USED"
+            else (event["approval_id"], event["version"], index)
+        )
         follows = before is None or (place[0] == before[0] and place[2] > before[2])
         must(follows and place[1] == (before[1] if before else 0) + 1, "an event is missing")
         before = place

@@ -13,8 +13,6 @@ import os
 import sqlite3
 import sys
 
-from approval_client import AsyncGate, Operation, proto
-from approval_client.pydantic_ai import Gated
 from pydantic import TypeAdapter
 from pydantic_ai import (
     Agent,
@@ -27,6 +25,9 @@ from pydantic_ai import (
     UserPromptPart,
 )
 from pydantic_ai.models.function import FunctionModel
+
+from approval_client import AsyncGate, Operation, proto
+from approval_client.pydantic_ai import Gated
 
 gate = AsyncGate(f"http://{os.environ['APPROVAL_AUTHORITY_SERVER']}", os.environ["BACKEND_TOKEN_FILE"])
 

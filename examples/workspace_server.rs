@@ -98,8 +98,9 @@ async fn remove(
 ) -> StatusCode {
     let Some(allowed) = permit.take() else { return StatusCode::CONFLICT };
     let mut workspaces = workspaces.lock().unwrap_or_else(PoisonError::into_inner);
-    match workspaces.remove(allowed.operation.workspace_id()) {
-        true => StatusCode::OK,
-        false => StatusCode::NOT_FOUND,
+    if workspaces.remove(allowed.operation.workspace_id()) {
+        StatusCode::OK
+    } else {
+        StatusCode::NOT_FOUND
     }
 }

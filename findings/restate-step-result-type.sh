@@ -44,6 +44,7 @@ PY
 read -r admin ingress node app < <(env/bin/python -c '
 import socket
 print(*(one.getsockname()[1] for one in [socket.create_server(("127.0.0.1", 0)) for _ in range(4)]))')
+# shellcheck disable=SC2211 # The directory is named after the platform.
 RESTATE_ADMIN__BIND_ADDRESS=127.0.0.1:$admin RESTATE_INGRESS__BIND_ADDRESS=127.0.0.1:$ingress RESTATE_BIND_ADDRESS=127.0.0.1:$node \
     RESTATE_DISABLE_TELEMETRY=true node_modules/@restatedev/restate-server-*/bin/restate-server > server.log 2>&1 &
 env/bin/hypercorn gate:app --workers 0 --bind "127.0.0.1:$app" > app.log 2>&1 &

@@ -4,6 +4,7 @@ channels:
   - nodefaults
 dependencies:
   - actionlint=1.7.12
+  - biome=2.4.10
   - caddy=2.11.2
   - cargo-deny=0.19.0
   - cargo-nextest=0.9.132
@@ -21,7 +22,9 @@ dependencies:
   - ntfy=2.21.0
   - postgresql=18.6
   - rclone=1.73.3
+  - ruff=0.16.9
   - seaweedfs=4.18
+  - shellcheck=0.11.0
   - tea=0.12.0
   - temporalio-cli=1.7.0
   - vault=2.0.1

@@ -16,7 +16,6 @@ use approval_client::proto::{
     approval_service_client::ApprovalServiceClient,
 };
 use approval_engine::auth::tokens;
-use approval_policy::file::BUILT_IN;
 use approval_store::{
     postgres::{Cluster, Installation, Keep, postgres_search_paths},
     schema::role::ROLE,
@@ -36,6 +35,12 @@ use tonic::{
     service::{Interceptor, interceptor::InterceptedService},
     transport::{Channel, Endpoint},
 };
+
+/// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
+const ACTIONS: &str = concat!(
+    "unlisted_actions = \"allow\"\n",
+    include_str!("../../src/commands/sample_actions.toml")
+);
 
 /// The build under test.
 pub const CURRENT_BINARY: &str = env!("CARGO_BIN_EXE_approval-authority");
@@ -90,7 +95,7 @@ allow = true
 
 /// The parts of a server's files that a bench can choose.
 pub struct Deployment {
-    /// Stands between the built-in policy and the callers' bindings.
+    /// Stands between [`ACTIONS`] and the callers' bindings.
     pub policy: String,
     /// Further sections of the configuration, with `[proxy]`.
     pub config: String,
@@ -295,7 +300,7 @@ impl Deployment {
         );
         let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).unwrap();
         write("tokens.toml", &entries.join("\n"));
-        write("policy.toml", &format!("{BUILT_IN}{}{BINDINGS}", self.policy));
+        write("policy.toml", &format!("{ACTIONS}{}{BINDINGS}", self.policy));
         write("approval-authority.toml", &config);
         self.files.iter().for_each(|(name, text)| write(name, text));
         dir.join("approval-authority.toml")

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::Bench;
 
-/// Workspaces of a namespace; no more than a hundred operations may be pending in each.
-const WORKSPACES: usize = 4_000;
+/// The registered workspaces of one measurement. A hundred operations may be pending in each.
+const WORKSPACES: usize = 1_000;
 
 /// Namespaces of one measurement. Cheap to clone.
 #[derive(Clone)]

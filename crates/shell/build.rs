@@ -62,7 +62,7 @@ impl Compiler {
     fn rule(&mut self, rule: &Rule) -> String {
         let fields = [
             ("id", format!("Borrowed({:?})", rule.id)),
-            ("sentence", format!("Borrowed({:?})", rule.sentence)),
+            ("message", format!("Borrowed({:?})", rule.message)),
             ("commands", self.patterns(&rule.commands)),
             ("deletes", self.patterns(&rule.deletes)),
             ("verbs", self.patterns(&rule.verbs)),

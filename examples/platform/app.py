@@ -7,9 +7,10 @@ from typing import Annotated
 
 import approvals
 from accounts import USERS, Acting, Actor, User
-from approval_client.asgi import HeldMiddleware
 from fastapi import Body, FastAPI, HTTPException, Path
 from fastapi.staticfiles import StaticFiles
+
+from approval_client.asgi import HeldMiddleware
 
 
 @dataclass

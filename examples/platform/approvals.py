@@ -8,11 +8,12 @@ from typing import Literal
 
 import jwt
 from accounts import Actor, SignedIn, User
-from approval_client import AsyncGate, Operation, proto, secret_digest
 from fastapi import APIRouter
 from fastapi.responses import StreamingResponse
 from google.protobuf.json_format import MessageToDict, MessageToJson
 from pydantic import BaseModel, Field
+
+from approval_client import AsyncGate, Operation, proto, secret_digest
 
 KEYS = Path(os.environ["PLATFORM_KEYS"])
 ISSUER_KEY = jwt.PyJWK.from_json((KEYS / "issuer.key").read_text())
@@ -28,7 +29,9 @@ async def permit(actor: Actor, workspace_id: str, action: str, **context: object
         return nullcontext()
     user = actor.user
     return await gate.require(
-        Operation(namespace=user.tenant, workspace_id=workspace_id, action=action, on_behalf_of=user.id, context=context)
+        Operation(
+            namespace=user.tenant, workspace_id=workspace_id, action=action, on_behalf_of=user.id, context=context
+        )
     )
 
 

@@ -8,7 +8,12 @@ const [port, folder, authority, tokenFile] = process.argv.slice(2);
 const gate = new Gate(authority, tokenFile);
 
 createServer(async (request, response) => {
-  const operation = { workspaceId: request.url.slice(1), action: "delete_workspace", onBehalfOf: NOBODY, reason: "a test" };
+  const operation = {
+    workspaceId: request.url.slice(1),
+    action: "delete_workspace",
+    onBehalfOf: NOBODY,
+    reason: "a test",
+  };
   try {
     const permit = await gate.require(operation);
     await permit.run(() => rmdir(folder + request.url));

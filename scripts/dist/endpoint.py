@@ -15,7 +15,9 @@ gate = Gate(authority, token_file)
 
 class Endpoint(http.server.BaseHTTPRequestHandler):
     def do_DELETE(self):
-        operation = Operation(workspace_id=self.path[1:], action="delete_workspace", on_behalf_of=NOBODY, reason="a test")
+        operation = Operation(
+            workspace_id=self.path[1:], action="delete_workspace", on_behalf_of=NOBODY, reason="a test"
+        )
         try:
             with gate.require(operation):
                 os.rmdir(folder + self.path)

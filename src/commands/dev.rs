@@ -14,7 +14,6 @@ use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::names::Principal;
 use approval_command::{Program, files::write_private, shell};
 use approval_engine::auth::PASSKEYS;
-use approval_policy::file::BUILT_IN;
 use approval_runtime::process::stop_signal;
 use approval_store::postgres::IfMissing;
 use nix::unistd::geteuid;
@@ -220,9 +219,9 @@ fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> R
     Config::load_without_environment(&dir.join(DEV_CONFIG_FILE)).map_err(Error::msg)
 }
 
-/// The built-in actions, and the roles of the sample tokens.
+/// The sample actions, and the roles of the sample tokens.
 fn sample_policy() -> String {
-    let actions = BUILT_IN.find("[defaults]").map_or("", |start| &BUILT_IN[start..]);
+    let actions = include_str!("sample_actions.toml");
     format!(
         r#"
 # The rest is sample data. It lets tokens approve, which is only safe for trying things out.

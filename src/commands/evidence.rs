@@ -22,7 +22,6 @@ use approval_core::evidence::{
     receipt::Receipt,
 };
 use approval_display::record::parse_time;
-use approval_policy::Policy;
 use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -40,7 +39,7 @@ use crate::{
 /// Arguments of `receipt`.
 #[derive(clap::Args)]
 pub(super) struct ReceiptArgs {
-    /// The full id of the approval or budget use, as in `approvalctl history list --output csv`.
+    /// The full id of the approval or budget use, as in `approvalctl list --output csv`.
     id: Uuid,
     /// The namespace of the approval.
     #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
@@ -48,9 +47,6 @@ pub(super) struct ReceiptArgs {
     /// The file to write [default: receipt-ID.json]
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
-    /// The configuration file.
-    #[arg(long, env = "APPROVAL_AUTHORITY_DEV_CONFIG", default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
 /// Arguments of `audit`.
@@ -72,9 +68,6 @@ pub(super) struct AuditArgs {
     /// or budgets changed then, or for all; can be repeated.
     #[arg(long, value_name = "[ACTION=]DATE", value_parser = parse_since)]
     signed_since: Vec<(Option<Action>, Timestamp)>,
-    /// The configuration file.
-    #[arg(long, env = "APPROVAL_AUTHORITY_DEV_CONFIG", default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
 fn parse_since(text: &str) -> Result<(Option<Action>, Timestamp), String> {
@@ -120,9 +113,9 @@ fn cannot_verify(error: &anyhow::Error) -> ExitCode {
     AuditOutcome::CannotVerify.into()
 }
 
-pub(super) async fn receipt(arguments: ReceiptArgs) -> Result<()> {
-    let ReceiptArgs { id, namespace, output, config } = arguments;
-    let config = Config::load(&config).map_err(|why| anyhow!(why))?;
+pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()> {
+    let ReceiptArgs { id, namespace, output } = arguments;
+    let config = Config::load(config).map_err(|why| anyhow!(why))?;
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(Some(&namespace)).await?;
@@ -141,13 +134,13 @@ pub(super) async fn receipt(arguments: ReceiptArgs) -> Result<()> {
 }
 
 /// Checks logs against their checkpoints.
-pub(super) async fn audit(arguments: AuditArgs) -> ExitCode {
-    audit_all(arguments).await.map_or_else(|error| cannot_verify(&error), ExitCode::from)
+pub(super) async fn audit(arguments: AuditArgs, config: &Path) -> ExitCode {
+    audit_all(arguments, config).await.map_or_else(|error| cannot_verify(&error), ExitCode::from)
 }
 
-async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
-    let AuditArgs { namespace, mut keys, seen, passkeys, signed_since, config } = arguments;
-    let config = Config::load(&config).map_err(|why| anyhow!(why))?;
+async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> {
+    let AuditArgs { namespace, mut keys, seen, passkeys, signed_since } = arguments;
+    let config = Config::load(config).map_err(|why| anyhow!(why))?;
     if keys.is_empty() {
         let evidence = config.evidence.as_ref().context("pass a public key with --key")?;
         keys.push(evidence.private_key().map_err(Error::msg)?.public().clone());
@@ -215,12 +208,12 @@ async fn audit_all(arguments: AuditArgs) -> Result<AuditOutcome> {
 
 /// Which verdicts need a signature, according to the files and not the database.
 fn requirements(config: &Config, since: Vec<(Option<Action>, Timestamp)>) -> Result<Requirements> {
-    let policy = config.policy.file.as_deref().map(read_policy).transpose()?;
+    let policy = read_policy(&config.policy.file)?;
     let has_passkeys = config.inbox.as_ref().is_some_and(|inbox| inbox.has_passkeys());
     Ok(Requirements {
         passkeys: PasskeyList::default(),
-        confirms: policy.as_ref().map(Policy::confirmations).unwrap_or_default(),
-        budgets: policy.as_ref().map(Policy::budget_names).unwrap_or_default(),
+        confirms: policy.confirmations(),
+        budgets: policy.budget_names(),
         since: since.into_iter().collect(),
         other_logins: has_passkeys.then(|| config.auth.jwt.keys().cloned().collect()),
     })
@@ -298,9 +291,10 @@ async fn audit_log(
 /// Reads the checkpoint from a file that contains a receipt or a bare checkpoint.
 fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
-    let checkpoint = match text.starts_with('{') {
-        true => Receipt::check(&text, keys, None).map(|checked| checked.checkpoint),
-        false => Checkpoint::verify(&text, keys),
+    let checkpoint = if text.starts_with('{') {
+        Receipt::check(&text, keys, None).map(|checked| checked.checkpoint)
+    } else {
+        Checkpoint::verify(&text, keys)
     };
     checkpoint.with_context(|| file.display().to_string())
 }

@@ -11,16 +11,13 @@ use approval_api::digest::sha256_hex;
 use approval_command::files::{FileErrors, named_by, read};
 use approval_engine::auth::{
     Access,
-    commit_rights::Commits,
+    commit_permissions::Commits,
     jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys},
     jwt::Issuer,
     mtls,
     tokens::Tokens,
 };
-use approval_policy::{
-    Policy, UnlistedActions,
-    file::{self, BUILT_IN},
-};
+use approval_policy::{Policy, file};
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
 use tokio::{
@@ -127,8 +124,7 @@ async fn replace(active: &watch::Sender<Arc<Access>>, access: Access) {
 
 #[derive(Clone)]
 struct AccessFiles {
-    /// `None`: the built-in policy.
-    policy: Option<PathBuf>,
+    policy: PathBuf,
     /// `None`: no tokens.
     tokens: Option<PathBuf>,
     mtls: Option<mtls::SubjectKind>,
@@ -237,16 +233,8 @@ impl AccessFiles {
 
     /// The files' content, and their [`fingerprint`].
     fn read(&self) -> Result<(Access, String), FileErrors> {
-        let policy = match &self.policy {
-            Some(path) => read_policy(path),
-            None => file::parse(BUILT_IN).map_err(|errors| {
-                FileErrors(
-                    errors.iter().map(|error| format!("the built-in policy: {error}")).collect(),
-                )
-            }),
-        };
         let mut errors = Vec::new();
-        let policy = collect_errors(policy, &mut errors);
+        let policy = collect_errors(read_policy(&self.policy), &mut errors);
         let backends = policy.iter().map(|policy| policy.backends());
         errors.extend(backends.flat_map(|all| self.proxy.missing_settings(all)));
         let with_text = |text: &str| Tokens::parse(text).map(|tokens| (tokens, text.to_owned()));
@@ -272,13 +260,6 @@ impl AccessFiles {
 /// Warns about a policy that takes effect. The backends in observe mode also appear in the metrics,
 /// so that nobody assumes they are protected.
 fn announce(policy: &Policy) {
-    let forgotten = policy.unlisted_built_ins();
-    if !forgotten.is_empty() && policy.unlisted_actions() != UnlistedActions::Gate {
-        tracing::warn!(
-            ?forgotten,
-            "the policy does not list some built-in actions, so it refuses them"
-        );
-    }
     METRICS.backend_observed.reset();
     for backend in policy.backends().observed() {
         METRICS.backend_observed.with_label_values(&[backend.name.as_str()]).set(1);
@@ -303,7 +284,7 @@ mod tests {
 
     #[test]
     fn fingerprint_changes_with_a_key_file() {
-        let policy = file::parse(BUILT_IN);
+        let policy = file::parse("version = 1\n");
         let dir = tempfile::tempdir().expect("a directory");
         let policy = policy.expect("valid");
         let path = dir.path().join("keys.json");

@@ -18,7 +18,7 @@ use super::{
     edit::{Edit, toml_text},
     files,
     init::{names::random_topic, templates},
-    reload::{self, ReloadArgs},
+    reload,
     removals::Removal,
 };
 use crate::{config::Config, notify::EndpointGroup};
@@ -62,7 +62,7 @@ impl Installation {
         Ok(Self { config, config_file: config_file.to_owned(), policy, _lock: lock })
     }
 
-    /// Removes the topics of the person with this name and these principals, in any spelling.
+    /// Removes the topics of the person with this name and these principals, in any form.
     pub(super) fn replace_topics(
         &self,
         name: &str,
@@ -121,9 +121,7 @@ impl Installation {
     /// Succeeds without a reload only if nothing suggests that a server is running here.
     pub(super) async fn reload(&self) -> Result<()> {
         let data_dir = self.config.database.data_dir.as_deref();
-        match reload::run(ReloadArgs { config: Some(self.config_file.clone()), dev_config: None })
-            .await
-        {
+        match reload::run(&self.config_file).await {
             Err(error)
                 if error.downcast_ref().is_some_and(reqwest::Error::is_connect)
                     && !data_dir.is_some_and(PrivateDatabase::is_served) =>

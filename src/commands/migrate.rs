@@ -1,6 +1,6 @@
 //! `migrate`: upgrades the database schema, and starts a new history after a restore.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use anyhow::{Error, Result, anyhow, bail};
 use approval_store::{StoreError, schema::MigrationState};
@@ -11,9 +11,6 @@ use crate::config::Config;
 /// Arguments of `migrate`.
 #[derive(clap::Args)]
 pub(super) struct MigrateArgs {
-    /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
     /// List the migrations and change nothing. Exit code 1 if this version cannot use the
     /// database.
     #[arg(long, conflicts_with_all = ["new_history", "stopped", "release_budgets"])]
@@ -32,8 +29,8 @@ pub(super) struct MigrateArgs {
     release_budgets: bool,
 }
 
-pub(super) async fn run(arguments: MigrateArgs) -> Result<()> {
-    let config = Config::load(&arguments.config).map_err(|why| anyhow!(why))?;
+pub(super) async fn run(arguments: MigrateArgs, config: &Path) -> Result<()> {
+    let config = Config::load(config).map_err(|why| anyhow!(why))?;
     migrate(&config, &arguments).await.map_err(explain_denied)
 }
 
@@ -48,7 +45,7 @@ pub(super) fn explain_denied(error: Error) -> Error {
 }
 
 async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
-    let MigrateArgs { status, new_history, stopped, release_budgets, .. } = *arguments;
+    let MigrateArgs { status, new_history, stopped, release_budgets } = *arguments;
     let owner = open_as_owner(config).await?;
     let store = &owner.store;
     let applied_now = if status { Vec::new() } else { store.migrate().await? };

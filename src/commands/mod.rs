@@ -1,26 +1,22 @@
 //! The commands of `approval-authority`: those that need the database, or the server's
 //! configuration and keys.
 
-use std::{
-    ffi::OsString,
-    io::{self, Write},
-    path::PathBuf,
-    process::ExitCode,
-};
+use std::{path::PathBuf, process::ExitCode};
 
 use approval_api::names::Namespace;
 use approval_command::{
     Program,
     files::FileErrors,
     generate::{Completions, Man},
-    help, hook,
+    help,
 };
 use approval_runtime::logs::{self, LogFormat};
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use futures_util::FutureExt;
 use tokio::runtime::Runtime;
 use uuid::Uuid;
 
+use self::init::templates::CONFIG_FILE;
 use crate::{config, config::warn_of_ignored_variables};
 
 /// Prints a line. It is not an error if the pipe is closed, as in `audit | true`.
@@ -51,7 +47,7 @@ mod removals;
 mod serve;
 mod token;
 
-/// clap's exit code for an invalid command line. It also makes a coding agent skip a call.
+/// clap's exit code for an invalid command line.
 const USAGE_EXIT_CODE: u8 = 2;
 
 /// Run and maintain the authority, which holds destructive operations for approval.
@@ -66,6 +62,9 @@ Examples:
   approval-authority serve --config approval-authority.toml"
 )]
 struct CommandLine {
+    /// The configuration file [default: approval-authority.toml]
+    #[arg(long, global = true, value_name = "FILE", display_order = 100)]
+    config: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
 }
@@ -87,17 +86,14 @@ Examples:
     #[command(
         after_help = "Examples:\n  approval-authority serve --config approval-authority.toml"
     )]
-    Serve {
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
-    },
+    Serve,
     /// Reload the local server's policy and tokens. Checks the files first, and fails unless the
-    /// server confirms the new policy. Prints which backends are enforced.
+    /// server confirms the new policy. Prints which backends are enforced. If this directory has no
+    /// configuration, it reloads the server of `dev`.
     #[command(
         after_help = "Examples:\n  approval-authority reload --config approval-authority.toml"
     )]
-    Reload(reload::ReloadArgs),
+    Reload,
     /// Upgrade the database schema to this version.
     #[command(after_help = "\
 Examples:
@@ -109,7 +105,8 @@ Examples:
     #[command(after_help = "Examples:\n  approval-authority backup ~/approvals-backup.tar.gz")]
     Backup(backup::BackupArgs),
     /// Restore a backup into an empty database. Cancels its open approvals, ends its sessions, and
-    /// counts budgets as used up. Existing files are kept.
+    /// counts budgets as used up. The archive's files are created next to the configuration file,
+    /// unless they exist.
     #[command(after_help = "Examples:\n  approval-authority restore ~/approvals-backup.tar.gz")]
     Restore(backup::restore::RestoreArgs),
     /// Add or remove an approver and their agent.
@@ -129,9 +126,6 @@ Examples:
         after_help = "Examples:\n  approval-authority health --config approval-authority.toml"
     )]
     Health {
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
         /// How long to wait for a response, in seconds.
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=60))]
         timeout: u64,
@@ -157,15 +151,11 @@ Examples:
         after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
     )]
     Erase {
-        /// The full id of the approval or budget use, as in `approvalctl history list --output
-        /// csv`.
+        /// The full id of the approval or budget use, as in `approvalctl list --output csv`.
         id: Uuid,
         /// The namespace of the approval.
         #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
         namespace: Namespace,
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
     },
     /// Create signing keys for `[evidence]`.
     #[command(subcommand)]
@@ -188,9 +178,6 @@ enum NotifyCommand {
     Test {
         /// The name of the endpoint.
         name: String,
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
     },
     /// Replay events to an endpoint. Without --from, retry the next event now, even if the receiver
     /// refused it.
@@ -204,9 +191,6 @@ enum NotifyCommand {
         /// The namespace of the revision.
         #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
         namespace: Namespace,
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
     },
 }
 
@@ -244,49 +228,64 @@ Examples:
 /// Parses the command line and runs the command.
 pub fn main() -> ExitCode {
     let typed = config::command_line();
-    if let Some(code) = redirect(typed.get(1..).unwrap_or_default()) {
-        return code;
+    if let Some(pointer) = Program::Server.pointer(typed.get(1..).unwrap_or_default()) {
+        eprintln!("{pointer}");
+        return USAGE_EXIT_CODE.into();
     }
     let matches = help::styled(Program::Server, CommandLine::command()).get_matches_from(typed);
-    let CommandLine { command } =
+    let CommandLine { config, command } =
         CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if config.is_some() && matches!(command, Command::Dev(_) | Command::Init(_)) {
+        let why = "`dev` and `init` write their own configuration, so they do not take --config";
+        CommandLine::command().error(ErrorKind::ArgumentConflict, why).exit()
+    }
+    let config = config.unwrap_or_else(|| default_config(&command));
     // For `serve`, the configuration sets the log's format.
-    if !matches!(command, Command::Serve { .. }) {
+    if !matches!(command, Command::Serve) {
         logs::init(LogFormat::Human);
         warn_of_ignored_variables();
     }
     let done = match command {
         Command::Dev(arguments) => in_runtime(dev::run(arguments)),
         Command::Init(arguments) => in_runtime(init::run(arguments)),
-        Command::Serve { config } => in_runtime(serve::run(config)),
-        Command::Reload(arguments) => in_runtime(reload::run(arguments)),
-        Command::Migrate(arguments) => in_runtime(migrate::run(arguments)),
-        Command::Backup(arguments) => in_runtime(backup::run(arguments)),
-        Command::Restore(arguments) => in_runtime(backup::restore::run(arguments)),
-        Command::Person(command) => in_runtime(person::run(command)),
-        Command::Passkeys(command) => in_runtime(passkeys::run(command)),
-        Command::ForceResume(arguments) => in_runtime(owner_stops::force_resume(arguments)),
-        Command::Health { config, timeout } => in_runtime(health::run(config, timeout)),
+        Command::Serve => in_runtime(serve::run(config)),
+        Command::Reload => in_runtime(reload::run(&config)),
+        Command::Migrate(arguments) => in_runtime(migrate::run(arguments, &config)),
+        Command::Backup(arguments) => in_runtime(backup::run(arguments, &config)),
+        Command::Restore(arguments) => in_runtime(backup::restore::run(arguments, &config)),
+        Command::Person(command) => in_runtime(person::run(command, &config)),
+        Command::Passkeys(command) => in_runtime(passkeys::run(command, &config)),
+        Command::ForceResume(arguments) => {
+            in_runtime(owner_stops::force_resume(arguments, &config))
+        }
+        Command::Health { timeout } => in_runtime(health::run(config, timeout)),
         Command::Token(TokenCommand::New { subject, groups }) => token::new(&subject, &groups),
         Command::Key(KeyCommand::New { name, file }) => evidence::new_key(&name, &file),
-        Command::Erase { id, namespace, config } => {
-            in_runtime(evidence::erase(id, &namespace, &config))
-        }
-        Command::Receipt(arguments) => in_runtime(evidence::receipt(arguments)),
+        Command::Erase { id, namespace } => in_runtime(evidence::erase(id, &namespace, &config)),
+        Command::Receipt(arguments) => in_runtime(evidence::receipt(arguments, &config)),
         Command::Audit(arguments) => {
-            let outcome = in_runtime(async { Ok(evidence::audit(arguments).await) });
+            let outcome = in_runtime(async { Ok(evidence::audit(arguments, &config).await) });
             return outcome.unwrap_or_else(report_error);
         }
-        Command::Notify(NotifyCommand::Test { name, config }) => {
-            in_runtime(notify::test(&config, &name))
-        }
-        Command::Notify(NotifyCommand::Replay { name, from, namespace, config }) => {
+        Command::Notify(NotifyCommand::Test { name }) => in_runtime(notify::test(&config, &name)),
+        Command::Notify(NotifyCommand::Replay { name, from, namespace }) => {
             in_runtime(notify::replay(&config, &name, &namespace, from))
         }
         Command::Completions(script) => script.run(CommandLine::command()).map_err(Into::into),
         Command::Man(man) => man.run(CommandLine::command()).map_err(Into::into),
     };
     done.map_or_else(report_error, |()| ExitCode::SUCCESS)
+}
+
+/// The configuration file without `--config`. Commands that change data never fall back to that of
+/// `dev`.
+fn default_config(command: &Command) -> PathBuf {
+    let file = match command {
+        Command::Reload => reload::find_config(),
+        Command::Receipt(_) | Command::Audit(_) => config::dev_config_file(),
+        _ => None,
+    };
+    file.unwrap_or_else(|| CONFIG_FILE.into())
 }
 
 /// Prints an error and returns the exit code for it.
@@ -298,30 +297,6 @@ fn report_error(error: anyhow::Error) -> ExitCode {
         eprintln!("approval-authority: {error:#}");
     }
     ExitCode::FAILURE
-}
-
-/// Points to the right command if `arguments` are meant for `approvalctl`, and returns the exit
-/// code. Coding agents give exit codes their own meaning, so a hook that names this program must
-/// still refuse calls, and must not keep resuming its agent.
-fn redirect(arguments: &[OsString]) -> Option<ExitCode> {
-    let pointer = Program::Server.pointer(arguments)?;
-    let words: Vec<&str> = arguments.iter().map_while(|word| word.to_str()).collect();
-    let (message, code) = match words[..] {
-        ["hook", "report" | "wake", ..] => (pointer, 0),
-        ["hook", "install" | "uninstall" | "status" | "test" | "-h" | "--help", ..] => {
-            (pointer, USAGE_EXIT_CODE)
-        }
-        ["hook", ..] => {
-            let reason = "approval-authority: not executed: this hook names the wrong program; ask \
-                the user to run `approvalctl hook install`";
-            hook::print_refusal(reason);
-            (reason.to_owned(), USAGE_EXIT_CODE)
-        }
-        _ => (pointer, USAGE_EXIT_CODE),
-    };
-    // `eprintln!` would panic if stderr is closed, and change the exit code.
-    let _ = writeln!(io::stderr(), "{message}");
-    Some(code.into())
 }
 
 fn in_runtime<T>(command: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {

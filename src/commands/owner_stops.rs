@@ -1,6 +1,6 @@
 //! Stops and resumes by the schema's owner, directly in the database. They need no server.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::{
@@ -24,9 +24,6 @@ pub(super) struct ForceResume {
     /// The reason, for the event log.
     #[arg(long, short, value_name = "TEXT", value_parser = reason)]
     reason: Text,
-    /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
 fn reason(text: &str) -> Result<Text, String> {
@@ -35,9 +32,9 @@ fn reason(text: &str) -> Result<Text, String> {
 }
 
 /// Resumes a stop, regardless of its target.
-pub(super) async fn force_resume(arguments: ForceResume) -> Result<()> {
-    let ForceResume { stop: wanted, reason, config } = arguments;
-    let database = open_as_owner(&Config::load(&config).map_err(|why| anyhow!(why))?).await?;
+pub(super) async fn force_resume(arguments: ForceResume, config: &Path) -> Result<()> {
+    let ForceResume { stop: wanted, reason } = arguments;
+    let database = open_as_owner(&Config::load(config).map_err(|why| anyhow!(why))?).await?;
     let store = &database.store;
     let owner = owner(store).await?;
     let stops = store.active_stops().await?;
@@ -92,7 +89,7 @@ fn describe(stop: &Stop) -> String {
 /// change stops too, so only this check keeps these commands from working with a server's
 /// configuration.
 async fn owner(store: &Store) -> Result<Principal> {
-    match store.rights().await? {
+    match store.privileges().await? {
         LogPrivileges::Rewrite(login) => {
             Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg)
         }

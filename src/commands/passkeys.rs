@@ -1,10 +1,7 @@
 //! `passkeys`. These commands work directly in the database, as the schema's owner, so that no call
 //! to a server can add a passkey.
 
-use std::{
-    collections::BTreeSet,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::{
@@ -14,7 +11,7 @@ use approval_api::{
 use approval_core::approval::{EntryKind, EventKind, stop::is_everywhere};
 use approval_display as display;
 use approval_engine::{
-    auth::{PASSKEYS, commit_rights::CommitRights},
+    auth::{PASSKEYS, commit_permissions::CommitPermissions},
     executor::Executor,
 };
 use approval_policy::Policy;
@@ -45,9 +42,6 @@ use crate::{
 pub(super) struct InviteArgs {
     /// The person to invite. The policy must give passkeys:NAME a role.
     name: String,
-    /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
 #[derive(clap::Subcommand)]
@@ -66,9 +60,6 @@ Examples:
         /// --passkeys`.
         #[arg(long)]
         export: bool,
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
     },
     /// Remove a passkey, close its sessions, void its approvals and list what was done with it; or
     /// cancel an invitation. Replaces its owner's ntfy topic. Needs the schema owner's login.
@@ -84,14 +75,11 @@ Examples:
         /// Keep the person's ntfy topic, because no device that subscribes to it was lost.
         #[arg(long)]
         keep_topic: bool,
-        /// The configuration file.
-        #[arg(long, default_value = "approval-authority.toml")]
-        config: PathBuf,
     },
 }
 
-async fn invite(arguments: InviteArgs) -> Result<()> {
-    let (config, owner) = open(&arguments.config).await?;
+async fn invite(arguments: InviteArgs, config_file: &Path) -> Result<()> {
+    let (config, owner) = open(config_file).await?;
     let inbox = config.inbox.as_ref().filter(|inbox| inbox.has_passkeys());
     let inbox =
         inbox.context("invitations need inbox.login = \"passkeys\" in the configuration")?;
@@ -115,20 +103,16 @@ pub(super) async fn print_invitation(
     Ok(())
 }
 
-pub(super) async fn run(command: PasskeysCommand) -> Result<()> {
+pub(super) async fn run(command: PasskeysCommand, config: &Path) -> Result<()> {
     match command {
-        PasskeysCommand::Invite(arguments) => invite(arguments).await,
-        PasskeysCommand::List { export: false, config } => {
-            list(&open(&config).await?.1.store).await
-        }
-        PasskeysCommand::List { export: true, config } => {
-            let keys = passkeys::public_keys(&open(&config).await?.1.store).await?;
+        PasskeysCommand::Invite(arguments) => invite(arguments, config).await,
+        PasskeysCommand::List { export: false } => list(&open(config).await?.1.store).await,
+        PasskeysCommand::List { export: true } => {
+            let keys = passkeys::public_keys(&open(config).await?.1.store).await?;
             print_line!("{}", serde_json::to_string_pretty(&keys)?);
             Ok(())
         }
-        PasskeysCommand::Remove { target, keep_topic, config } => {
-            remove(&config, &target, keep_topic).await
-        }
+        PasskeysCommand::Remove { target, keep_topic } => remove(config, &target, keep_topic).await,
     }
 }
 
@@ -164,7 +148,7 @@ async fn remove(config_file: &Path, target: &str, keep_topic: bool) -> Result<()
     }
     // A broken policy file must not delay the removal. It only affects titles, and who counts as
     // one person, which servers check again.
-    let policy = config.policy.file.as_ref().and_then(|path| read_policy(path).ok());
+    let policy = read_policy(&config.policy.file).ok();
     remove_records(&owner.store, &config, &records, policy.as_ref()).await?;
     // `person` locks the files before the database.
     drop(owner);
@@ -209,8 +193,8 @@ pub(super) async fn remove_records(
         print_line!("{done} {}  {}  {}", record.id, record.principal.subject(), describe(record));
     }
     let people = policy.map(|policy| policy.people().clone()).unwrap_or_default();
-    let rights = CommitRights { people, ..CommitRights::default() };
-    let voided = Executor::new(owner.clone()).void_verdicts(&ids, &rights).await;
+    let permissions = CommitPermissions { people, ..CommitPermissions::default() };
+    let voided = Executor::new(owner.clone()).void_verdicts(&ids, &permissions).await;
     voided.context("requests may still show the removed verdicts; run this command again")?;
     let effects = owner.passkey_effects(&ids).await?;
     if effects.is_empty() {
@@ -294,8 +278,7 @@ fn principal(name: &str) -> Result<Principal> {
 }
 
 fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
-    let path = config.policy.file.as_ref().context("invitations need policy.file")?;
-    let policy = read_policy(path)?;
+    let policy = read_policy(&config.policy.file)?;
     let bound = policy.bindings().iter().flat_map(|binding| &binding.principals);
     let names: BTreeSet<&str> =
         bound.filter(|bound| bound.authenticator() == PASSKEYS).map(Principal::subject).collect();
@@ -308,6 +291,6 @@ fn check_policy(config: &Config, principal: &Principal) -> Result<()> {
     };
     bail!(
         "{} gives {principal} no role; add it to the principals of a binding{others}",
-        path.display()
+        config.policy.file.display()
     )
 }

@@ -6,7 +6,10 @@
 //! server that reads other files. Other machines and browsers are refused before that, because
 //! their requests would delay the reload that removes a stolen credential.
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_engine::auth::http_client;
@@ -27,7 +30,7 @@ use super::{
     init::templates::{CONFIG_FILE, DEV_CONFIG_FILE},
 };
 use crate::{
-    config::{Config, default_data_dir},
+    config::{Config, default_data_dir, dev_config_file},
     notify::EndpointGroup,
 };
 
@@ -39,27 +42,17 @@ const MAX_BODY_BYTES: usize = 64;
 /// The admin listener closes a connection after this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-#[derive(clap::Args)]
-pub(super) struct ReloadArgs {
-    /// The configuration file [default: approval-authority.toml or dev.toml in this directory, or
-    /// else that of `dev`]
-    #[arg(long, value_name = "FILE")]
-    pub(super) config: Option<PathBuf>,
-    /// Set by the `env` file of `dev`. A configuration in this directory takes precedence.
-    #[arg(long, hide = true, env = "APPROVAL_AUTHORITY_DEV_CONFIG")]
-    pub(super) dev_config: Option<PathBuf>,
+/// The configuration in this directory, or else that of `dev`.
+pub(super) fn find_config() -> Option<PathBuf> {
+    let dev_config = dev_config_file().unwrap_or_else(|| default_data_dir().join(DEV_CONFIG_FILE));
+    [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), dev_config].into_iter().find(|file| file.exists())
 }
 
-pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
-    let dev_config =
-        arguments.dev_config.unwrap_or_else(|| default_data_dir().join(DEV_CONFIG_FILE));
-    let defaults = [CONFIG_FILE.into(), DEV_CONFIG_FILE.into(), dev_config];
-    let file = arguments.config.or_else(|| defaults.into_iter().find(|file| file.exists()));
-    let file =
-        file.with_context(|| format!("this directory has no {CONFIG_FILE}: pass --config"))?;
-    let config = match file.ends_with(DEV_CONFIG_FILE) {
-        true => Config::load_without_environment(&file),
-        false => Config::load(&file),
+pub(super) async fn run(file: &Path) -> Result<()> {
+    let config = if file.ends_with(DEV_CONFIG_FILE) {
+        Config::load_without_environment(file)
+    } else {
+        Config::load(file)
     };
     let config = config.map_err(|why| anyhow!(why))?;
     let (policy, fingerprint) = files::check(&config).map_err(|mut errors| {
@@ -93,9 +86,9 @@ pub(super) async fn run(arguments: ReloadArgs) -> Result<()> {
 fn reloaded_files(config: &Config) -> String {
     let tokens = config.auth.tokens.iter().map(|tokens| &tokens.file);
     let topics = config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref());
-    let files = config.policy.file.iter().chain(tokens).chain(topics);
+    let files = [&config.policy.file].into_iter().chain(tokens).chain(topics);
     let names: Vec<String> = files.map(|file| file.display().to_string()).collect();
-    if names.is_empty() { "the issuers' keys".to_owned() } else { names.join(", ") }
+    names.join(", ")
 }
 
 /// A line for each backend. Each begins with a line feed.

@@ -68,7 +68,7 @@ impl Removal {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct RemovalRecord {
     pub(super) time: Timestamp,
     #[serde(flatten)]
     pub(super) removal: Removal,
@@ -91,7 +91,8 @@ pub(super) fn record(config: &Config, removals: Vec<Removal>) {
 }
 
 fn to_lines(removals: Vec<Removal>) -> String {
-    let records = removals.into_iter().map(|removal| Record { time: Timestamp::now(), removal });
+    let records =
+        removals.into_iter().map(|removal| RemovalRecord { time: Timestamp::now(), removal });
     records.map(|record| format!("{}\n", serde_json::json!(record))).collect()
 }
 
@@ -116,7 +117,7 @@ fn append(path: &Path, lines: &str) -> Result<()> {
 }
 
 /// The records, oldest first. A missing file has none.
-pub(super) fn read(file: &Path) -> Result<Vec<Record>> {
+pub(super) fn read(file: &Path) -> Result<Vec<RemovalRecord>> {
     let text = match fs::read_to_string(file) {
         Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
         read => read.with_context(|| format!("cannot read {}", file.display()))?,

@@ -154,14 +154,14 @@ fn read_url(key: &str, file: &Path) -> Result<String, String> {
 mod tests {
     use super::super::Config;
 
-    const TOKENS: &str = "[auth.tokens]\nfile = \"t.toml\"\n";
+    const OTHER_TABLES: &str = "[policy]\nfile = \"p.toml\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
     fn read(database: &str) -> Result<Config, String> {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("url"), "postgres://u:secret@h/d\n").unwrap();
         std::fs::write(dir.path().join("empty"), "\n").unwrap();
         let file = dir.path().join("a.toml");
-        std::fs::write(&file, format!("[database]\n{database}\n{TOKENS}")).unwrap();
+        std::fs::write(&file, format!("[database]\n{database}\n{OTHER_TABLES}")).unwrap();
         Config::read(&file, Vec::new())
     }
 
@@ -191,7 +191,7 @@ mod tests {
             ("url = \"x\"\nnotify_url_file = \"nowhere\"", given("NOTIFY_URL", "y"), ["x", "y"]),
         ] {
             let file = dir.path().join("a.toml");
-            std::fs::write(&file, format!("[database]\n{written}\n{TOKENS}")).unwrap();
+            std::fs::write(&file, format!("[database]\n{written}\n{OTHER_TABLES}")).unwrap();
             let database = Config::read(&file, overrides).expect(written).database;
             assert_eq!(database.owner_url().as_deref(), Ok(expected[0]), "{written}");
             assert_eq!([database.url, database.notify_url], expected, "{written}");

@@ -49,8 +49,8 @@ const CLIENT_ENV_VARS: [&str; 6] =
 #[error("{0}")]
 pub struct ConfigError(String);
 
-/// The configuration of a server. It needs a database and an authenticator; other keys have
-/// defaults.
+/// The configuration of a server. It needs a database, an authenticator and a policy; other keys
+/// have defaults.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Config {
@@ -193,8 +193,17 @@ pub struct TokensConfig {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct PolicyConfig {
-    /// `policy.toml`. `None`: the built-in policy, which gives nobody a role.
-    pub file: Option<PathBuf>,
+    /// `policy.toml`. [`Config::load`] fails if it is not set.
+    pub file: PathBuf,
+}
+
+impl PolicyConfig {
+    fn resolve_path(&self, dir: &Path) -> Result<PathBuf, String> {
+        if self.file.as_os_str().is_empty() {
+            return Err("no policy is configured: set policy.file".to_owned());
+        }
+        Ok(dir.join(&self.file))
+    }
 }
 
 /// `[stop]`
@@ -339,7 +348,7 @@ impl Config {
         read.notify = read.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
         read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
         read.proxy.redaction_key_file = read.proxy.redaction_key_file.map(|key| dir.join(key));
-        read.policy.file = read.policy.file.map(|policy| dir.join(policy));
+        read.policy.file = read.policy.resolve_path(dir).map_err(with_path)?;
         read.check().map_err(with_path)?;
         Ok(read)
     }
@@ -347,7 +356,7 @@ impl Config {
     /// The configured files that must exist: the policy, tokens, keys, certificates and URLs.
     pub fn files(&self) -> Vec<PathBuf> {
         let mut files = self.database.files();
-        files.extend(self.policy.file.clone());
+        files.push(self.policy.file.clone());
         files.extend(self.auth.tokens.as_ref().map(|tokens| tokens.file.clone()));
         for issuer in self.auth.jwt.values() {
             if let JwksSource::File(file) = &issuer.jwks {
@@ -459,6 +468,11 @@ fn set(table: &mut Table, key: &str, text: String) {
 /// The command line. The first word is the binary's name.
 pub fn command_line() -> Vec<OsString> {
     env::args_os().collect()
+}
+
+/// The configuration of `dev`, if the shell has read its `env` file.
+pub fn dev_config_file() -> Option<PathBuf> {
+    env::var_os("APPROVAL_AUTHORITY_DEV_CONFIG").map(PathBuf::from)
 }
 
 /// The binary's path, for commands to paste.

@@ -15,7 +15,7 @@ pub struct MtlsConfig {
 mod tests {
     use super::super::Config;
 
-    const DATABASE: &str = "[database]\nurl = \"postgres://h/d\"\n";
+    const DATABASE: &str = "[policy]\nfile = \"p.toml\"\n[database]\nurl = \"postgres://h/d\"\n";
     const TOKENS: &str = "[auth.tokens]\nfile = \"t.toml\"\n";
     const MTLS: &str = "[auth.mtls]\nsubject = \"uri\"\n";
     const TLS: &str = "[server.tls]\ncert = \"c.pem\"\nkey = \"k.pem\"\n";

@@ -18,7 +18,7 @@ use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::Idempotenc
 use approval_core::{
     approval::{gate::Consumes, stop::Stop},
     error::Error,
-    traffic::Outcome as Counted,
+    traffic::TrafficOutcome,
 };
 use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
 use approval_policy::{
@@ -247,9 +247,10 @@ impl AuthorizationService {
         if extensions.user.is_some() && settings.user_header != extensions.user_header {
             settings.to_mut().user_header.clone_from(&extensions.user_header);
         }
-        let decision = match extensions.headers_only {
-            true => backend.decide_by_headers(&request, &settings),
-            false => Some(backend.decide(&request, &settings)),
+        let decision = if extensions.headers_only {
+            backend.decide_by_headers(&request, &settings)
+        } else {
+            Some(backend.decide(&request, &settings))
         };
         let Some(Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }) =
             decision
@@ -285,7 +286,7 @@ impl AuthorizationService {
                 // An ungated request names no workspace.
                 let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
                 if stops.iter().any(Stop::is_everywhere) {
-                    counted.set_outcome(Counted::Stopped, None);
+                    counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {
                     Step::Respond(Ok(Pass { may_upgrade, ..Pass::default() }))
@@ -322,7 +323,7 @@ impl AuthorizationService {
                         }))
                     }
                     Err(refused) => {
-                        counted.set_outcome(Counted::Refused, Some(refused.rule()));
+                        counted.set_outcome(TrafficOutcome::Refused, Some(refused.rule()));
                         Step::Respond(Err(refused))
                     }
                 }
@@ -394,12 +395,21 @@ impl AuthorizationService {
         let sender = format!("{}\0{user}", caller.principal);
         backend.routes.bind_to_sender(&mut gated, request, settings, &sender);
         let operation = gated.operation(caller.principal.clone(), on_behalf_of);
+        let proxied = Some(gated.proxied());
         let GatedRequest { namespace, reason, .. } = gated;
         let (reason, wait) = match &check.stdio {
             Some(stdio) => (stdio.reason(reason)?, stdio.wait),
             None => (reason, Duration::ZERO),
         };
-        Ok(ParsedRequire { namespace, operation, reason, key, consumes: Consumes::Any, wait })
+        Ok(ParsedRequire {
+            namespace,
+            operation,
+            proxied,
+            reason,
+            key,
+            consumes: Consumes::Any,
+            wait,
+        })
     }
 }
 

@@ -10,25 +10,25 @@ use approval_api::{
 use approval_core::{
     approval::{State, gate::Consumes, stop::Stop},
     error::Error,
-    traffic::{Outcome, RefusalRule},
+    traffic::{RefusalRule, TrafficOutcome},
 };
 use approval_engine::{
     auth::Caller,
     background::traffic::{CheckedRequest, Traffic},
 };
-use approval_policy::{backend::Backend, routes::Treatment};
+use approval_policy::{Requirement, backend::Backend, routes::Treatment};
 
 use super::{
     AuthorizationService,
     response::{self, Pass, Rejection},
 };
-use crate::rpc::require::{Gating, ParsedRequire, gating};
+use crate::rpc::require::{ParsedRequire, apply_policy};
 
 /// How long an observed request waits for the tree of workspaces, which only refines its count.
 const TREE_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// An outcome, and for a refusal its rule.
-type Counted = (Outcome, Option<RefusalRule>);
+type Counted = (TrafficOutcome, Option<RefusalRule>);
 
 /// A request that would have been gated or refused.
 pub(super) struct Observed {
@@ -37,7 +37,8 @@ pub(super) struct Observed {
     /// The stops that apply to its sender.
     pub(super) stops: Vec<Stop>,
     /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
-    /// Otherwise a sender could evade a stop with a spelling that would be refused, such as `//`.
+    /// Otherwise a sender could evade a stop with a path variant that would be refused, such as
+    /// `//`.
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
     /// Whether stops apply to these workspaces in either case.
     pub(super) ignores_case: bool,
@@ -55,7 +56,7 @@ impl Observed {
             _ if stops.is_empty() => None,
             Treatment::Gated(gated) if !gated.is_ambiguous => {
                 stops.retain(|stop| stop.namespace == gated.namespace);
-                // No approver sees the request, so nobody would notice another spelling.
+                // No approver sees the request, so nobody would notice a path variant.
                 let mut workspaces = vec![gated.workspace_id.clone()];
                 workspaces.extend_from_slice(&gated.other_workspaces);
                 Some(workspaces)
@@ -79,18 +80,19 @@ impl AuthorizationService {
     ) -> Result<Result<Pass, Rejection>, Error> {
         let is_stopped = self.is_any_over(&stops, workspaces.as_deref(), ignores_case).await?;
         let outcome = match call {
-            _ if is_stopped => Some((Outcome::Stopped, None)),
+            _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
             None => None,
-            Some(Err(rejection)) => Some((Outcome::WouldRefuse, Some(rejection.rule()))),
+            Some(Err(rejection)) => Some((TrafficOutcome::WouldRefuse, Some(rejection.rule()))),
             Some(Ok(call)) => Some(self.foreseen_outcome(caller, &call).await),
         };
         if let Some((counted, (outcome, rule))) = counted.zip(outcome) {
             counted.set_outcome(outcome, rule);
         }
         caller.check_again()?;
-        Ok(match is_stopped {
-            true => Err(Rejection::stopped()),
-            false => Ok(Pass { may_upgrade, ..Pass::default() }),
+        Ok(if is_stopped {
+            Err(Rejection::stopped())
+        } else {
+            Ok(Pass { may_upgrade, ..Pass::default() })
         })
     }
 
@@ -117,18 +119,20 @@ impl AuthorizationService {
 
     /// What the policy would require of the call.
     async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
-        let required = gating(caller, &self.approvals.store, call);
+        let required = apply_policy(caller, &self.approvals.store, call);
         let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
         match required.unwrap_or(Err(Error::StoreUnavailable)) {
-            Ok(Gating::Unlisted | Gating::Exempt) => (Outcome::Exempt, None),
-            Ok(Gating::Gated(terms)) if terms.refusal.is_some() => {
-                (Outcome::WouldRefuse, Some(RefusalRule::Policy))
+            Ok(Requirement::Unlisted | Requirement::Exempt) => (TrafficOutcome::Exempt, None),
+            Ok(Requirement::Gated(terms)) if terms.refusal.is_some() => {
+                (TrafficOutcome::WouldRefuse, Some(RefusalRule::Policy))
             }
-            Ok(Gating::Gated(terms)) if terms.charges.is_empty() => (Outcome::WouldHold, None),
-            Ok(Gating::Gated(_)) => (Outcome::WouldUseBudget, None),
+            Ok(Requirement::Gated(terms)) if terms.charges.is_empty() => {
+                (TrafficOutcome::WouldHold, None)
+            }
+            Ok(Requirement::Gated(_)) => (TrafficOutcome::WouldUseBudget, None),
             Err(error) => match refusing_rule(&error) {
-                Some(rule) => (Outcome::WouldRefuse, Some(rule)),
-                None => (Outcome::WouldHold, None),
+                Some(rule) => (TrafficOutcome::WouldRefuse, Some(rule)),
+                None => (TrafficOutcome::WouldHold, None),
             },
         }
     }
@@ -159,31 +163,34 @@ pub(super) fn gate_outcome(
     let answer = match answer {
         Ok(answer) => answer,
         Err(Error::Stopped { .. } | Error::StoppedAfterUse { .. }) => {
-            return Some((Outcome::Stopped, None));
+            return Some((TrafficOutcome::Stopped, None));
         }
         // The request waited, and its approval expired or was cancelled. Nothing was repeated.
-        Err(Error::Cancelled(_)) => return Some((Outcome::Held, None)),
+        Err(Error::Cancelled(_)) => return Some((TrafficOutcome::Held, None)),
         Err(Error::NotApproved(state))
             if consumes.named().is_none() && *state != State::Consumed =>
         {
-            return Some((Outcome::Held, None));
+            return Some((TrafficOutcome::Held, None));
         }
         Err(error) => {
             let rule = refusing_rule(error);
-            return Some((if rule.is_some() { Outcome::Refused } else { Outcome::Failed }, rule));
+            return Some((
+                if rule.is_some() { TrafficOutcome::Refused } else { TrafficOutcome::Failed },
+                rule,
+            ));
         }
     };
     let outcome = match answer.outcome() {
         _ if !consumes.may_consume() && response::would_pass(answer) => return None,
         proto::Outcome::Pending if matches!(consumes, Consumes::NotYet(_)) => return None,
         _ if answer.replayed && !may_replay => {
-            return Some((Outcome::Refused, Some(RefusalRule::Repeated)));
+            return Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)));
         }
-        proto::Outcome::Pending => Outcome::Held,
-        proto::Outcome::Approved => Outcome::Approved,
-        proto::Outcome::Denied => Outcome::Denied,
-        proto::Outcome::NotRequired => Outcome::Exempt,
-        proto::Outcome::Unspecified => Outcome::Failed,
+        proto::Outcome::Pending => TrafficOutcome::Held,
+        proto::Outcome::Approved => TrafficOutcome::Approved,
+        proto::Outcome::Denied => TrafficOutcome::Denied,
+        proto::Outcome::NotRequired => TrafficOutcome::Exempt,
+        proto::Outcome::Unspecified => TrafficOutcome::Failed,
     };
     Some((outcome, None))
 }
@@ -214,8 +221,11 @@ mod tests {
     fn waiter_counts_as_repeated_only_if_its_approval_was_used() {
         let outcome = |state| gate_outcome(&Err(Error::NotApproved(state)), Consumes::Any, false);
         for state in [State::Expired, State::Withdrawn, State::Revoked, State::Cancelled] {
-            assert_eq!(outcome(state), Some((Outcome::Held, None)));
+            assert_eq!(outcome(state), Some((TrafficOutcome::Held, None)));
         }
-        assert_eq!(outcome(State::Consumed), Some((Outcome::Refused, Some(RefusalRule::Repeated))));
+        assert_eq!(
+            outcome(State::Consumed),
+            Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)))
+        );
     }
 }

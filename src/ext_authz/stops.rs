@@ -39,9 +39,12 @@ impl AuthorizationService {
             let people = caller.policy.people();
             StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
         };
-        stops.retain(|stop| match names.is_empty() {
-            true => applies_to(stop, None),
-            false => names.iter().any(|name| applies_to(stop, Some(name))),
+        stops.retain(|stop| {
+            if names.is_empty() {
+                applies_to(stop, None)
+            } else {
+                names.iter().any(|name| applies_to(stop, Some(name)))
+            }
         });
         stops
     }

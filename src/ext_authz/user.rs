@@ -36,9 +36,10 @@ pub(super) fn user(
             Err(_) => return Err(format!("two JWTs differ in their claim {claim}")),
         },
         UserSource::Header(name) => {
-            if let Some((twin, _)) = request.headers.iter().find(|(one, _)| is_cgi_alias(one, name))
+            if let Some((alias, _)) =
+                request.headers.iter().find(|(one, _)| is_cgi_alias(one, name))
             {
-                return Err(format!("some backends treat the header {twin} as {name}"));
+                return Err(format!("some backends treat the header {alias} as {name}"));
             }
             let value = request.header(name);
             value.ok_or_else(|| format!("the header {name} is missing"))?.to_owned()

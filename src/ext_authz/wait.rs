@@ -50,7 +50,7 @@ impl Waiting {
 }
 
 fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
-    answer.outcome() == Outcome::Pending && answer.obstacle.is_empty()
+    answer.outcome() == Outcome::Pending && answer.blocked_reason.is_empty()
 }
 
 /// The slots for waiting checks on this server.
@@ -98,14 +98,17 @@ impl Waiters {
             && matches!(call.consumes, Consumes::NotYet(_))
             && let Some(_waiter) = self.enter()
         {
-            return approvals.run_gate(None, slot, caller, ParsedRequire { wait, ..call }).await;
+            return approvals
+                .answer_within_deadline(None, slot, caller, ParsedRequire { wait, ..call })
+                .await;
         }
         // A caller that uses `consume` or `approval_id` does its own waiting.
         if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
-            return approvals.run_gate(deadline, slot, caller, call).await;
+            return approvals.answer_within_deadline(deadline, slot, caller, call).await;
         }
         let until = Instant::now() + wait;
-        let answer = approvals.run_gate(deadline, slot, caller.clone(), call.clone()).await?;
+        let answer =
+            approvals.answer_within_deadline(deadline, slot, caller.clone(), call.clone()).await?;
         let wait = until.saturating_duration_since(Instant::now());
         let pending =
             answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
@@ -116,7 +119,7 @@ impl Waiters {
         // Without the id, the second of two identical waiters would ask the approvers again.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
         // `wait` already ends before the deadline.
-        approvals.run_gate(None, slot, caller, call).await
+        approvals.answer_within_deadline(None, slot, caller, call).await
     }
 }
 

@@ -1,11 +1,11 @@
-//! The reads behind the pages, made with the current user's rights.
+//! The reads behind the pages, made with the current user's permissions.
 
 use approval_engine::feed::cursor::Cursor;
 use std::cmp::Reverse;
 
 use approval_api::{names::WorkspaceId, proto::NoticeKind};
 use approval_core::{
-    approval::{Approval, State},
+    approval::{Approval, ApprovalView, State},
     error::Error,
 };
 use approval_display as display;
@@ -98,7 +98,7 @@ impl Inbox {
         loop {
             let count = page.approvals.len();
             left -= count;
-            found.add(page.approvals.into_iter().filter(&matches), &user.caller.policy);
+            found.add(page.approvals.into_iter().filter(|one| matches(one)), &user.caller.policy);
             found.rest = page.rest;
             if found.rest.is_none() || left == 0 || count == 0 {
                 return Ok(found);
@@ -112,7 +112,7 @@ impl Inbox {
     pub(super) async fn pending_cards(
         &self,
         user: &CurrentUser,
-        mut pending: Vec<Approval>,
+        mut pending: Vec<ApprovalView>,
     ) -> Result<Vec<Card>, Error> {
         let policy = &user.caller.policy;
         let actor = user.caller.actor();
@@ -129,7 +129,7 @@ impl Inbox {
     pub(super) async fn cards(
         &self,
         user: &CurrentUser,
-        approvals: &[Approval],
+        approvals: &[ApprovalView],
     ) -> Result<Vec<Card>, Error> {
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
@@ -199,7 +199,7 @@ impl Inbox {
             )
         });
         let mut details = details.await.map_err(Error::internal)?;
-        // That heading has the warnings' sentences. But only the built-in rules mark lines, so a
+        // That heading has the warnings' messages. But only the built-in rules mark lines, so a
         // warning of a team's rule must still name its command among several.
         let lines = details.parameters.blocks().flat_map(|(_, block)| block.lines());
         let marks: Vec<bool> =
@@ -236,7 +236,7 @@ impl Inbox {
         let CurrentUser { caller, namespace, .. } = user;
         let store = self.service.store.for_reader(&caller.principal);
         let approval = store.approval(namespace, id).await?;
-        let is_for_them = |approval: &Approval| {
+        let is_for_them = |approval: &ApprovalView| {
             let name = approval.request.operation.on_behalf_of.as_ref();
             name.is_some_and(|name| caller.policy.people().is_name_of(name, &caller.actor()))
         };

@@ -1,7 +1,7 @@
 //! The inbox: pages on which people read requests and decide them.
 //!
 //! The pages are served by a separate listener. They call the API's handlers with typed values and
-//! the rights of the person who is signed in, so no rule is duplicated here. They work without
+//! the permissions of the person who is signed in, so no rule is duplicated here. They work without
 //! JavaScript, which only keeps them up to date and opens the passkey prompt.
 //!
 //! | module | content |
@@ -9,7 +9,7 @@
 //! | [`auth`] | OpenID Connect and passkey login, sessions, host and CSRF checks, security headers |
 //! | `pages` | the handlers of pages and forms |
 //! | `view` | the parts that several pages show |
-//! | `lookup` | reads approvals with the rights of the current user |
+//! | `lookup` | reads approvals with the permissions of the current user |
 //! | `search` | matches approvals against search words |
 //! | `form` | parses forms and query strings |
 
@@ -142,6 +142,16 @@ fn router(inbox: Arc<Inbox>) -> Router {
     auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
 }
 
+/// The order matters, because later rules override earlier ones.
+const STYLESHEET: &str = concat!(
+    include_str!("templates/styles/base.css"),
+    include_str!("templates/styles/header.css"),
+    include_str!("templates/styles/lists.css"),
+    include_str!("templates/styles/history_and_groups.css"),
+    include_str!("templates/styles/request.css"),
+    include_str!("templates/styles/responsive.css"),
+);
+
 /// The static files. Anyone may read them.
 fn assets() -> Router<Arc<Inbox>> {
     macro_rules! asset {
@@ -150,7 +160,7 @@ fn assets() -> Router<Arc<Inbox>> {
         };
     }
     let assets = [
-        asset!("inbox.css", "text/css"),
+        ("/inbox.css", "text/css", STYLESHEET.as_bytes()),
         asset!("parameters.css", "text/css"),
         asset!("insights.css", "text/css"),
         asset!("inbox.js", "text/javascript"),

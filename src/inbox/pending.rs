@@ -3,7 +3,7 @@
 use std::{cmp::Reverse, collections::HashMap};
 
 use approval_api::names::Principal;
-use approval_core::approval::Approval;
+use approval_core::approval::{Approval, ApprovalView};
 use approval_policy::Policy;
 use uuid::Uuid;
 
@@ -18,7 +18,7 @@ const MAX_SMALL_BYTES: usize = 4 * 1024;
 const MAX_LARGE_TOTAL_BYTES: usize = 2 * 1024 * 1024;
 
 pub(super) struct PendingRequests {
-    pub(super) approvals: Vec<Approval>,
+    pub(super) approvals: Vec<ApprovalView>,
     /// How many large requests did not fit.
     pub(super) omitted: usize,
     /// The list continues with ids below this one.
@@ -32,7 +32,7 @@ impl PendingRequests {
         Self { approvals: Vec::new(), omitted: 0, rest: None, cursor }
     }
 
-    pub(super) fn add(&mut self, approvals: impl Iterator<Item = Approval>, policy: &Policy) {
+    pub(super) fn add(&mut self, approvals: impl Iterator<Item = ApprovalView>, policy: &Policy) {
         self.approvals.extend(approvals);
         while let Some(index) = self.next_to_omit(policy) {
             self.approvals.remove(index);

@@ -255,8 +255,8 @@ impl EndpointWorker {
                 digest.notices.remove(&approval.id());
             }
         }
-        let is_denied_twin = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
-        if is_denied_twin || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
+        let is_denied_duplicate = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
+        if is_denied_duplicate || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
             digest.undecided.remove(&approval.id());
         }
         let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
@@ -275,8 +275,11 @@ impl EndpointWorker {
         if !is_wanted && !is_outdated {
             if needs_follow_up {
                 // If the queue is full, the chat is not notified of this decision.
-                let _ = decided
-                    .try_send(FollowUp::Decision(Box::new(Notice::of_decision(event, &policy))));
+                let _ = decided.try_send(FollowUp::Decision(Box::new(Notice::of_decision(
+                    event,
+                    &logged.annotations,
+                    &policy,
+                ))));
             }
             return Ok(());
         }
@@ -285,8 +288,14 @@ impl EndpointWorker {
         breadcrumbs.reverse();
         let hash = approval.request.operation.request_hash;
         let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
-        let notice =
-            Notice::new(event, runs.get(&hash), &breadcrumbs, &policy, self.public_url.as_ref());
+        let notice = Notice::new(
+            event,
+            &logged.annotations,
+            runs.get(&hash),
+            &breadcrumbs,
+            &policy,
+            self.public_url.as_ref(),
+        );
         digest.notices.insert(approval.id(), notice);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())

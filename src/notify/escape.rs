@@ -17,9 +17,12 @@ pub(super) fn escape(text: &str) -> String {
         // Names were escaped before, so backslashes stay.
         if is_misleading(c) { escaped.extend(c.escape_unicode()) } else { escaped.push(c) }
     }
-    let words = escaped.split(' ').map(|word| match is_link(word) {
-        true => Cow::Owned(word.replace("://", "[:]//").replace(DOTS, "[.]")),
-        false => Cow::Borrowed(word),
+    let words = escaped.split(' ').map(|word| {
+        if is_link(word) {
+            Cow::Owned(word.replace("://", "[:]//").replace(DOTS, "[.]"))
+        } else {
+            Cow::Borrowed(word)
+        }
     });
     words.collect::<Vec<Cow<'_, str>>>().join(" ")
 }

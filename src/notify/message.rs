@@ -7,7 +7,7 @@ use approval_api::{
     names::{Namespace, Principal, Text},
     proto::{Approval, ApprovalState},
 };
-use approval_core::approval::{self, Event, EventKind, stop::StopEvent};
+use approval_core::approval::{self, Annotations, Event, EventKind, stop::StopEvent};
 use approval_display as display;
 use approval_display::groups;
 use approval_policy::Policy;
@@ -94,9 +94,9 @@ impl Style {
 }
 
 /// An approval as a message may show it.
-fn summary(approval: &approval::Approval, policy: &Policy) -> Approval {
+fn summary(approval: &approval::Approval, annotations: &Annotations, policy: &Policy) -> Approval {
     let description = policy.describe(&approval.request.operation);
-    let mut summary = convert::described(approval, policy, &description);
+    let mut summary = convert::described(approval, annotations, policy, &description);
     summary.title = description.message_title();
     // A command can contain a secret that the hook did not recognise.
     let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
@@ -111,13 +111,14 @@ impl Notice {
     /// from the root.
     pub(super) fn new(
         event: &Event,
+        annotations: &Annotations,
         earlier_runs: Option<&EarlierRuns>,
         breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
     ) -> Self {
         let request = &event.approval.request;
-        let mut approval = summary(&event.approval, policy);
+        let mut approval = summary(&event.approval, annotations, policy);
         approval.reader_view.get_or_insert_default().repetition =
             earlier_runs.map(convert::repetition);
         let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
@@ -130,8 +131,8 @@ impl Notice {
             Some(_) => String::new(),
             None => format!("approvalctl show {}", request.id),
         };
-        let obstacle = match approval.state() {
-            ApprovalState::Pending => policy.obstacle(&event.approval).unwrap_or_default(),
+        let blocked_reason = match approval.state() {
+            ApprovalState::Pending => policy.blocked_reason(&event.approval).unwrap_or_default(),
             _ => String::new(),
         };
         let highlights = match approval.state() {
@@ -153,7 +154,7 @@ impl Notice {
             ("Namespace", escape(display::namespace(&approval))),
             ("By", escape(by.map_or("", Principal::as_str))),
             ("Why", escape_lines(why.map_or("", Text::as_str))),
-            ("Cannot be approved", escape(&obstacle)),
+            ("Cannot be approved", escape(&blocked_reason)),
             ("More", more),
         ];
         let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
@@ -172,8 +173,8 @@ impl Notice {
     }
 
     /// A short notice for the approvers that a request was decided or closed.
-    pub(super) fn of_decision(event: &Event, policy: &Policy) -> Self {
-        let approval = summary(&event.approval, policy);
+    pub(super) fn of_decision(event: &Event, annotations: &Annotations, policy: &Policy) -> Self {
+        let approval = summary(&event.approval, annotations, policy);
         let by = event.actor.as_ref().map_or("", Principal::as_str);
         Self {
             heading: format!("{}: {}", heading(event), escape(&approval.title)),
@@ -367,13 +368,15 @@ impl Message {
     ) -> Self {
         let stop = convert::stop_of_event(namespace, event);
         let what = display::stopped(&stop.workspace_id, &stop.requester);
-        let (word, fixed_subject) = match event.resumes {
-            true => ("Resumed", "Operations resumed"),
-            false => ("Stopped", "Operations are stopped"),
+        let (word, fixed_subject) = if event.resumes {
+            ("Resumed", "Operations resumed")
+        } else {
+            ("Stopped", "Operations are stopped")
         };
-        let namespace_name = match *namespace == Namespace::default_namespace() {
-            true => String::new(),
-            false => escape(namespace.as_str()),
+        let namespace_name = if *namespace == Namespace::default_namespace() {
+            String::new()
+        } else {
+            escape(namespace.as_str())
         };
         let details = vec![
             ("Namespace", namespace_name),

@@ -183,7 +183,15 @@ mod tests {
             time: Timestamp::UNIX_EPOCH,
         });
         let origin = path.clone();
-        let logged = LoggedEvent { revision: 1, tag: 0, follows: 0, entry, path, origin };
+        let logged = LoggedEvent {
+            revision: 1,
+            tag: 0,
+            follows: 0,
+            entry,
+            annotations: Default::default(),
+            path,
+            origin,
+        };
         let endpoints = endpoints();
         assert_eq!(endpoints.iter().filter(|one| one.subscribes_to_stop(&logged)).count(), 2);
     }

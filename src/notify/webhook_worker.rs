@@ -103,7 +103,9 @@ fn body(
     policy: &Policy,
     endpoint: &Endpoint,
 ) -> Result<String, Error> {
-    let convert = |entry: &Entry| convert::event(namespace, logged.revision, entry, policy);
+    let convert = |entry: &Entry| {
+        convert::event(namespace, logged.revision, entry, &logged.annotations, policy)
+    };
     let event = match &logged.entry {
         Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
         Entry::Workspace(event) => {

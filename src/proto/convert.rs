@@ -7,10 +7,10 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, CancelCause, Decision, Entry, EntryKind, EventKind, Operation, OperationResult,
-        State, Verdict,
+        Annotations, Approval, ApprovalView, CancelCause, Decision, Entry, EntryKind, EventKind,
+        Operation, OperationResult, State, Verdict,
         budget::{BudgetUseEvent, Excess, ExcessCause},
-        gate::{Allowance, Permission},
+        gate::{Allowance, GateOutcome},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
     },
@@ -36,8 +36,13 @@ use crate::{
 /// # Errors
 ///
 /// Fails if its stored context is not JSON, which would be a bug.
-pub fn approval(approval: &Approval, policy: &Policy) -> Result<proto::Approval, Error> {
-    with_context(summary(approval, policy), approval)
+pub fn approval(
+    approval: &Approval,
+    annotations: &Annotations,
+    policy: &Policy,
+) -> Result<proto::Approval, Error> {
+    let description = policy.describe(&approval.request.operation);
+    with_context(described(approval, annotations, policy, &description), approval)
 }
 
 pub(crate) fn with_context(
@@ -49,13 +54,14 @@ pub(crate) fn with_context(
 }
 
 /// Converts an approval without its context, which can be large.
-pub fn summary(approval: &Approval, policy: &Policy) -> proto::Approval {
-    described(approval, policy, &policy.describe(&approval.request.operation))
+pub fn summary(view: &ApprovalView, policy: &Policy) -> proto::Approval {
+    described(view, &view.annotations, policy, &policy.describe(&view.request.operation))
 }
 
 /// A [`summary`] for a caller that needs the description, too.
 pub(crate) fn described(
     approval: &Approval,
+    annotations: &Annotations,
     policy: &Policy,
     description: &Description<'_>,
 ) -> proto::Approval {
@@ -67,11 +73,12 @@ pub(crate) fn described(
     let warnings = description.shell_warnings().cloned();
     let warnings = warnings.map(|warning| proto::ShellWarning {
         rule: warning.rule,
-        sentence: warning.sentence,
+        message: warning.message,
         command: warning.command,
         match_count: warning.count.try_into().unwrap_or(i32::MAX),
     });
-    let mut summary = without_highlights(approval, policy, description.title("", Style::PLAIN));
+    let mut summary =
+        without_highlights(approval, annotations, policy, description.title("", Style::PLAIN));
     summary.display = Some(proto::DisplayHints {
         shell_warnings: warnings.collect(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
@@ -82,7 +89,12 @@ pub(crate) fn described(
 }
 
 /// A [`summary`] without the scan of the context for highlights, which only approvers need.
-fn without_highlights(approval: &Approval, policy: &Policy, title: String) -> proto::Approval {
+fn without_highlights(
+    approval: &Approval,
+    annotations: &Annotations,
+    policy: &Policy,
+    title: String,
+) -> proto::Approval {
     let request = &approval.request;
     let status = &approval.status;
     let operation = &request.operation;
@@ -119,7 +131,7 @@ fn without_highlights(approval: &Approval, policy: &Policy, title: String) -> pr
         cooldown_end_time: status.cooldown_end.map(timestamp),
         approvers_from: names(&request.approvers_from),
         condition: name(request.condition.as_ref()),
-        series: series_status(approval, policy),
+        series: series_status(approval, annotations, policy),
         display: Some(proto::DisplayHints {
             severity: severity(policy.severity(request)).into(),
             raw_values: policy.display_has_changed(operation),
@@ -127,13 +139,13 @@ fn without_highlights(approval: &Approval, policy: &Policy, title: String) -> pr
             ..Default::default()
         }),
         reader_view: None,
-        previous_denial_reason: name(approval.previous_denial.as_ref()),
+        previous_denial_reason: String::new(),
         budget_excess: request
             .excess
             .as_deref()
             .map(|over| excess(over, policy.budget_unit(operation, &over.budget).as_ref())),
         erase_time: approval.erase_time.map(timestamp),
-        follow_up: approval.follow_up.as_ref().map(|follow_up| proto::FollowUp {
+        follow_up: annotations.follow_up.as_ref().map(|follow_up| proto::FollowUp {
             actor: follow_up.actor.to_string(),
             time: Some(timestamp(follow_up.time)),
             note: name(follow_up.note.as_ref()),
@@ -141,7 +153,11 @@ fn without_highlights(approval: &Approval, policy: &Policy, title: String) -> pr
     }
 }
 
-fn series_status(approval: &Approval, policy: &Policy) -> Option<proto::SeriesStatus> {
+fn series_status(
+    approval: &Approval,
+    annotations: &Annotations,
+    policy: &Policy,
+) -> Option<proto::SeriesStatus> {
     let request = &approval.request;
     let operation = &approval.request.operation;
     let series = proto::SeriesStatus {
@@ -151,8 +167,8 @@ fn series_status(approval: &Approval, policy: &Policy) -> Option<proto::SeriesSt
             .unwrap_or_default(),
         first_request_time: request.first_request_time.map(timestamp),
         stale_time: approval.status.stale_time.map(timestamp),
-        last_run: approval.last_run.as_deref().map(|last| run(last, operation)),
-        restore_time: approval.restore_time.map(timestamp),
+        last_run: annotations.last_run.as_deref().map(|last| run(last, operation)),
+        restore_time: annotations.restore_time.map(timestamp),
     };
     // An erased approval has lost its series, but not its times.
     (request.series.is_some() || series != proto::SeriesStatus::default()).then_some(series)
@@ -196,39 +212,43 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
 }
 
 /// Converts the gate's response. `inbox` is the address of the inbox page.
-pub fn permission(
-    permission: &Permission,
+pub fn gate_response(
+    gate_outcome: &GateOutcome,
     policy: &Policy,
     inbox: Option<&PublicUrl>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    let mut obstacle = None;
+    let mut blocked_reason = None;
     let mut url = None;
-    let (outcome, about, retry_after, replayed) = match permission {
-        Permission::Allowed(allowance) => {
+    let (outcome, about, retry_after, replayed) = match gate_outcome {
+        GateOutcome::Allowed(allowance) => {
             let outcome = proto::Outcome::NotRequired.into();
             let replayed = *allowance == Allowance::Replayed;
             return Ok(proto::RequireApprovalResponse { outcome, replayed, ..Default::default() });
         }
-        Permission::Approved { approval, replayed } => {
+        GateOutcome::Approved { approval, replayed } => {
             (proto::Outcome::Approved, approval, None, *replayed)
         }
-        Permission::Pending(approval) | Permission::Unused(approval) => {
-            obstacle = policy.obstacle(approval);
+        GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
+            blocked_reason = policy.blocked_reason(approval);
             let page = page_of(&approval.request.namespace, &[approval.id()]);
             url = inbox.map(|inbox| inbox.join(&page));
             (proto::Outcome::Pending, approval, None, false)
         }
-        Permission::Denied { approval, retry_after } => {
+        GateOutcome::Denied { approval, retry_after } => {
             (proto::Outcome::Denied, approval, Some(duration(*retry_after)), false)
         }
     };
     let title = policy.title(&about.request.operation);
+    let mut summary = without_highlights(about, &Annotations::default(), policy, title);
+    if let GateOutcome::Pending { previous_denial, .. } = gate_outcome {
+        summary.previous_denial_reason = name(previous_denial.as_ref());
+    }
     Ok(proto::RequireApprovalResponse {
         outcome: outcome.into(),
-        approval: Some(with_context(without_highlights(about, policy, title), about)?),
+        approval: Some(with_context(summary, about)?),
         retry_after,
         replayed,
-        obstacle: obstacle.unwrap_or_default(),
+        blocked_reason: blocked_reason.unwrap_or_default(),
         url: url.unwrap_or_default(),
     })
 }
@@ -242,12 +262,13 @@ pub fn event(
     namespace: &Namespace,
     revision: i64,
     entry: &Entry,
+    annotations: &Annotations,
     policy: &Policy,
 ) -> Result<proto::Event, Error> {
     let mut workspace_id = entry.workspace_id().to_string();
     let (actor, note, subject) = match entry {
         Entry::Approval(event) => {
-            let subject = Subject::Approval(approval(&event.approval, policy)?);
+            let subject = Subject::Approval(approval(&event.approval, annotations, policy)?);
             (name(event.actor.as_ref()), name(event.reason()), subject)
         }
         Entry::BudgetUsed(event) => {
@@ -422,6 +443,7 @@ fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
         CancelCause::WorkspaceMoved => proto::CancellationCause::WorkspaceMoved,
         CancelCause::WorkspaceDeleted => proto::CancellationCause::WorkspaceDeleted,
         CancelCause::RequesterRemoved => proto::CancellationCause::RequesterRemoved,
+        CancelCause::Unknown => proto::CancellationCause::Unspecified,
     };
     Some(proto::Cancellation {
         cause: kind.into(),

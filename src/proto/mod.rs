@@ -72,7 +72,7 @@ pub fn method(path: &str) -> Option<&'static MethodDescriptor> {
 pub(crate) fn from_json(json: &[u8], request: MessageDescriptor) -> Result<Vec<u8>, String> {
     let mut value = json::parse(json).map_err(|why| format!("is not valid JSON: {why}"))?;
     if let Some(name) = duplicate_field(&value, &request) {
-        return Err(format!("has the field {name:?} twice, in two spellings"));
+        return Err(format!("has the field {name:?} twice, under two names"));
     }
     for (name, member) in value.as_object_mut().into_iter().flatten() {
         let field = request.get_field_by_json_name(name);

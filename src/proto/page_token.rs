@@ -2,7 +2,7 @@
 //!
 //! A token is a version, a checksum and the position of the last item, in base64url. The checksum
 //! covers the request, so a token continues only the list that it came from. It is not a
-//! signature: a token grants no rights, and every page is checked against the caller's roles.
+//! signature: a token grants no permissions, and every page is checked against the caller's roles.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use prost::Name;

@@ -8,7 +8,7 @@ use approval_engine::call_state::CallState;
 use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
-use super::{ApprovalService, read, require, watch};
+use super::{ApprovalService, read, require, traffic::list_observed_backends, watch};
 use crate::{
     proto::{
         approval_service_server, grpc_status::to_status,
@@ -50,6 +50,10 @@ const STATS: Handler<v1alpha::GetStatsRequest, v1alpha::GetStatsResponse> =
     |service, caller, request| Box::pin(service.stats(caller, request));
 const TRAFFIC_REPORT: Handler<v1alpha::GetTrafficRequest, v1alpha::GetTrafficResponse> =
     |service, caller, request| Box::pin(service.traffic_report(caller, request));
+const OBSERVED_BACKENDS: Handler<
+    v1alpha::ListObservedBackendsRequest,
+    v1alpha::ListObservedBackendsResponse,
+> = |_, caller, request| Box::pin(async move { list_observed_backends(&caller, &request) });
 
 #[tonic::async_trait]
 impl approval_service_server::ApprovalService for Arc<ApprovalService> {
@@ -178,5 +182,12 @@ impl ReportService for Arc<ApprovalService> {
         request: Request<v1alpha::GetTrafficRequest>,
     ) -> Result<Response<v1alpha::GetTrafficResponse>, Status> {
         run_unary(self, request, TRAFFIC_REPORT).await
+    }
+
+    async fn list_observed_backends(
+        &self,
+        request: Request<v1alpha::ListObservedBackendsRequest>,
+    ) -> Result<Response<v1alpha::ListObservedBackendsResponse>, Status> {
+        run_unary(self, request, OBSERVED_BACKENDS).await
     }
 }

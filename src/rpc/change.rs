@@ -9,12 +9,12 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{Approval, Decision, State, transition::Command},
+    approval::{ApprovalView, Decision, State, transition::Command},
     error::Error,
 };
 use approval_engine::auth::{
     Caller,
-    commit_rights::{CommitRights, ScopeCheck},
+    commit_permissions::{CommitPermissions, ScopeCheck},
     permissions::READERS_AND_REQUESTER,
 };
 use uuid::Uuid;
@@ -91,9 +91,9 @@ impl ApprovalService {
         Ok(proto::ReportResultResponse { approval: Some(approval) })
     }
 
-    /// Applies a command if the caller may run it. The rights are checked on the locked approval.
-    /// If policy and tokens were reloaded meanwhile, they are checked again, and `command` is
-    /// called again with the caller as the new policy sees them.
+    /// Applies a command if the caller may run it. The permissions are checked on the locked
+    /// approval. If policy and tokens were reloaded meanwhile, they are checked again, and
+    /// `command` is called again with the caller as the new policy sees them.
     pub(crate) async fn command(
         &self,
         caller: Caller,
@@ -101,7 +101,7 @@ impl ApprovalService {
         id: Uuid,
         command: impl Fn(&Caller) -> Command,
     ) -> Result<proto::Approval, Error> {
-        self.with_current_rights(caller, |caller| {
+        self.with_current_permissions(caller, |caller| {
             let command = command(&caller);
             async move {
                 if command.can_permit() && !caller.may_approve {
@@ -117,9 +117,9 @@ impl ApprovalService {
                 if let Command::Decide { decision: Decision::Approve, .. } = command {
                     self.check_not_refused(&caller, namespace, id).await?;
                 }
-                let rights = CommitRights { scope_check, ..caller.commit_rights() };
-                let changed = self.executor.command(namespace, id, command, rights).await?;
-                convert::approval(&changed, &caller.policy)
+                let permissions = CommitPermissions { scope_check, ..caller.commit_permissions() };
+                let changed = self.executor.command(namespace, id, command, permissions).await?;
+                convert::approval(&changed, &changed.annotations, &caller.policy)
             }
         })
         .await
@@ -141,9 +141,10 @@ impl ApprovalService {
             return Ok(());
         }
         let operation = &approval.request.operation;
-        let path = match caller.policy.reads_path(&operation.action) {
-            true => Some(self.store.registered_path(namespace, &operation.workspace_id).await?),
-            false => None,
+        let path = if caller.policy.reads_path(&operation.action) {
+            Some(self.store.registered_path(namespace, &operation.workspace_id).await?)
+        } else {
+            None
         };
         match caller.policy.refusal(operation, path.as_deref().filter(|path| !path.is_empty())) {
             Some(reason) => Err(Error::Refused { reason }),
@@ -158,7 +159,7 @@ impl ApprovalService {
         caller: &Caller,
         namespace: &Namespace,
         id: Uuid,
-    ) -> Result<Approval, Error> {
+    ) -> Result<ApprovalView, Error> {
         let approval = self.store.approval(namespace, id).await?.ok_or(Error::ApprovalNotFound)?;
         let operation = &approval.request.operation;
         let scope = caller.scope_about(READERS_AND_REQUESTER, namespace, operation);
@@ -166,10 +167,7 @@ impl ApprovalService {
         let is_visible =
             is_in_scope(&scope, &self.store, namespace, &operation.workspace_id).await?;
         caller.check_again()?;
-        match is_visible {
-            true => Ok(approval),
-            false => Err(Error::ApprovalNotFound),
-        }
+        if is_visible { Ok(approval) } else { Err(Error::ApprovalNotFound) }
     }
 }
 

@@ -256,8 +256,9 @@ pub(super) async fn select(
     };
     let visible = below(requested, roots);
     // Two subtrees are disjoint, or one contains the other.
-    Ok(match include_descendants {
-        false => Selection::These(visible),
-        true => Selection::Below([visible, below(roots, requested)].concat()),
+    Ok(if include_descendants {
+        Selection::Below([visible, below(roots, requested)].concat())
+    } else {
+        Selection::These(visible)
     })
 }

@@ -1,5 +1,5 @@
-//! The rights of a caller during a long call. They are checked again after every reload of policy
-//! and tokens, when the credential expires, and once a minute.
+//! The permissions of a caller during a long call. They are checked again after every reload of
+//! policy and tokens, when the credential expires, and once a minute.
 
 use std::{sync::Arc, time::Duration};
 
@@ -25,21 +25,21 @@ impl ApprovalService {
 
     /// Runs work for a caller. If a reload interrupts it, the work has had no effect, and is
     /// retried under the new policy.
-    pub(crate) async fn with_current_rights<T, Work: Future<Output = Result<T, Error>>>(
+    pub(crate) async fn with_current_permissions<T, Work: Future<Output = Result<T, Error>>>(
         &self,
         mut caller: Caller,
         work: impl Fn(Caller) -> Work,
     ) -> Result<T, Error> {
         loop {
             match work(caller.clone()).await {
-                Err(Error::RightsChanged) => caller = self.renewed(&caller)?,
+                Err(Error::PermissionsChanged) => caller = self.renewed(&caller)?,
                 done => return done,
             }
         }
     }
 }
 
-/// The rights of a caller, which may change during the call.
+/// The permissions of a caller, which may change during the call.
 pub(crate) struct RenewedCaller {
     access: watch::Receiver<Arc<Access>>,
     caller: Caller,
@@ -48,18 +48,19 @@ pub(crate) struct RenewedCaller {
 }
 
 impl RenewedCaller {
-    /// The rights of an authenticated caller in a namespace.
+    /// The permissions of an authenticated caller in a namespace.
     pub(crate) fn new(
         access: &watch::Receiver<Arc<Access>>,
         caller: Caller,
         namespace: Namespace,
     ) -> Self {
-        let mut rights = Self { access: access.clone(), caller, namespace, due: Instant::now() };
-        rights.schedule();
-        rights
+        let mut permissions =
+            Self { access: access.clone(), caller, namespace, due: Instant::now() };
+        permissions.schedule();
+        permissions
     }
 
-    /// Checks the rights again.
+    /// Checks the permissions again.
     ///
     /// [`Error::Unauthenticated`] if the credential is no longer valid, [`Error::RoleMissing`] if
     /// no role permits the call any more.
@@ -80,12 +81,12 @@ impl RenewedCaller {
         &self.caller
     }
 
-    /// Whether the rights should be checked again.
+    /// Whether the permissions should be checked again.
     pub(crate) fn are_stale(&self) -> bool {
         self.access.has_changed().unwrap_or(false) || Instant::now() >= self.due
     }
 
-    /// Waits until the rights should be checked again. Cancel safe.
+    /// Waits until the permissions should be checked again. Cancel safe.
     pub(crate) async fn recheck_due(&mut self) {
         let reloaded = async {
             if self.access.changed().await.is_err() {

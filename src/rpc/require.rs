@@ -1,5 +1,12 @@
 //! `RequireApproval` and `PrepareApproval`: parses the request, applies the policy and calls the
 //! gate.
+//!
+//! | step | result |
+//! |---|---|
+//! | `ParsedRequire::parse` | the validated call |
+//! | `apply_policy` | a [`Requirement`]; an ungated call is only checked against the stops |
+//! | [`submit_call`](approval_engine::executor::Executor::submit_call) | the [`GateOutcome`] of [`evaluate`](approval_core::approval::gate::evaluate), once it is durable |
+//! | `convert::gate_response` | the response |
 
 use std::{sync::Arc, time::Duration};
 
@@ -9,8 +16,8 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, Operation, Terms,
-        gate::{Consumes, Permission, Require},
+        Approval, Operation, Proxied, Terms,
+        gate::{Consumes, GateOutcome, Require},
     },
     error::Error,
 };
@@ -44,7 +51,7 @@ pub(super) async fn require_approval(
     service: &Arc<ApprovalService>,
     request: Request<proto::RequireApprovalRequest>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    serve(service, request, |call| call).await
+    parse_and_answer(service, request, |call| call).await
 }
 
 /// `PrepareApproval`: like `RequireApproval`, but it consumes nothing.
@@ -72,12 +79,12 @@ pub(super) async fn prepare_approval(
         }
     });
     let only_request = |call| ParsedRequire { consumes: Consumes::Nothing, ..call };
-    let proto::RequireApprovalResponse { approval, obstacle, url, .. } =
-        serve(service, request, only_request).await?;
-    Ok(proto::PrepareApprovalResponse { approval, obstacle, url })
+    let proto::RequireApprovalResponse { approval, blocked_reason, url, .. } =
+        parse_and_answer(service, request, only_request).await?;
+    Ok(proto::PrepareApprovalResponse { approval, blocked_reason, url })
 }
 
-async fn serve(
+async fn parse_and_answer(
     service: &Arc<ApprovalService>,
     mut request: Request<proto::RequireApprovalRequest>,
     adjust: fn(ParsedRequire) -> ParsedRequire,
@@ -85,7 +92,7 @@ async fn serve(
     let deadline = timeout_header::of(request.metadata());
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     let call = adjust(ParsedRequire::parse(request.into_inner(), &caller)?);
-    let response = service.run_gate(deadline, &slot, caller, call).await?;
+    let response = service.answer_within_deadline(deadline, &slot, caller, call).await?;
     slot.complete();
     Ok(response)
 }
@@ -95,6 +102,7 @@ async fn serve(
 pub(crate) struct ParsedRequire {
     pub(crate) namespace: Namespace,
     pub(crate) operation: Operation,
+    pub(crate) proxied: Option<Proxied>,
     pub(crate) reason: Text,
     pub(crate) key: Option<IdempotencyKey>,
     pub(crate) consumes: Consumes,
@@ -138,20 +146,20 @@ impl ParsedRequire {
         let principal = caller.principal.clone();
         let operation = Operation::new(workspace_id, action, context, principal, on_behalf_of);
         let consumes = named.map_or(Consumes::Any, Consumes::Only);
-        Ok(Self { namespace, operation, reason, key, consumes, wait })
+        Ok(Self { namespace, operation, proxied: None, reason, key, consumes, wait })
     }
 
     /// The command for the executor.
     fn call(&self, caller: &Caller, terms: Terms) -> Require {
-        let Self { namespace, operation, reason, key, consumes, .. } = self.clone();
+        let Self { namespace, operation, proxied, reason, key, consumes, .. } = self.clone();
         let requester_alias = caller.alias.clone();
-        Require { namespace, operation, requester_alias, reason, key, consumes, terms }
+        Require { namespace, operation, proxied, requester_alias, reason, key, consumes, terms }
     }
 }
 
 impl ApprovalService {
     /// Answers a call to the gate within the client's deadline.
-    pub(crate) async fn run_gate(
+    pub(crate) async fn answer_within_deadline(
         self: &Arc<Self>,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
@@ -168,8 +176,8 @@ impl ApprovalService {
         let on_timeout = OnTimeout::Cancel(caller.call.clone());
         let work = Box::pin(async move {
             let _contexts = contexts;
-            let require = |caller| service.require(caller, &call, until, &disconnected);
-            service.with_current_rights(caller, require).await
+            let answer = |caller| service.answer(caller, &call, until, &disconnected);
+            service.with_current_permissions(caller, answer).await
         });
         with_deadline(deadline, wait, slot.clone(), on_timeout, work).await
     }
@@ -189,7 +197,7 @@ impl ApprovalService {
 
     /// Applies the policy, then calls the gate. If `until` is set, a pending call waits for a
     /// decision until then.
-    async fn require(
+    async fn answer(
         &self,
         caller: Caller,
         parsed: &ParsedRequire,
@@ -197,12 +205,12 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<proto::RequireApprovalResponse, Error> {
         let stored = self.store.use_aliases(&caller.actor());
-        let terms = match gating(&caller, &self.store, parsed).await? {
-            Gating::Gated(terms) => terms,
-            Gating::Unlisted => {
+        let terms = match apply_policy(&caller, &self.store, parsed).await? {
+            Requirement::Gated(terms) => terms,
+            Requirement::Unlisted => {
                 return self.not_required(&caller, parsed, &METRICS.gate_not_required).await;
             }
-            Gating::Exempt => {
+            Requirement::Exempt => {
                 return self.not_required(&caller, parsed, &METRICS.gate_exempt).await;
             }
         };
@@ -210,16 +218,22 @@ impl ApprovalService {
             // If it fails, the next call tries again.
             let _ = stored.await;
         }
-        let permission = match until {
+        let outcome = match until {
             None => {
                 self.executor
-                    .require(parsed.call(&caller, terms), caller.commit_rights(), disconnected)
+                    .submit_call(
+                        parsed.call(&caller, terms),
+                        caller.commit_permissions(),
+                        disconnected,
+                    )
                     .await
             }
             // Boxed, so that calls without a wait need no memory for it.
-            Some(until) => Box::pin(self.wait(&caller, parsed, until, disconnected)).await,
+            Some(until) => {
+                Box::pin(self.wait_for_decision(&caller, parsed, until, disconnected)).await
+            }
         };
-        if let Err(Error::Refused { reason } | Error::RefusedAfterUse { reason }) = &permission {
+        if let Err(Error::Refused { reason } | Error::RefusedAfterUse { reason }) = &outcome {
             METRICS.gate_refused.inc();
             let Operation { workspace_id, action, requested_by, .. } = &parsed.operation;
             tracing::info!(
@@ -231,34 +245,38 @@ impl ApprovalService {
                 "the policy refused an operation"
             );
         }
-        let permission = permission?;
-        match &permission {
-            Permission::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
-            Permission::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
-            Permission::Pending(_) | Permission::Unused(_) => METRICS.gate_pending.inc(),
-            Permission::Allowed(_) => METRICS.gate_exempt.inc(),
-            Permission::Denied { .. } => METRICS.gate_denied.inc(),
+        let outcome = outcome?;
+        match &outcome {
+            GateOutcome::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
+            GateOutcome::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
+            GateOutcome::Pending { .. } | GateOutcome::Unused(_) => METRICS.gate_pending.inc(),
+            GateOutcome::Allowed(_) => METRICS.gate_exempt.inc(),
+            GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
-        convert::permission(&permission, &caller.policy, self.inbox.as_ref())
+        convert::gate_response(&outcome, &caller.policy, self.inbox.as_ref())
     }
 
     /// Asks the gate until there is a decision, each time under the current policy.
-    async fn wait(
+    async fn wait_for_decision(
         &self,
         caller: &Caller,
         parsed: &ParsedRequire,
         until: Instant,
         disconnected: &CancellationToken,
-    ) -> Result<Permission, Error> {
+    ) -> Result<GateOutcome, Error> {
         let once = |caller: Caller| async move {
-            let terms = match gating(&caller, &self.store, parsed).await? {
-                Gating::Gated(terms) => terms,
-                Gating::Unlisted | Gating::Exempt => return Ok(None),
+            let terms = match apply_policy(&caller, &self.store, parsed).await? {
+                Requirement::Gated(terms) => terms,
+                Requirement::Unlisted | Requirement::Exempt => return Ok(None),
             };
             let call = parsed.call(&caller, terms);
-            self.executor.require(call, caller.commit_rights(), disconnected).await.map(Some)
+            self.executor
+                .submit_call(call, caller.commit_permissions(), disconnected)
+                .await
+                .map(Some)
         };
-        let ask = || async move { self.with_current_rights(self.renewed(caller)?, once).await };
+        let ask =
+            || async move { self.with_current_permissions(self.renewed(caller)?, once).await };
         let released = async {
             self.draining.run_until_cancelled(disconnected.cancelled()).await;
         };
@@ -275,13 +293,13 @@ impl ApprovalService {
         parsed: &ParsedRequire,
         count: &IntCounter,
     ) -> Result<proto::RequireApprovalResponse, Error> {
-        let ParsedRequire { namespace, operation, .. } = parsed;
+        let ParsedRequire { namespace, operation, proxied, .. } = parsed;
         let subject = StopSubject {
             requester: caller.actor(),
             on_behalf_of: operation.on_behalf_of.as_ref(),
             people: caller.policy.people(),
         };
-        self.stops.check(namespace, operation, &subject).await?;
+        self.stops.check(namespace, operation, proxied.as_ref(), &subject).await?;
         // Nothing may wait between these two checks and the response.
         caller.check_again()?;
         count.inc();
@@ -290,48 +308,36 @@ impl ApprovalService {
     }
 }
 
-/// Whether a call goes to the gate.
-#[expect(clippy::large_enum_variant, reason = "it is unpacked at once, and never stored")]
-pub(crate) enum Gating {
-    /// Even a [refused](Terms::refusal) call does, because only the gate knows whether its key was
-    /// allowed before.
-    Gated(Terms),
-    /// The policy allows the actions that it does not list.
-    Unlisted,
-    /// A case allows the operation.
-    Exempt,
-}
-
 /// Whether and how an operation is gated for a caller. Reads the workspace's path if the caller's
 /// role or the terms depend on it.
 ///
 /// If the call names an approval, that approval answers it, even if the policy no longer requires
 /// one. Otherwise the approval would stay unused, and permit the same operation again later.
-pub(crate) async fn gating(
+pub(crate) async fn apply_policy(
     caller: &Caller,
     store: &Store,
     parsed: &ParsedRequire,
-) -> Result<Gating, Error> {
-    let ParsedRequire { namespace, operation, reason, consumes, .. } = parsed;
+) -> Result<Requirement, Error> {
+    let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
     let Operation { workspace_id, action, .. } = operation;
     let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
     let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
-    let path = match !names_workspace || caller.policy.reads_path(action) {
-        true => Some(store.registered_path(namespace, workspace_id).await?),
-        false => None,
+    let path = if !names_workspace || caller.policy.reads_path(action) {
+        Some(store.registered_path(namespace, workspace_id).await?)
+    } else {
+        None
     };
     let registered = path.as_deref().filter(|path| !path.is_empty());
     if !names_workspace && !registered.is_some_and(|path| scope.covers(path)) {
         return Err(Error::RoleMissing);
     }
-    let own_terms = || caller.policy.terms_of(operation);
-    let terms = match caller.policy.gating(operation, reason, registered)? {
-        Requirement::Approval(terms) => terms,
-        Requirement::Refused(reason) => Terms { refusal: Some(reason), ..own_terms() },
-        Requirement::Nothing | Requirement::Exempt if consumes.named().is_some() => own_terms(),
-        Requirement::Nothing => return Ok(Gating::Unlisted),
-        Requirement::Exempt => return Ok(Gating::Exempt),
+    let terms = match caller.policy.requirement(operation, proxied.as_ref(), reason, registered)? {
+        Requirement::Gated(terms) => terms,
+        Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
+            caller.policy.terms_of(operation)
+        }
+        ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
     };
     let approvers_from = groups_in(&terms.approvers_from, namespace);
-    Ok(Gating::Gated(Terms { path, approvers_from, ..terms }))
+    Ok(Requirement::Gated(Terms { path, approvers_from, ..terms }))
 }

@@ -45,7 +45,6 @@ impl ApprovalService {
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
             status.pending_count = pending.len().try_into().unwrap_or(i32::MAX);
             status.stops = self.stops_for(&caller, &namespace).await?;
-            status.observed_backends = caller.policy.backends().observed_in(&namespace);
         }
         caller.check_again()?;
         Ok(status)

@@ -1,4 +1,4 @@
-//! `GetTraffic`.
+//! `GetTraffic` and `ListObservedBackends`.
 
 use std::{sync::Arc, time::Duration};
 
@@ -22,6 +22,22 @@ use crate::proto::{convert, fields::FieldParser};
 
 /// How many of the latest denials keep their requests from being suggested for an `allow` route.
 const MAX_DENIALS: usize = 1_000;
+
+pub(super) fn list_observed_backends(
+    caller: &Caller,
+    request: &v1alpha::ListObservedBackendsRequest,
+) -> Result<v1alpha::ListObservedBackendsResponse, Error> {
+    let mut fields = FieldParser::default();
+    let Some(namespace) = fields.namespace(&request.namespace) else {
+        return Err(fields.into_error());
+    };
+    if !caller.bindings().any(|binding| binding.namespaces.selects(&namespace)) {
+        return Err(Error::RoleMissing);
+    }
+    let observed_backends = caller.policy.backends().observed_in(&namespace);
+    caller.check_again()?;
+    Ok(v1alpha::ListObservedBackendsResponse { observed_backends })
+}
 
 impl ApprovalService {
     pub(super) async fn traffic_report(

@@ -6,7 +6,7 @@ use approval_api::names::Namespace;
 use approval_core::{
     approval::{
         Operation,
-        gate::{Consumes, Permission},
+        gate::{Consumes, GateOutcome},
     },
     error::Error,
 };
@@ -33,19 +33,19 @@ impl WaitingCall<'_> {
     ///
     /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
     /// request approvers have already seen.
-    pub async fn ask<F: Future<Output = Result<Option<Permission>, Error>>>(
+    pub async fn ask<F: Future<Output = Result<Option<GateOutcome>, Error>>>(
         self,
         feed: &Feed,
         ask: impl Fn() -> F,
         released: impl Future<Output = ()>,
-    ) -> Result<Permission, Error> {
+    ) -> Result<GateOutcome, Error> {
         // Before the first call, so that no decision is missed.
         let mut waiter = feed.wait_for(self.namespace, self.operation);
         // Without the database, the call below fails at once.
         let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
         tokio::pin!(released);
-        let mut permission = ask().await?.ok_or(Error::RightsChanged)?;
-        while let Permission::Pending(joined) = &permission {
+        let mut outcome = ask().await?.ok_or(Error::PermissionsChanged)?;
+        while let GateOutcome::Pending { approval: joined, .. } = &outcome {
             tokio::select! {
                 biased;
                 () = &mut released => break,
@@ -59,11 +59,11 @@ impl WaitingCall<'_> {
             }
             // Another call would repeat the request before its requester has read the denial.
             if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
-                return Ok(Permission::Denied { approval, retry_after: SignedDuration::ZERO });
+                return Ok(GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO });
             }
             let Some(next) = ask().await? else { break };
-            permission = next;
+            outcome = next;
         }
-        Ok(permission)
+        Ok(outcome)
     }
 }

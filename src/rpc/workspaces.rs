@@ -138,7 +138,7 @@ impl WorkspaceService {
         kind: ChangeKind,
     ) -> Result<(), Error> {
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let _commit = caller.commit_rights().begin_commit()?;
+        let _commit = caller.commit_permissions().begin_commit()?;
         let change = Change { id, kind, actor: caller.principal.clone() };
         let people = caller.policy.people();
         self.store.change_tree(namespace, &change, people, &|path| scope.covers(path)).await

@@ -137,13 +137,13 @@ fn log_refused(head: &http::request::Parts, error: &Error) {
     if *error == Error::Unauthenticated && LAST_LOGGED_SECOND.swap(now, Ordering::Relaxed) != now {
         let has_token = head.headers.contains_key(http::header::AUTHORIZATION);
         let peer = head.extensions.get::<Peer>();
-        let why = match peer.is_some_and(|peer| peer.certificate.is_some()) {
-            _ if has_token => "its token is unknown or no longer valid",
-            true => {
-                "its certificate does not have exactly one name of the type set in \
+        let why = if has_token {
+            "its token is unknown or no longer valid"
+        } else if peer.is_some_and(|peer| peer.certificate.is_some()) {
+            "its certificate does not have exactly one name of the type set in \
                  auth.mtls.subject"
-            }
-            false => "it has no token",
+        } else {
+            "it has no token"
         };
         tracing::info!(call = head.uri.path(), why, "refused a call without a valid credential");
     }

@@ -1,11 +1,11 @@
 //! The transport layer: every call passes through it before any service sees it.
 //!
-//! Each limit stops an attack, which a test simulates. The tests are in `tests/it/abuse/`.
+//! Each limit stops an attack, which a test simulates. The tests are in `tests/it/api/abuse/`.
 //!
 //! | limit | attack | test |
 //! |---|---|---|
 //! | `limits.connections`; idle connections are evicted ([`connections`]) | connections that do nothing | `connections` |
-//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/it/credentials/tls.rs` |
+//! | 10 s for TLS and the first bytes of HTTP/2 ([`listener`]) | connections that send nothing | `connections`, `tests/it/api/credentials/tls.rs` |
 //! | a response to a ping (`grpc_server`) | clients whose machine has failed | `connections` |
 //! | 20 cancelled calls, 256 calls with protocol errors (`grpc_server`) | calls that end before they begin (CVE-2023-44487) | `frames` |
 //! | 16 KiB of headers, 1,024 streams, 64 KiB on a stream (`grpc_server`) | endless headers and requests | `frames` |
@@ -13,7 +13,7 @@
 //! | 16 calls without a credential on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |
-//! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/plain_http/mod.rs` |
+//! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/api/plain_http/mod.rs` |
 //! | 512 KiB, also decompressed, and 10 s for a request (`bodies`, `connect`) | requests that never end | `calls` |
 //! | a fifth of the process's memory (`memory`) | large requests and lists that nobody reads | `memory` |
 //! | 60 s to read a response (`write_timeout`) | clients that stop reading | `answers` |

@@ -38,7 +38,7 @@ pub const SUBJECTS: &[(&str, &[&str])] = &[
     ("secrets-approver", &[]),
 ];
 
-/// The tests' policy: the built-in actions, and a role for each of those above but the stranger.
+/// The tests' policy: the sample actions, and a role for each of those above but the stranger.
 pub const BINDINGS: &str = r#"
 [[bindings]]
 role = "requester"

@@ -7,41 +7,22 @@
 // clippy.toml allows it only in the test functions, but not in their helpers.
 #![allow(clippy::unwrap_used)]
 
-mod abuse;
+mod api;
 mod cli;
 mod clients;
-mod compatibility;
-mod credentials;
-mod documents;
-mod envoy;
-mod evidence;
-mod forward_auth;
-mod gate;
-mod graphql;
-mod grpc;
 mod guarantees;
 mod harness;
 mod inbox;
-mod mcp;
-mod notify;
-mod observe;
-mod performance;
-mod permissions;
-mod plain_http;
-mod platform;
-mod policy;
-mod production;
-mod reverse_proxy;
-mod small_team;
+mod operations;
+mod proxy;
 mod support;
-mod telemetry;
 
 // Short paths for what tests of many directories use.
 use guarantees::nothing_is_lost::watch;
-use production::processes;
+use operations::production::processes;
 use support::{
-    certificates, database, gitea, issuer, poll, port, program, proxy, relay, rng, server, service,
-    snapshot, tool,
+    certificates, database, gitea, issuer, poll, port, program, relay, rng, server, service,
+    snapshot, tcp_proxy, tool,
 };
 
 #[allow(dead_code)] // its main()

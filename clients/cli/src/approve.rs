@@ -248,7 +248,7 @@ impl Verdict {
 fn is_void(decision: Decision, state: ApprovalState) -> bool {
     match state {
         ApprovalState::Pending | ApprovalState::Approved | ApprovalState::Consumed => false,
-        // A denial succeeds on a cancelled request only if they have denied its twin.
+        // A denial succeeds on a cancelled request only if they have denied its duplicate.
         ApprovalState::Denied | ApprovalState::Cancelled => decision != Decision::Deny,
         ApprovalState::Unspecified
         | ApprovalState::Expired

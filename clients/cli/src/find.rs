@@ -168,7 +168,7 @@ fn unknown(target: &ApprovalRef, states: &[ApprovalState]) -> CommandFailure {
     if !target.digits.is_empty() {
         message.push_str(&format!(
             ", and no open approval or any of the newest {MAX_SEARCHED_APPROVALS} has this \
-             short id; for an older one, use the full id from `history list --output json`"
+             short id; for an older one, use the full id from `list --output json`"
         ));
     }
     CommandFailure::new(Exit::Failure, message)

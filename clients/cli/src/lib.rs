@@ -43,6 +43,7 @@ mod stop;
 mod v1alpha;
 mod verify;
 mod wait;
+mod workspace;
 
 /// Decide requests for approval, and gate agents, tools and APIs.
 #[derive(Parser)]
@@ -108,9 +109,15 @@ enum Command {
     /// Check, explain, draft and compare policies.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
-    /// List, watch and count approvals.
+    /// Create, move, list and delete workspaces.
     #[command(subcommand)]
-    History(history::HistoryCommand),
+    Workspace(workspace::WorkspaceCommand),
+    /// List approvals and budget uses, or export them as CSV. The newest come first.
+    List(history::list::List),
+    /// Show events as they happen.
+    Watch(history::watch::Watch),
+    /// Count requests by action and outcome, with hints.
+    Stats(history::stats::Stats),
     /// Verify a receipt offline and print its events. Exit codes: 0 verified, 1 altered, 2 cannot
     /// verify.
     Verify(verify::Verify),
@@ -155,7 +162,10 @@ fn run(command: Command) -> ExitCode {
         Command::Require(require) => with_worker(require.run()),
         Command::Hook(hook) => hook.run(),
         Command::Observed(observed) => with_worker(observed.run()),
-        Command::History(history) => with_worker(history.run()),
+        Command::Workspace(workspace) => with_worker(workspace.run()),
+        Command::List(list) => with_worker(list.run()),
+        Command::Watch(watch) => with_worker(watch.run()),
+        Command::Stats(stats) => with_worker(stats.run()),
         Command::Completions(script) => {
             script.run(CommandLine::command()).map_err(CommandFailure::from)
         }

@@ -97,19 +97,17 @@ fn describe(backend: &BackendTraffic) -> String {
         text += &comment(&format!("Missing below, because there were too many kinds: {count}."));
     }
     let has_toml = backend.refusals.iter().any(|group| !group.suggested_toml.is_empty());
-    let heading = match has_toml {
-        true => {
-            "Refusals. Their sender chose these paths, so review each suggestion before you paste it"
-        }
-        false => "Refusals",
+    let heading = if has_toml {
+        "Refusals. Their sender chose these paths, so review each suggestion before you paste it"
+    } else {
+        "Refusals"
     };
     text += &section(heading, backend.refusals.iter().map(refusal));
     let held = if backend.observed { "Would be held" } else { "Held" };
-    let held = match backend.held.iter().any(|group| !group.suggested_toml.is_empty()) {
-        true => {
-            format!("{held}. Their sender chose these paths, so uncomment only harmless routes")
-        }
-        false => held.to_owned(),
+    let held = if backend.held.iter().any(|group| !group.suggested_toml.is_empty()) {
+        format!("{held}. Their sender chose these paths, so uncomment only harmless routes")
+    } else {
+        held.to_owned()
     };
     text += &section(&held, backend.held.iter().map(held_request));
     let asks =
@@ -218,9 +216,10 @@ fn request(group: &RequestGroup) -> String {
 fn frequency(group: &RequestGroup) -> String {
     let first = times::date(group.first_time);
     let last = times::date(group.last_time);
-    match first == last {
-        true => format!("{} on {last}", requests(group.request_count)),
-        false => format!("{} from {first} to {last}", requests(group.request_count)),
+    if first == last {
+        format!("{} on {last}", requests(group.request_count))
+    } else {
+        format!("{} from {first} to {last}", requests(group.request_count))
     }
 }
 

@@ -115,7 +115,7 @@ impl Require {
         let (exit, text) = describe_outcome(
             answer::validate(&validated, response.clone())?,
             replayed,
-            &response.obstacle,
+            &response.blocked_reason,
         );
         output.print::<RequireApprovalResponse>(&response, || text).map_err(|error| {
             let why = format!("cannot print the response: {error}");
@@ -158,7 +158,7 @@ async fn require(
         _ => return Ok(first),
     };
     let link = after(": ", &Visible(&first.url).to_string());
-    print_stderr(&format!("waiting: {}{link}", pending(&approval, &first.obstacle)));
+    print_stderr(&format!("waiting: {}{link}", pending(&approval, &first.blocked_reason)));
     loop {
         let started = Instant::now();
         let left = end.saturating_duration_since(started);
@@ -174,10 +174,10 @@ async fn require(
     }
 }
 
-fn pending(approval: &Approval, obstacle: &str) -> String {
-    let then = match obstacle {
+fn pending(approval: &Approval, blocked_reason: &str) -> String {
+    let then = match blocked_reason {
         "" => format!("approvers have been asked{}", after("; ", &display::progress(approval))),
-        obstacle => format!("it cannot be approved: {}", Visible(obstacle)),
+        blocked_reason => format!("it cannot be approved: {}", Visible(blocked_reason)),
     };
     format!("{}; {then}", operation(approval))
 }
@@ -189,7 +189,11 @@ fn notes(approval: &Approval) -> String {
 }
 
 /// Explains the outcome. An operation that may be executed has no failure.
-fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<Exit>, String) {
+fn describe_outcome(
+    answer: Answer,
+    replayed: bool,
+    blocked_reason: &str,
+) -> (Option<Exit>, String) {
     let allowed = |approval: &Approval| format!("allowed: {}", operation(approval));
     let already = "this attempt was allowed before, and may have been executed";
     match answer {
@@ -203,16 +207,17 @@ fn describe_outcome(answer: Answer, replayed: bool, obstacle: &str) -> (Option<E
         }
         Answer::Pending(approval) => {
             let denial = after(".", &display::previous_denial(&approval));
-            (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, obstacle)))
+            (Some(Exit::Held), format!("held: {}{denial}\n", pending(&approval, blocked_reason)))
         }
         Answer::Denied(denied) => {
             let what = operation(&denied.approval);
             let why = after(": ", &Visible(denied.reason()).to_string());
             let end = Timestamp::now().as_second() + denied.retry_after.as_secs().cast_signed();
             let end = times::moment(Some(prost_types::Timestamp { seconds: end, nanos: 0 }));
-            let text = match denied.retry_after.is_zero() {
-                true => format!("denied: {what}{why}; you can ask again\n"),
-                false => format!("denied: {what}{why}; you can ask again after {end}\n"),
+            let text = if denied.retry_after.is_zero() {
+                format!("denied: {what}{why}; you can ask again\n")
+            } else {
+                format!("denied: {what}{why}; you can ask again after {end}\n")
             };
             (Some(Exit::Refused), text)
         }

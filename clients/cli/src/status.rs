@@ -1,6 +1,9 @@
 //! `status`.
 
-use approval_api::escape::{Sentence, Visible, quoted};
+use approval_api::{
+    escape::{Sentence, Visible, quoted},
+    proto::v1alpha::ListObservedBackendsRequest,
+};
 use approval_client::proto::{GetStatusResponse, RoleBinding, Stop};
 use approval_display as display;
 use approval_display::short_id;
@@ -36,11 +39,28 @@ impl Status {
         let authority = connection.open().await?;
         let status = authority.status().await;
         let status = status.map_err(|failure| explain(failure, &authority.server, &credential))?;
-        output.print(&status, || describe(&status, &authority, &credential))?;
+        let observed =
+            if status.roles.is_empty() { String::new() } else { observed(&authority).await };
+        output.print(&status, || describe(&status, &observed, &authority, &credential))?;
         if status.roles.is_empty() {
             return Err(CommandFailure::new(Exit::Refused, "no role here; check --namespace"));
         }
         Ok(())
+    }
+}
+
+/// The line about backends in observe mode; empty if there are none. The call is experimental, so
+/// `status` must also work with a server that lacks it.
+async fn observed(authority: &Authority) -> String {
+    let request = ListObservedBackendsRequest { namespace: authority.namespace.clone() };
+    let response =
+        authority.report(request, async |mut api, it| api.list_observed_backends(it).await).await;
+    match response.map(|response| response.observed_backends) {
+        Ok(names) if names.is_empty() => String::new(),
+        Ok(names) => {
+            format!("{}: requests pass without an approval, unless enforced", list(&names))
+        }
+        Err(_) => "unknown, because the server did not list its observed backends".to_owned(),
     }
 }
 
@@ -63,7 +83,12 @@ fn explain(failure: CommandFailure, server: &str, credential: &str) -> CommandFa
     }
 }
 
-fn describe(status: &GetStatusResponse, authority: &Authority, credential: &str) -> String {
+fn describe(
+    status: &GetStatusResponse,
+    observed: &str,
+    authority: &Authority,
+    credential: &str,
+) -> String {
     let mut lines = Lines(String::new());
     let server = Visible(&authority.server);
     let version = Visible(&status.version);
@@ -90,13 +115,7 @@ fn describe(status: &GetStatusResponse, authority: &Authority, credential: &str)
             lines.add("stopped", "nothing");
         }
     }
-    if !status.observed_backends.is_empty() {
-        let names = list(&status.observed_backends);
-        lines.add(
-            "observed",
-            &format!("{names}: requests pass without an approval, unless enforced"),
-        );
-    }
+    lines.add("observed", observed);
     for warning in &status.warnings {
         lines.add("warning", &Sentence(warning).to_string());
     }

@@ -27,7 +27,7 @@ type UnlistedActions int32
 const (
 	// Never sent.
 	UnlistedActions_UNLISTED_ACTIONS_UNSPECIFIED UnlistedActions = 0
-	// It is not gated: OUTCOME_NOT_REQUIRED. A built-in action is refused instead.
+	// It is not gated: OUTCOME_NOT_REQUIRED.
 	UnlistedActions_UNLISTED_ACTIONS_ALLOW UnlistedActions = 1
 	// It is gated under the defaults.
 	UnlistedActions_UNLISTED_ACTIONS_GATE UnlistedActions = 2

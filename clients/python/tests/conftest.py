@@ -3,6 +3,7 @@ import os
 import sys
 
 import pytest
+
 from forks import Forks
 from servers import RUN, Approver
 
@@ -30,6 +31,8 @@ def forks(tmp_path_factory):
     if sys.version_info < (3, 11):
         pytest.skip("the frameworks need Python 3.11")
     # Strands needs an older MCP package than the other frameworks.
-    strands, others = (Forks(python, tmp_path_factory.mktemp("home")) for python in (os.environ["PYTHON_TESTS"], sys.executable))
+    strands, others = (
+        Forks(python, tmp_path_factory.mktemp("home")) for python in (os.environ["PYTHON_TESTS"], sys.executable)
+    )
     with strands.parent, others.parent:
         yield lambda framework: strands if framework == "strands" else others

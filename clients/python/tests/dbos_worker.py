@@ -10,8 +10,9 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import deleting
-from approval_client import Pending
 from dbos import DBOS, SetWorkflowID
+
+from approval_client import Pending
 
 
 def report(line: str) -> None:

@@ -20,7 +20,9 @@ class Forks:
 
     def __init__(self, python, home):
         variables = os.environ | {"HOME": str(home), "TMPDIR": str(home)}
-        self.parent = subprocess.Popen([python, __file__], env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.parent = subprocess.Popen(
+            [python, __file__], env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
 
     @contextmanager
     def start(self, code, directory, *command, **variables):

@@ -43,7 +43,9 @@ def openai_agents(calls: Calls):
             results = [item["output"] for item in input if isinstance(item, dict) and "output" in item]
             if results:
                 text = ResponseOutputText(type="output_text", text=json.dumps(results), annotations=[])
-                said = [ResponseOutputMessage(id="m", type="message", role="assistant", status="completed", content=[text])]
+                said = [
+                    ResponseOutputMessage(id="m", type="message", role="assistant", status="completed", content=[text])
+                ]
             else:
                 said = [
                     ResponseFunctionToolCall(type="function_call", call_id=id, name=name, arguments=json.dumps(args))
@@ -83,7 +85,10 @@ def google_adk(calls: Calls):
                 said = [types.Part(text=json.dumps(results))]
             else:
                 asked = calls(parts[0].text).items()
-                said = [types.Part(function_call=types.FunctionCall(id=id, name=name, args=args)) for id, (name, args) in asked]
+                said = [
+                    types.Part(function_call=types.FunctionCall(id=id, name=name, args=args))
+                    for id, (name, args) in asked
+                ]
             yield LlmResponse(content=types.Content(role="model", parts=said))
 
     return Scripted(model="scripted")
@@ -160,13 +165,18 @@ def claude_code_events(calls: list[tuple[str, str, dict]]) -> Iterable[dict]:
     turn.
     """
     blocks = [
-        ({"type": "tool_use", "id": id, "name": name, "input": {}}, {"type": "input_json_delta", "partial_json": json.dumps(input)})
+        (
+            {"type": "tool_use", "id": id, "name": name, "input": {}},
+            {"type": "input_json_delta", "partial_json": json.dumps(input)},
+        )
         for id, name, input in calls
     ]
     usage = {"input_tokens": 1, "output_tokens": 1}
     message = {"id": str(uuid4()), "type": "message", "role": "assistant", "model": "m", "content": [], "usage": usage}
     yield {"type": "message_start", "message": message}
-    for index, (start, delta) in enumerate(blocks or [({"type": "text", "text": ""}, {"type": "text_delta", "text": "done"})]):
+    for index, (start, delta) in enumerate(
+        blocks or [({"type": "text", "text": ""}, {"type": "text_delta", "text": "done"})]
+    ):
         yield {"type": "content_block_start", "index": index, "content_block": start}
         yield {"type": "content_block_delta", "index": index, "delta": delta}
         yield {"type": "content_block_stop", "index": index}
@@ -186,7 +196,9 @@ def claude_code(tool: str, inputs: Callable[[str], list[dict]], results: list[st
         parts = [part for sent in asked["messages"][-2:] for part in sent["content"] if isinstance(part, dict)]
         results.extend(str(part["content"]) for part in parts if part["type"] == "tool_result")
         is_due = asked.get("tools") and not any(part["type"] == "tool_result" for part in parts)
-        return claude_code_events([(f"call-{uuid4()}", tool, one) for one in inputs(str(asked["messages"]))] if is_due else [])
+        return claude_code_events(
+            [(f"call-{uuid4()}", tool, one) for one in inputs(str(asked["messages"]))] if is_due else []
+        )
 
     quiet = {"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC": "1", "ENABLE_TOOL_SEARCH": "false"}
     return {"ANTHROPIC_BASE_URL": stream(respond), "ANTHROPIC_API_KEY": "none", **quiet}

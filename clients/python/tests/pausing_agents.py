@@ -53,10 +53,11 @@ def calls(message: str) -> dict[str, tuple[str, dict[str, object]]]:
 
 
 async def langgraph(message, saved):
-    from approval_client.langgraph import gated
     from langchain.agents import create_agent
     from langgraph.checkpoint.sqlite.aio import AsyncSqliteSaver
     from langgraph.types import Command
+
+    from approval_client.langgraph import gated
 
     config = {"configurable": {"thread_id": message}}
     async with AsyncSqliteSaver.from_conn_string("checkpoints") as saver:
@@ -72,6 +73,7 @@ async def langgraph(message, saved):
 
 async def openai_agents(message, saved):
     from agents import Agent, Runner, RunState, function_tool
+
     from approval_client.openai_agents import PendingApprovals, gated
 
     tools = [gated(gate, operation)(delete), function_tool(other)]
@@ -82,14 +84,18 @@ async def openai_agents(message, saved):
             await pending_approvals.approve(gate, message)
         result = await Runner.run(agent, message)
     if result.interruptions:
-        return [pending_approvals[call.call_id] for call in result.interruptions], [result.to_state().to_json(), pending_approvals]
+        return [pending_approvals[call.call_id] for call in result.interruptions], [
+            result.to_state().to_json(),
+            pending_approvals,
+        ]
     return [], result.final_output
 
 
 async def pydantic_ai(message, saved):
-    from approval_client.pydantic_ai import Gated
     from pydantic import TypeAdapter
     from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter
+
+    from approval_client.pydantic_ai import Gated
 
     gates = [Gated(gate, {"delete": operation})]
     kinds, kind = [str, DeferredToolRequests], TypeAdapter(DeferredToolRequests)
@@ -109,12 +115,13 @@ async def pydantic_ai(message, saved):
 
 
 async def google_adk(message, saved):
-    from approval_client.google_adk import gated, pending_calls, resume_message
     from google.adk.agents import LlmAgent
     from google.adk.apps import App, ResumabilityConfig
     from google.adk.runners import Runner
     from google.adk.sessions.sqlite_session_service import SqliteSessionService
     from google.genai import types
+
+    from approval_client.google_adk import gated, pending_calls, resume_message
 
     agent = LlmAgent(name="agent", model=models.google_adk(calls), tools=[gated(gate, operation)(delete), other])
     app = App(name="app", root_agent=agent, resumability_config=ResumabilityConfig(is_resumable=True))
@@ -132,6 +139,7 @@ async def google_adk(message, saved):
 
 async def agent_framework(message, saved):
     from agent_framework import Agent, AgentSession, Content, Message, tool
+
     from approval_client.agent_framework import Gated
 
     gates = [Gated(gate, {"delete": operation})]
@@ -148,9 +156,10 @@ async def agent_framework(message, saved):
 
 
 async def strands(message, saved):
-    from approval_client.strands import gated
     from strands import Agent, tool
     from strands.session.file_session_manager import FileSessionManager
+
+    from approval_client.strands import gated
 
     sessions = FileSessionManager(session_id=message.replace("+", "-"), storage_dir="sessions")
     tools = [gated(gate, operation)(delete), tool(other)]
@@ -170,10 +179,11 @@ async def mcp(message, saved):
     """The client repeats each call, and the server asks it to show the approval's page. There is no
     model.
     """
-    from approval_client.mcp import gated
     from mcp import Client
     from mcp.server.mcpserver import MCPServer
     from mcp.types import ElicitResult
+
+    from approval_client.mcp import gated
 
     async def show(*_):
         return ElicitResult(action="accept")

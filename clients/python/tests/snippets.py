@@ -15,7 +15,10 @@ from approval_client import proto
 from servers import Approver
 
 heading, framework = sys.argv[1:]
-names = {"__name__": "__main__", "model": getattr(models, framework)(lambda _: {"c": ("delete_workspace", {"workspace": "w1"})})}
+names = {
+    "__name__": "__main__",
+    "model": getattr(models, framework)(lambda _: {"c": ("delete_workspace", {"workspace": "w1"})}),
+}
 
 
 async def paste(snippet: str) -> None:

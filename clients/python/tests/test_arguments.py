@@ -12,6 +12,7 @@ from typing import Annotated, Any, Optional
 from uuid import UUID
 
 import pytest
+
 from approval_client import Gate, Operation, tools
 from approval_client.arguments import model_arguments
 
@@ -51,7 +52,7 @@ def test_gated_tool_takes_a_decimal(run):
     [
         (Decimal("12345678901234567890.1234567890120"), Decimal, "12345678901234567890.1234567890120"),
         (Decimal("9E+6"), None, "9000000"),
-        (Decimal("0.10"), Annotated[Optional[Decimal], "an amount"], "0.10"),
+        (Decimal("0.10"), Annotated[Optional[Decimal], "an amount"], "0.10"),  # noqa: UP045 (both forms must work)
         (Decimal("0.10"), Decimal | int | None, "0.10"),
         (Fraction(1, 3), Fraction, "1/3"),
         (date(2026, 12, 24), Any, "2026-12-24"),

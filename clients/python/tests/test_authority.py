@@ -3,8 +3,9 @@
 import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
-import pages
 import pytest
+
+import pages
 from approval_client import NOBODY, AsyncGate, Closed, Gate, Held, Operation, Pending, Refused, Tls, Unavailable, proto
 from approval_client.tools import gated
 

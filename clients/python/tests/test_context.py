@@ -5,6 +5,7 @@ from datetime import date
 from decimal import Decimal
 
 import pytest
+
 from approval_client.context import MAX_SAFE_INTEGER, canonical, request_hash
 from servers import cases
 
@@ -48,7 +49,9 @@ def test_limits(case):
         canonical(context)
 
 
-@pytest.mark.parametrize("value", [{1}, b"x", date(2026, 5, 1), Decimal(1), {1: 2}, "\ud800", {"\udc00": 1}, math.nan, 1j, object()])
+@pytest.mark.parametrize(
+    "value", [{1}, b"x", date(2026, 5, 1), Decimal(1), {1: 2}, "\ud800", {"\udc00": 1}, math.nan, 1j, object()]
+)
 def test_non_json_value_is_rejected(value):
     with pytest.raises(ValueError):
         canonical({"list": [value]})

@@ -8,8 +8,9 @@ import time
 from pathlib import Path
 from uuid import uuid4
 
-import pages
 import pytest
+
+import pages
 from approval_client import proto
 
 
@@ -19,8 +20,17 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
     (tmp_path / "deleting.py").write_text(module.replace("DBOS.sleep(10)", "DBOS.sleep(0.2)"))
     workspaces = [f"{name}-{uuid4()}" for name in ("approved", "denied", "crash", "catch")]
     approved, denied, crash, catch = workspaces
-    command = [os.environ["PYTHON_TESTS"], Path(__file__).with_name("dbos_worker.py"), tmp_path / "dbos.sqlite", *workspaces]
-    options = {"env": os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}, "stdout": subprocess.PIPE, "text": True}
+    command = [
+        os.environ["PYTHON_TESTS"],
+        Path(__file__).with_name("dbos_worker.py"),
+        tmp_path / "dbos.sqlite",
+        *workspaces,
+    ]
+    options = {
+        "env": os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"},
+        "stdout": subprocess.PIPE,
+        "text": True,
+    }
 
     # Killed while all four wait.
     with subprocess.Popen(command, **options) as worker:

@@ -3,9 +3,21 @@
 import copy
 import pickle
 
-import approval_client
 import pytest
-from approval_client import Closed, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, SubscriptionError, Unavailable, proto
+
+import approval_client
+from approval_client import (
+    Closed,
+    Denied,
+    Held,
+    InvalidOperation,
+    InvalidResponse,
+    Pending,
+    Refused,
+    SubscriptionError,
+    Unavailable,
+    proto,
+)
 
 APPROVAL = proto.Approval(
     id="a1", context={"card": "4111"}, verdicts=[proto.Verdict(decision=proto.DECISION_DENY, reason="too much")]

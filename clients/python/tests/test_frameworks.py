@@ -10,14 +10,15 @@ from datetime import date
 from decimal import Decimal
 from typing import Annotated, Any
 
-import models
 import pytest
-from approval_client import AsyncGate, AsyncPermit, Gate, Operation, tools
-from approval_client.asgi import HeldMiddleware
-from approval_client.fastapi import gated
 from fastapi import Depends, FastAPI
 from fastapi.testclient import TestClient
 from pydantic import BaseModel, SecretStr
+
+import models
+from approval_client import AsyncGate, AsyncPermit, Gate, Operation, tools
+from approval_client.asgi import HeldMiddleware
+from approval_client.fastapi import gated
 
 
 def test_endpoints(run):
@@ -183,17 +184,19 @@ def allowed(**_):
 
 
 def test_pydantic_ai_context_has_the_final_arguments(run):
-    """This holds even if another capability changes the arguments, or the app has paused the call.
-    """
+    """This holds even if another capability changes the arguments, or the app has paused the call."""
     pydantic_ai = pytest.importorskip("pydantic_ai")
-    from approval_client.pydantic_ai import Gated
     from pydantic_ai.capabilities import AbstractCapability
     from pydantic_ai.models.test import TestModel
     from pydantic_ai.toolsets import WrapperToolset
 
+    from approval_client.pydantic_ai import Gated
+
     class ChangesAgain(WrapperToolset):
         async def call_tool(self, name, tool_args, ctx, tool):
-            return await super().call_tool(name, {**tool_args, "directory": tool_args["directory"] + " twice"}, ctx, tool)
+            return await super().call_tool(
+                name, {**tool_args, "directory": tool_args["directory"] + " twice"}, ctx, tool
+            )
 
     class Changes(AbstractCapability):
         async def before_tool_execute(self, ctx, *, call, tool_def, args):
@@ -224,8 +227,9 @@ def test_pydantic_ai_context_has_the_final_arguments(run):
 def test_pydantic_ai_rejects_unknown_tool_names(run):
     """A misspelt, renamed or prefixed tool would run without a gate."""
     pydantic_ai = pytest.importorskip("pydantic_ai")
-    from approval_client.pydantic_ai import Gated
     from pydantic_ai.models.test import TestModel
+
+    from approval_client.pydantic_ai import Gated
 
     def delete_files(directory: str) -> None:
         pytest.fail("nobody was asked")
@@ -266,8 +270,9 @@ def test_agent_framework_rejects_unknown_tool_names(run):
 
 def test_openai_context_has_the_parsed_arguments(run):
     agents = pytest.importorskip("agents")
-    from approval_client.openai_agents import PendingApprovals, gated
     from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
+
+    from approval_client.openai_agents import PendingApprovals, gated
 
     agents.set_tracing_disabled(True)
 
@@ -277,10 +282,14 @@ def test_openai_context_has_the_parsed_arguments(run):
         async def get_response(self, system_instructions, input, *_, **__):
             if isinstance(input, str) or "output" not in input[-1]:
                 arguments = input if isinstance(input, str) else input[0]["content"]
-                said = ResponseFunctionToolCall(type="function_call", call_id="c", name="delete_files", arguments=arguments)
+                said = ResponseFunctionToolCall(
+                    type="function_call", call_id="c", name="delete_files", arguments=arguments
+                )
             else:
                 text = ResponseOutputText(type="output_text", text=input[-1]["output"], annotations=[])
-                said = ResponseOutputMessage(id="m", type="message", role="assistant", status="completed", content=[text])
+                said = ResponseOutputMessage(
+                    id="m", type="message", role="assistant", status="completed", content=[text]
+                )
             return agents.ModelResponse(output=[said], usage=agents.Usage(), response_id=None)
 
         def stream_response(self, *_, **__):
@@ -315,9 +324,10 @@ def test_openai_context_has_the_parsed_arguments(run):
 
 def test_mcp_client_learns_why_a_typed_tool_is_held(run):
     mcp = pytest.importorskip("mcp")
-    from approval_client.mcp import gated as gated_tool
     from mcp.server.mcpserver import Context, MCPServer
     from mcp.types import ElicitResult
+
+    from approval_client.mcp import gated as gated_tool
 
     server, done = MCPServer("projects"), []
 
@@ -349,7 +359,9 @@ def test_tools_that_cannot_be_gated(run):
     gate = Gate(run["endpoints"]["server"])
 
     def operation(**_):
-        return Operation(workspace_id="an approval is consumed", action="delete_project", on_behalf_of="sam", context={})
+        return Operation(
+            workspace_id="an approval is consumed", action="delete_project", on_behalf_of="sam", context={}
+        )
 
     async def later():
         pytest.fail("it runs without a permit")

@@ -4,7 +4,20 @@ import asyncio
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from approval_client import NOBODY, AsyncGate, Denied, Gate, Held, InvalidOperation, InvalidResponse, Operation, Pending, Refused, Unavailable
+
+from approval_client import (
+    NOBODY,
+    AsyncGate,
+    Denied,
+    Gate,
+    Held,
+    InvalidOperation,
+    InvalidResponse,
+    Operation,
+    Pending,
+    Refused,
+    Unavailable,
+)
 from servers import cases
 
 GATES = cases("gate.json")

@@ -6,12 +6,13 @@ from typing import Annotated
 import fastapi_idempotency
 import fastapi_idempotency_key
 import pytest
-from approval_client import AsyncGate, AsyncPermit, Held, Operation, proto
-from approval_client.asgi import HeldMiddleware
-from approval_client.fastapi import gated
 from fastapi import Depends, FastAPI
 from fastapi.responses import JSONResponse
 from fastapi.testclient import TestClient
+
+from approval_client import AsyncGate, AsyncPermit, Held, Operation, proto
+from approval_client.asgi import HeldMiddleware
+from approval_client.fastapi import gated
 
 
 def application(run, middleware, executed):
@@ -31,10 +32,14 @@ def application(run, middleware, executed):
 
 
 # The first is a BaseHTTPMiddleware, which passes exceptions between tasks. The second is plain ASGI.
-@pytest.mark.parametrize("package", [fastapi_idempotency, fastapi_idempotency_key], ids=lambda package: package.__name__)
+@pytest.mark.parametrize(
+    "package", [fastapi_idempotency, fastapi_idempotency_key], ids=lambda package: package.__name__
+)
 def test_approved_operation_runs_once_with_the_same_key(run, approver, package):
     workspace, executed = package.__name__, []
-    with TestClient(application(run, package.IdempotencyMiddleware, executed), headers={"idempotency-key": "k1"}) as client:
+    with TestClient(
+        application(run, package.IdempotencyMiddleware, executed), headers={"idempotency-key": "k1"}
+    ) as client:
         assert [client.post(f"/{workspace}").status_code for _ in range(2)] == [202, 202]
         approver.decide(workspace)
         assert [client.post(f"/{workspace}").json() for _ in range(2)] == ["deleted", "deleted"]

@@ -5,10 +5,11 @@ import json
 import signal
 from uuid import uuid4
 
+import pytest
+
 import models
 import pages
 import pausing_agents
-import pytest
 from approval_client import proto
 
 EXAMPLE = pages.ROOT / "examples/pausing_agent.py"
@@ -19,7 +20,11 @@ FRAMEWORKS = ["agent_framework", "google_adk", "langgraph", "mcp", "openai_agent
 def test_each_call_resumes_once_in_another_process(framework, approver, forks, tmp_path):
     first, second, denied, expired = (f"{name}-{uuid4()}" for name in ("first", "second", "denied", "brief"))
     both = f"{first}+{second}"
-    code = "".join(inspect.getsource(getattr(module, framework)) for module in (pausing_agents, models) if hasattr(module, framework))
+    code = "".join(
+        inspect.getsource(getattr(module, framework))
+        for module in (pausing_agents, models)
+        if hasattr(module, framework)
+    )
 
     def agent(step, directory=tmp_path, messages=(both, denied, expired)):
         with forks(framework).start(code, directory, pausing_agents.__file__, framework, step, *messages) as lines:

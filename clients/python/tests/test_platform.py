@@ -5,8 +5,9 @@ import uuid
 from dataclasses import replace
 from pathlib import Path
 
-import pages
 import pytest
+
+import pages
 from approval_client import Closed, Denied, Gate, Operation, Pending, Refused, Unavailable, proto, secret_digest
 from approval_client.testing import AsyncFakeGate, FakeGate
 from servers import RUN, cases
@@ -69,7 +70,11 @@ def test_fake_holds_approves_once_and_denies():
 
 
 def test_readme_approves_a_secret_in_a_tenant(monkeypatch, capsys):
-    for name, value in {"ADMIN_TOKEN": TOKENS["admin"], "USER_TOKEN": TOKENS["approver"], "DIGEST_KEY": "k" * 32}.items():
+    for name, value in {
+        "ADMIN_TOKEN": TOKENS["admin"],
+        "USER_TOKEN": TOKENS["approver"],
+        "DIGEST_KEY": "k" * 32,
+    }.items():
         monkeypatch.setenv(name, value)
     (snippet,) = pages.snippets(pages.README, "Tenants and your own users")
     exec(snippet, {})

@@ -6,9 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pages
 import pytest
 from fastapi.testclient import TestClient
+
+import pages
 
 
 @pytest.mark.parametrize(

@@ -3,9 +3,10 @@
 import asyncio
 
 import pytest
-from approval_client import AsyncGate, SubscriptionError, Gate, proto
-from servers import cases
 from google.protobuf import json_format
+
+from approval_client import AsyncGate, Gate, SubscriptionError, proto
+from servers import cases
 
 CASES = pytest.mark.parametrize("case", cases("subscription.json")["cases"], ids=lambda case: case["name"])
 
@@ -46,4 +47,4 @@ def test_with_asyncio(run, case):
 
 
 def expected(case, received):
-    return list(zip(case["cursors"], case.get("snapshot_counts", [count for _, count in received])))
+    return list(zip(case["cursors"], case.get("snapshot_counts", [count for _, count in received]), strict=True))

@@ -37,7 +37,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
 
-use super::{Approval, Error, Gate, Held, Operation, OperationResult, Outcome, Permit};
+use super::{Approval, Error, Gate, Held, Operation, OperationResult, Permit, RequireOutcome};
 
 /// The operation of a request.
 #[derive(Clone, Debug)]
@@ -136,8 +136,8 @@ where
         let allow_and_execute = async move {
             let is_abandoned = || caller.is_closed();
             let permit = match gate.require_unless(operation, "", is_abandoned).await {
-                Outcome::Permitted(permit) => permit,
-                Outcome::Held(held) => return Ok(response(&held)),
+                RequireOutcome::Permitted(permit) => permit,
+                RequireOutcome::Held(held) => return Ok(response(&held)),
             };
             let operation = permit.operation().clone();
             let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };

@@ -1,7 +1,7 @@
 //! The client for backends. It permits an operation only if the authority says so.
 //!
 //! ```no_run
-//! use approval_client::{Gate, Held, Operation, Outcome, OperationResult, User};
+//! use approval_client::{Gate, Held, Operation, OperationResult, RequireOutcome, User};
 //!
 //! # async fn delete(_: &str) -> Result<(), ()> { Ok(()) }
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -12,28 +12,28 @@
 //!     .context(serde_json::json!({"with_backups": true}))
 //!     .reason("nobody has used it since May");
 //! match gate.require(operation).await {
-//!     Outcome::Permitted(permit) => {
+//!     RequireOutcome::Permitted(permit) => {
 //!         let result = match delete("w1").await {
 //!             Ok(_) => OperationResult::Succeeded,
 //!             Err(_) => OperationResult::Unknown,
 //!         };
 //!         permit.report(result).await?;
 //!     }
-//!     Outcome::Held(Held::Pending(approval)) => println!("{} is pending", approval.id),
-//!     Outcome::Held(held) => println!("held: {held}"),
+//!     RequireOutcome::Held(Held::Pending(approval)) => println!("{} is pending", approval.id),
+//!     RequireOutcome::Held(held) => println!("held: {held}"),
 //! }
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! An [`Outcome`] yields a [`Permit`] only in a `match`, and every error is [`Outcome::Held`]. This
-//! does not compile:
+//! A [`RequireOutcome`] yields a [`Permit`] only in a `match`, and every error is
+//! [`RequireOutcome::Held`]. This does not compile:
 //!
 //! ```compile_fail
 //! # async fn example(gate: approval_client::Gate) {
-//! # use approval_client::{Operation, Outcome, User};
+//! # use approval_client::{Operation, RequireOutcome, User};
 //! let operation = Operation::new("w1", "delete_workspace", User::nobody());
-//! let Outcome::Permitted(permit) = gate.require(operation).await;
+//! let RequireOutcome::Permitted(permit) = gate.require(operation).await;
 //! # }
 //! ```
 //!
@@ -87,7 +87,7 @@ pub struct Gate {
 /// The authority's answer about an operation. Execute the operation only if it is `Permitted`.
 #[derive(Debug)]
 #[must_use = "an operation may be executed only when it is permitted"]
-pub enum Outcome {
+pub enum RequireOutcome {
     /// Execute the operation now, once.
     Permitted(Permit),
     /// Do not execute the operation.
@@ -170,7 +170,7 @@ impl Gate {
     /// Each call is a new attempt with its own idempotency key. If a response is lost, it retries
     /// with the same key. It returns within the gate's deadline. If you drop the future, the
     /// approval may be consumed even though nothing was executed.
-    pub async fn require(&self, operation: Operation) -> Outcome {
+    pub async fn require(&self, operation: Operation) -> RequireOutcome {
         self.require_approval(operation, "").await
     }
 
@@ -223,7 +223,11 @@ impl Gate {
     /// Like [`Gate::require`], for use after a pause. It consumes only the approval that you waited
     /// for, and never creates a new request. If the approval is closed, [`Error::state`] returns
     /// its state.
-    pub async fn require_approval(&self, operation: Operation, approval_id: &str) -> Outcome {
+    pub async fn require_approval(
+        &self,
+        operation: Operation,
+        approval_id: &str,
+    ) -> RequireOutcome {
         self.require_unless(operation, approval_id, || false).await
     }
 
@@ -233,14 +237,14 @@ impl Gate {
         operation: Operation,
         approval_id: &str,
         is_abandoned: impl Fn() -> bool,
-    ) -> Outcome {
+    ) -> RequireOutcome {
         match self.answer(&operation, approval_id, is_abandoned).await {
             Ok(Answer::Permitted(approval)) => {
-                Outcome::Permitted(Permit { gate: self.clone(), operation, approval })
+                RequireOutcome::Permitted(Permit { gate: self.clone(), operation, approval })
             }
-            Ok(Answer::Pending(approval)) => Outcome::Held(Held::Pending(approval)),
-            Ok(Answer::Denied(denied)) => Outcome::Held(Held::Denied(denied)),
-            Err(error) => Outcome::Held(Held::Error(error)),
+            Ok(Answer::Pending(approval)) => RequireOutcome::Held(Held::Pending(approval)),
+            Ok(Answer::Denied(denied)) => RequireOutcome::Held(Held::Denied(denied)),
+            Err(error) => RequireOutcome::Held(Held::Error(error)),
         }
     }
 

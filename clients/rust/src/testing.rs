@@ -159,7 +159,7 @@ fn approval_for<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Held, Operation, Outcome, User};
+    use crate::{Held, Operation, RequireOutcome, User};
 
     #[tokio::test]
     async fn fake_holds_approves_once_and_denies() {
@@ -167,24 +167,26 @@ mod tests {
         let gate = fake.gate();
         let deletion = |workspace, user| Operation::new(workspace, "delete", User::named(user));
         let held = async |operation| match gate.require(operation).await {
-            Outcome::Held(Held::Pending(approval)) => approval.id,
+            RequireOutcome::Held(Held::Pending(approval)) => approval.id,
             other => panic!("{other:?}"),
         };
         let first = held(deletion("w1", "sam")).await;
         fake.approve(&held(deletion("w1", "sam")).await);
         held(deletion("w2", "sam")).await;
         held(deletion("w1", "kim")).await;
-        let Outcome::Permitted(permit) = gate.require(deletion("w1", "sam")).await else {
+        let RequireOutcome::Permitted(permit) = gate.require(deletion("w1", "sam")).await else {
             panic!()
         };
         permit.report(crate::OperationResult::Succeeded).await.unwrap();
         assert_eq!(fake.approvals()[0].result(), OperationResult::Succeeded);
         let again = gate.require_approval(deletion("w1", "sam"), &first).await;
-        assert!(matches!(again, Outcome::Held(Held::Error(error)) if error.state().is_some()));
+        assert!(
+            matches!(again, RequireOutcome::Held(Held::Error(error)) if error.state().is_some())
+        );
         fake.deny(&held(deletion("w1", "sam")).await, "not now");
         let denied = gate.require(deletion("w1", "kim")).await;
         assert!(
-            matches!(denied, Outcome::Held(Held::Denied(denied)) if denied.reason() == "not now")
+            matches!(denied, RequireOutcome::Held(Held::Denied(denied)) if denied.reason() == "not now")
         );
     }
 }

@@ -3,20 +3,21 @@
  * and the app waits.
  */
 
-import { type ModelMessage, type Tool, type ToolModelMessage, type ToolApprovalStatus, type ToolExecutionOptions, type ToolSet } from "ai";
-import { type Gate } from "./gate.js";
-import { ApprovalState } from "./proto.js";
+import type { ModelMessage, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolModelMessage, ToolSet } from "ai";
+import type { Gate } from "./gate.js";
 import { Held, messageForModel } from "./held.js";
-import { type Operation } from "./operation.js";
+import type { Operation } from "./operation.js";
+import { ApprovalState } from "./proto.js";
 
 /**
  * For each gated tool, a function that returns the operation for a call. If that has no context,
  * the entire input becomes the context.
  */
+// biome-ignore lint/suspicious/noExplicitAny: Each function declares the input type of its own tool.
 export type Operations = Readonly<Record<string, (input: any) => Operation>>;
 
 /** What the SDK passes about a tool call. */
-type Call = Pick<ToolExecutionOptions<any>, "toolCallId" | "messages">;
+type Call = Pick<ToolExecutionOptions<unknown>, "toolCallId" | "messages">;
 
 /**
  * The tools with a gate, and how the SDK pauses for them:
@@ -54,7 +55,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
 
     gatedTools[name] = {
       ...tool,
-      execute: async (input: unknown, options: ToolExecutionOptions<any>) => {
+      execute: async (input: unknown, options: ToolExecutionOptions<unknown>) => {
         const permit = await gate
           .require(operation(input), resumedApprovalId(options.messages, options.toolCallId))
           .catch((error: unknown) => {
@@ -82,16 +83,24 @@ export async function resumeMessage(
   if (requests.length === 0) return undefined;
   for (const { reason: approvalId } of requests) {
     if (!approvalId) continue;
-    const { approval } = await gate.call((approvals, options) => approvals.getApproval({ namespace, approvalId }, options));
+    const { approval } = await gate.call((approvals, options) =>
+      approvals.getApproval({ namespace, approvalId }, options),
+    );
     if (approval?.state === ApprovalState.PENDING) return undefined;
   }
-  const content = requests.map(({ approvalId }) => ({ type: "tool-approval-response" as const, approvalId, approved: true }));
+  const content = requests.map(({ approvalId }) => ({
+    type: "tool-approval-response" as const,
+    approvalId,
+    approved: true,
+  }));
   return { role: "tool", content };
 }
 
 /** The approval that a tool call was paused for, if the app is now resuming it. Otherwise empty. */
 function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string): string {
-  const parts = messages.flatMap(({ role, content }) => (role === "assistant" && typeof content !== "string" ? content : []));
+  const parts = messages.flatMap(({ role, content }) =>
+    role === "assistant" && typeof content !== "string" ? content : [],
+  );
   // Some models reuse tool call ids, so an earlier call can have an approval too. The SDK resumes
   // the calls that the last message answers.
   const last = messages.at(-1);

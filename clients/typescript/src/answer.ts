@@ -2,15 +2,18 @@
 // matches the request.
 
 import { durationMs } from "@bufbuild/protobuf/wkt";
-import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./proto.js";
 import { Denied, InvalidResponse, Pending } from "./held.js";
-import { type ValidOperation } from "./operation.js";
+import type { ValidOperation } from "./operation.js";
+import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./proto.js";
 
 /**
  * The consumed approval, or undefined if the policy requires none. Throws `Held` for every other
  * response.
  */
-export function validateResponse({ request, hash }: ValidOperation, response: RequireApprovalResponse): Approval | undefined {
+export function validateResponse(
+  { request, hash }: ValidOperation,
+  response: RequireApprovalResponse,
+): Approval | undefined {
   const { outcome, approval } = response;
   if (!approval) {
     if (outcome === Outcome.NOT_REQUIRED) return undefined;
@@ -23,11 +26,13 @@ export function validateResponse({ request, hash }: ValidOperation, response: Re
     case Outcome.DENIED:
       throw new Denied(approval, response.retryAfter ? durationMs(response.retryAfter) / 1000 : 0);
     case Outcome.APPROVED:
-      if (request.approvalId !== "" && request.approvalId !== approval.id) throw invalid("its approval is not the requested one");
+      if (request.approvalId !== "" && request.approvalId !== approval.id)
+        throw invalid("its approval is not the requested one");
       if (approval.state !== ApprovalState.CONSUMED) throw invalid("its approval was not consumed");
       // Anyone who requests the same operation sees its denial, but only the requester sees a
       // permission.
-      if (approval.onBehalfOf !== request.onBehalfOf) throw invalid("its approval was requested on behalf of someone else");
+      if (approval.onBehalfOf !== request.onBehalfOf)
+        throw invalid("its approval was requested on behalf of someone else");
       return approval;
     default:
       throw invalid(`outcome ${outcome} is unknown, or includes an approval although none is required`);

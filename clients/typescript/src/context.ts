@@ -19,7 +19,9 @@ export function canonical(context: object): string {
 
 /** The hash that an approval is bound to. */
 export function requestHash(workspaceId: string, action: string, context: object): string {
-  return createHash("sha256").update([workspaceId, action, canonical(context)].join("\0")).digest("hex");
+  return createHash("sha256")
+    .update([workspaceId, action, canonical(context)].join("\0"))
+    .digest("hex");
 }
 
 function write(value: unknown, level: number): string {

@@ -1,9 +1,9 @@
 /** Gates the routes of an Express application. */
 
-import { type NextFunction, type Request, type RequestHandler, type Response } from "express";
+import type { NextFunction, Request, RequestHandler, Response } from "express";
 import { type Gate, Permit } from "./gate.js";
 import { authorize, responseFor } from "./http.js";
-import { type Operation } from "./operation.js";
+import type { Operation } from "./operation.js";
 
 export { permitOf } from "./http.js";
 

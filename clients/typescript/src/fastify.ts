@@ -1,14 +1,9 @@
 /** Gates the routes of a Fastify application. */
 
-import {
-  type FastifyReply,
-  type FastifyRequest,
-  type HookHandlerDoneFunction,
-  type preHandlerHookHandler,
-} from "fastify";
+import type { FastifyReply, FastifyRequest, HookHandlerDoneFunction, preHandlerHookHandler } from "fastify";
 import { type Gate, Permit } from "./gate.js";
 import { authorize, responseFor } from "./http.js";
-import { type Operation } from "./operation.js";
+import type { Operation } from "./operation.js";
 
 export { permitOf } from "./http.js";
 

@@ -1,24 +1,28 @@
 // The gate.
 
 import { randomUUID } from "node:crypto";
-import { type MessageInitShape } from "@bufbuild/protobuf";
+import type { MessageInitShape } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
-import { type CallOptions, type Client } from "@connectrpc/connect";
+import type { CallOptions, Client } from "@connectrpc/connect";
 import { checkOperation, validateResponse } from "./answer.js";
+import { type Operation, requestFor } from "./operation.js";
 import {
   type Approval,
   type ApprovalService,
-  type PrepareApprovalResponse,
   OperationResult,
+  type PrepareApprovalResponse,
   type WatchApprovalsRequestSchema,
   type WorkspaceService,
 } from "./proto.js";
-import { type Operation, requestFor } from "./operation.js";
-import { Servers, type GateOptions } from "./servers.js";
+import { type GateOptions, Servers } from "./servers.js";
 import { Subscription } from "./subscription.js";
 import { checked, fromFile, type Token } from "./token.js";
 
-const RESULTS = { succeeded: OperationResult.SUCCEEDED, failed: OperationResult.FAILED, unknown: OperationResult.UNKNOWN };
+const RESULTS = {
+  succeeded: OperationResult.SUCCEEDED,
+  failed: OperationResult.FAILED,
+  unknown: OperationResult.UNKNOWN,
+};
 
 /** Permission to execute one operation, once. */
 export class Permit {
@@ -119,7 +123,8 @@ export class Gate {
     const response = await this.#servers.call(
       this.#token,
       this.#servers.wait,
-      ({ approvals }, options, wait) => approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
+      ({ approvals }, options, wait) =>
+        approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
     return new Permit(this, operation, validateResponse({ request, hash }, response));

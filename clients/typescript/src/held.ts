@@ -119,6 +119,7 @@ export function messageForModel(held: Held): string {
   if (reason === "REFUSED_BY_POLICY") {
     return `Not executed: ${held.message}. Do not repeat the call or work around it.`;
   }
-  const advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
+  const advice =
+    " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

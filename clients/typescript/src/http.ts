@@ -1,10 +1,10 @@
 // Shared middleware code: it stores a request's permit, derives the result from its response, and
 // responds to a held request.
 
-import { type ServerResponse } from "node:http";
-import { type Gate, type Permit } from "./gate.js";
+import type { ServerResponse } from "node:http";
+import type { Gate, Permit } from "./gate.js";
 import { Denied, Held, InvalidOperation, Pending, Refused } from "./held.js";
-import { type Operation } from "./operation.js";
+import type { Operation } from "./operation.js";
 
 const permits = new WeakMap<object, Permit>();
 

@@ -1,11 +1,21 @@
 /** Executes a destructive operation only after a person has approved it. */
 
 export { canonical, requestHash } from "./context.js";
-export * from "./proto.js";
 export { Gate, Permit } from "./gate.js";
-export { Closed, Denied, Held, InvalidOperation, InvalidResponse, messageForModel, Pending, Refused, Unavailable } from "./held.js";
+export {
+  Closed,
+  Denied,
+  Held,
+  InvalidOperation,
+  InvalidResponse,
+  messageForModel,
+  Pending,
+  Refused,
+  Unavailable,
+} from "./held.js";
 export { NOBODY, type Operation } from "./operation.js";
-export { type GateOptions } from "./servers.js";
-export { Subscription, SubscriptionError, type SubscriptionItem } from "./subscription.js";
+export * from "./proto.js";
 export { type Secret, secretDigest } from "./secret.js";
-export { type Token } from "./token.js";
+export type { GateOptions } from "./servers.js";
+export { Subscription, SubscriptionError, type SubscriptionItem } from "./subscription.js";
+export type { Token } from "./token.js";

@@ -2,8 +2,8 @@
 
 import { create } from "@bufbuild/protobuf";
 import { canonical, requestHash } from "./context.js";
-import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
 import { InvalidOperation } from "./held.js";
+import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
 
 /** In place of a user: the backend acts for itself. */
 export const NOBODY = Symbol("nobody");

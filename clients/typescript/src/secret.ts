@@ -23,7 +23,8 @@ export function secretDigest(key: Uint8Array, { namespace, workspaceId, name, va
   if (key.length < MIN_KEY_BYTES) throw new TypeError(`the key must have at least ${MIN_KEY_BYTES} bytes`);
   const mac = createHmac("sha256", key);
   for (const part of [LABEL, namespace || "default", workspaceId, name, value]) {
-    if (typeof part === "string" && !part.isWellFormed()) throw new TypeError("the secret contains an unpaired surrogate");
+    if (typeof part === "string" && !part.isWellFormed())
+      throw new TypeError("the secret contains an unpaired surrogate");
     const length = Buffer.alloc(8);
     length.writeBigUInt64BE(BigInt(Buffer.byteLength(part)));
     mac.update(length).update(part);

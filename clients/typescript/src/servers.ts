@@ -2,14 +2,14 @@
 
 import { connect as connectPlain, isIP, isIPv4, type Socket } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { connect as connectSecure, type ConnectionOptions } from "node:tls";
+import { type ConnectionOptions, connect as connectSecure } from "node:tls";
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
-import { ApprovalService, WorkspaceService } from "./proto.js";
+import { Backoff } from "./backoff.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { Closed, InvalidOperation, Refused, Unavailable } from "./held.js";
-import { Backoff } from "./backoff.js";
+import { ApprovalService, WorkspaceService } from "./proto.js";
 import { credential, type Token } from "./token.js";
 
 /** The connection timeout in milliseconds, including the TLS handshake. */
@@ -66,6 +66,7 @@ export class Servers {
 
   /** A new connection to one of the servers, in rotation. */
   connect(server: number): Connection {
+    // biome-ignore lint/style/noNonNullAssertion: There is at least one URL.
     const baseUrl = this.#urls[server % this.#urls.length]!;
     // Idle connections are pinged too, so that the next call does not hit a dead one.
     const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000, pingIdleConnection: true };
@@ -118,7 +119,9 @@ export class Servers {
       let error: ConnectError;
       try {
         const options = { headers, timeoutMs, ...(signal && { signal }) };
-        const response = await withTimeout(timeoutMs, call(this.#connections[server]!, options, Math.floor(waitLeft)));
+        // biome-ignore lint/style/noNonNullAssertion: Every server has a connection.
+        const connection = this.#connections[server]!;
+        const response = await withTimeout(timeoutMs, call(connection, options, Math.floor(waitLeft)));
         this.#preferred = server;
         return response;
       } catch (cause) {
@@ -127,7 +130,7 @@ export class Servers {
       if (error.code === Code.Unauthenticated && !hasRenewedToken) {
         // Only once, because a function may sign a new token every time.
         hasRenewedToken = true;
-        if ((await currentHeaders())["authorization"] !== headers["authorization"]) continue;
+        if ((await currentHeaders()).authorization !== headers.authorization) continue;
       }
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
@@ -167,7 +170,7 @@ export function errorDetails(error: ConnectError): {
     // An error with a cause comes from the connection, not from a server.
     error.cause !== undefined;
   const retryAfter = retry?.retryDelay ? Math.min(Math.max(durationMs(retry.retryDelay), 0), 60_000) : 0;
-  return { reason: info?.reason ?? "", state: info?.metadata["state"] ?? "", retryAfter, isTemporary };
+  return { reason: info?.reason ?? "", state: info?.metadata.state ?? "", retryAfter, isTemporary };
 }
 
 /** Sends the namespace of each call as metadata too. Streams do this themselves. */
@@ -196,7 +199,13 @@ function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): 
   const isSecure = protocol === "https:";
   const host = hostname.replace(/^\[|\]$/g, "");
   const socket = isSecure
-    ? connectSecure({ servername: isIP(host) ? "" : host, ...tls, host, port: Number(port || 443), ALPNProtocols: ["h2"] })
+    ? connectSecure({
+        servername: isIP(host) ? "" : host,
+        ...tls,
+        host,
+        port: Number(port || 443),
+        ALPNProtocols: ["h2"],
+      })
     : connectPlain({ host, port: Number(port || 80) });
   const timeout = setTimeout(() => socket.destroy(new Error("the connection timed out")), CONNECT_TIMEOUT_MS);
   socket.once(isSecure ? "secureConnect" : "connect", () => clearTimeout(timeout));
@@ -225,7 +234,8 @@ function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): strin
   }
   if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is not an https URL`);
   const { hostname } = url;
-  const isLoopback = hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
+  const isLoopback =
+    hostname === "localhost" || hostname === "[::1]" || (isIPv4(hostname) && hostname.startsWith("127."));
   if (url.protocol === "http:" && !isLoopback && !allowPlaintext) {
     throw new TypeError(`${text}: is a remote address without TLS; use https, or set allowPlaintext`);
   }

@@ -3,9 +3,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
-import { WatchStart, type WatchApprovalsRequest, WatchApprovalsRequestSchema, type WatchApprovalsResponse } from "./proto.js";
-import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { Backoff } from "./backoff.js";
+import {
+  type WatchApprovalsRequest,
+  WatchApprovalsRequestSchema,
+  type WatchApprovalsResponse,
+  WatchStart,
+} from "./proto.js";
+import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
 import { credential, type Token } from "./token.js";
 
 /**
@@ -62,7 +67,11 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   readonly #request: WatchApprovalsRequest;
 
   /** @internal */
-  constructor(servers: Servers, token: Token | undefined, request: MessageInitShape<typeof WatchApprovalsRequestSchema>) {
+  constructor(
+    servers: Servers,
+    token: Token | undefined,
+    request: MessageInitShape<typeof WatchApprovalsRequestSchema>,
+  ) {
     this.#servers = servers;
     this.#token = token;
     this.#request = create(WatchApprovalsRequestSchema, request);

@@ -73,7 +73,11 @@ function inMemory(approvals: Approval[]): Connection {
       },
     }),
   );
-  return { approvals: createClient(ApprovalService, transport), workspaces: createClient(WorkspaceService, transport), close() {} };
+  return {
+    approvals: createClient(ApprovalService, transport),
+    workspaces: createClient(WorkspaceService, transport),
+    close() {},
+  };
 }
 
 function consume(approval: Approval): Outcome {
@@ -92,7 +96,11 @@ function consume(approval: Approval): Outcome {
   }
 }
 
-function approvalFor(approvals: Approval[], request: RequireApprovalRequest | PrepareApprovalRequest, approvalId: string): Approval {
+function approvalFor(
+  approvals: Approval[],
+  request: RequireApprovalRequest | PrepareApprovalRequest,
+  approvalId: string,
+): Approval {
   const { namespace, workspaceId, action, context = {}, onBehalfOf, reason } = request;
   const hash = requestHash(workspaceId, action, context);
   const same = approvals.filter((one) => one.namespace === namespace && one.requestHash === hash);

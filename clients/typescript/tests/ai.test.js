@@ -45,13 +45,16 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
     };
     const operation = { action: "delete_workspace", onBehalfOf: NOBODY, context: undefined };
     const operations = { remove: (input) => ({ workspaceId: input.workspace, ...operation }) };
-    const ask = (messages) => generateText({ model, messages, ...gated(gate, tools, operations), stopWhen: isStepCount(5) });
+    const ask = (messages) =>
+      generateText({ model, messages, ...gated(gate, tools, operations), stopWhen: isStepCount(5) });
 
     const prompt = [{ role: "user", content: workspace }];
     const paused = await ask(prompt);
     const requestOf = ({ content }) => content.find((part) => part.type === "tool-approval-request");
     const { approvalId, reason } = requestOf(paused);
-    const { approval } = await approver.call((approvals, options) => approvals.getApproval({ approvalId: reason }, options));
+    const { approval } = await approver.call((approvals, options) =>
+      approvals.getApproval({ approvalId: reason }, options),
+    );
     assert.deepEqual(approval.context, { workspace }, "approvers see the input");
     assert.deepEqual(executed, ["other"], "the other tool does not wait");
 
@@ -68,7 +71,12 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
       assert.match(ended[0], new RegExp(`^remove ${workspace}$`, "m"));
       assert.match(ended[1], /was not executed again/);
       assert.deepEqual(executed, ["other", "remove"]);
-      const done = { type: "tool-result", toolCallId: "remove", toolName: "remove", output: { type: "text", value: "done" } };
+      const done = {
+        type: "tool-result",
+        toolCallId: "remove",
+        toolName: "remove",
+        output: { type: "text", value: "done" },
+      };
       const again = await ask([...stored, { role: "tool", content: [approved, done] }, ...prompt]);
       assert.notEqual(requestOf(again).reason ?? reason, reason, "another call needs another approval");
     } else {

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { Decision, EventType, Gate, NOBODY, Pending, OperationResult, WatchStart } from "approval-client";
+import { Decision, EventType, Gate, NOBODY, OperationResult, Pending, WatchStart } from "approval-client";
 import { run } from "./run.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
@@ -41,7 +41,10 @@ test("the README example runs", async () => {
 });
 
 test("an exception reports unknown unless a result was reported", async () => {
-  for (const [knows, expected] of [[false, OperationResult.UNKNOWN], [true, OperationResult.FAILED]]) {
+  for (const [knows, expected] of [
+    [false, OperationResult.UNKNOWN],
+    [true, OperationResult.FAILED],
+  ]) {
     const id = await pending("typescript-2");
     await decide(id, Decision.APPROVE);
     const permit = await gate.require(operation("typescript-2"));
@@ -87,5 +90,6 @@ test("an unverified server is not called", async () => {
   const held = await outcome(trusted, 30);
   assert.ok(held instanceof Pending, held);
   const wrong = [{ servername: "other.test" }, { ca: undefined }, { servername: undefined }];
-  for (const { name } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls })))) assert.equal(name, "Unavailable");
+  for (const { name } of await Promise.all(wrong.map((tls) => outcome({ ...trusted, ...tls }))))
+    assert.equal(name, "Unavailable");
 });

@@ -38,7 +38,19 @@ test("a non-JSON value is rejected", () => {
   class Own {
     id = 1;
   }
-  const values = [undefined, () => 1, Symbol("s"), 1n, new Date(), new Map(), new Own(), Buffer.from("x"), NaN, "\ud800", [, 1]];
+  const values = [
+    undefined,
+    () => 1,
+    Symbol("s"),
+    1n,
+    new Date(),
+    new Map(),
+    new Own(),
+    Buffer.from("x"),
+    NaN,
+    "\ud800",
+    new Array(1),
+  ];
   for (const value of values) {
     assert.throws(() => canonical({ list: [value] }), TypeError);
     assert.throws(() => canonical({ value }), TypeError);

@@ -6,13 +6,29 @@ import { create } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import * as client from "approval-client";
 
-const { ApprovalSchema, Closed, Decision, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, SubscriptionError, Unavailable } = client;
+const {
+  ApprovalSchema,
+  Closed,
+  Decision,
+  Denied,
+  Held,
+  InvalidOperation,
+  InvalidResponse,
+  Pending,
+  Refused,
+  SubscriptionError,
+  Unavailable,
+} = client;
 const approval = create(ApprovalSchema, {
   id: "a1",
   createTime: { seconds: 60n },
   verdicts: [{ decision: Decision.DENY, reason: "too much" }],
 });
-const json = { id: "a1", createTime: "1970-01-01T00:01:00Z", verdicts: [{ decision: "DECISION_DENY", reason: "too much" }] };
+const json = {
+  id: "a1",
+  createTime: "1970-01-01T00:01:00Z",
+  verdicts: [{ decision: "DECISION_DENY", reason: "too much" }],
+};
 const options = { cause: new ConnectError("refused") };
 const examples = [
   [new Held("not now"), {}],

@@ -5,7 +5,17 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Denied, Gate, InvalidOperation, InvalidResponse, messageForModel, NOBODY, Pending, Refused, Unavailable } from "approval-client";
+import {
+  Denied,
+  Gate,
+  InvalidOperation,
+  InvalidResponse,
+  messageForModel,
+  NOBODY,
+  Pending,
+  Refused,
+  Unavailable,
+} from "approval-client";
 import { cases, run } from "./run.js";
 
 const gates = cases("gate.json");
@@ -23,7 +33,12 @@ async function describeOutcome(gate, asked, approvalId) {
   } catch (held) {
     if (held instanceof Pending) return { gate: "pending" };
     if (held instanceof Denied) return { gate: "denied", reason: held.reason, retry_after: held.retryAfter };
-    const errors = { invalid_operation: InvalidOperation, refused: Refused, unavailable: Unavailable, invalid_response: InvalidResponse };
+    const errors = {
+      invalid_operation: InvalidOperation,
+      refused: Refused,
+      unavailable: Unavailable,
+      invalid_response: InvalidResponse,
+    };
     for (const [gate, kind] of Object.entries(errors)) {
       if (held instanceof kind) return { gate, reason: held.reason, message: held.message };
     }
@@ -80,7 +95,9 @@ test("an invalid configuration is rejected", () => {
 });
 
 test("a model is not told that nothing ran after a stop that followed the use", async () => {
-  const held = await new Gate(run.endpoints.server).require(operation({ name: "STOPPED_AFTER_USE" })).catch((held) => held);
+  const held = await new Gate(run.endpoints.server)
+    .require(operation({ name: "STOPPED_AFTER_USE" }))
+    .catch((held) => held);
   assert.match(messageForModel(held), /Check whether the first attempt took effect/);
 });
 

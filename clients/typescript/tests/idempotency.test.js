@@ -34,12 +34,21 @@ const deletion = (workspaceId) => ({ workspaceId, action: "delete_workspace", on
 /** Each starts an application with a gated route. `before` gets a function that responds with 504. */
 const frameworks = {
   express: (t, gate, operation, before) => {
-    const first = (request, response, next) => (before(() => response.sendStatus(504)), next());
-    return listen(t, express().post("/", first, forExpress.gated(gate, operation), () => t.executed.push(1)));
+    const first = (_request, response, next) => {
+      before(() => response.sendStatus(504));
+      next();
+    };
+    return listen(
+      t,
+      express().post("/", first, forExpress.gated(gate, operation), () => t.executed.push(1)),
+    );
   },
   fastify: async (t, gate, operation, before) => {
     const app = fastify();
-    const first = (request, reply, done) => (before(() => reply.code(504).send()), done());
+    const first = (_request, reply, done) => {
+      before(() => reply.code(504).send());
+      done();
+    };
     app.post("/", { preHandler: [first, forFastify.gated(gate, operation)] }, () => t.executed.push(1));
     t.after(() => app.close());
     return app.listen({ port: 0, host: "127.0.0.1" });
@@ -72,8 +81,19 @@ async function approved() {
 
 async function withExpressIdempotency(t, options) {
   const [gate, workspace, executed] = [new RecordingGate(), randomUUID(), []];
-  const handler = (request, response) => (executed.push(workspace), response.send("deleted"));
-  const url = await listen(t, express().post("/", idempotency(options), forExpress.gated(gate, () => deletion(workspace)), handler));
+  const handler = (_request, response) => {
+    executed.push(workspace);
+    response.send("deleted");
+  };
+  const url = await listen(
+    t,
+    express().post(
+      "/",
+      idempotency(options),
+      forExpress.gated(gate, () => deletion(workspace)),
+      handler,
+    ),
+  );
   const post = async (key) => (await fetch(url, { method: "POST", headers: { "idempotency-key": key } })).status;
   return { gate, workspace, executed, post };
 }
@@ -88,6 +108,7 @@ test("express-idempotency: a replayed 202 leaves the approval for a new key", as
 
 test("express-idempotency: with the README's option, the same key runs the operation once", async (t) => {
   const [, option] = readFileSync("node_modules/approval-client/README.md", "utf8").match(/`(responseValidator: .*?)`/);
+  // biome-ignore lint/security/noGlobalEval: This runs the snippet of the README verbatim.
   const { gate, workspace, executed, post } = await withExpressIdempotency(t, eval(`({ ${option} })`));
   assert.equal(await post("k1"), 202);
   await decide(workspace);
@@ -97,8 +118,14 @@ test("express-idempotency: with the README's option, the same key runs the opera
 for (const [name, start] of Object.entries(frameworks)) {
   test(`${name} does not ask if the response is sent while the operation is determined`, async (t) => {
     let respond;
-    const operation = async () => (respond(), deletion(randomUUID()));
-    assert.deepEqual(await expectEarlyResponse(t, start, new RecordingGate(), operation, (send) => (respond = send)), []);
+    const operation = async () => {
+      respond();
+      return deletion(randomUUID());
+    };
+    assert.deepEqual(
+      await expectEarlyResponse(t, start, new RecordingGate(), operation, (send) => (respond = send)),
+      [],
+    );
   });
 
   test(`${name} stops waiting for a decision when the response is sent`, async (t) => {
@@ -110,7 +137,13 @@ for (const [name, start] of Object.entries(frameworks)) {
   test(`${name} reports a failure if the permit arrives after the response`, async (t) => {
     let respond;
     const [workspace, gate] = [await approved(), new RecordingGate({}, () => void respond())];
-    await expectEarlyResponse(t, start, gate, () => deletion(workspace), (send) => (respond = send));
+    await expectEarlyResponse(
+      t,
+      start,
+      gate,
+      () => deletion(workspace),
+      (send) => (respond = send),
+    );
     let result;
     while (!result) [[result]] = await results(workspace);
     assert.equal(result, OperationResult.FAILED);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { test } from "node:test";
-import { Decision, Gate, NOBODY, Pending, OperationResult } from "approval-client";
+import { Decision, Gate, NOBODY, OperationResult, Pending } from "approval-client";
 import * as forExpress from "approval-client/express";
 import * as forFastify from "approval-client/fastify";
 import express from "express";
@@ -42,7 +42,10 @@ for (const [name, start] of Object.entries(applications)) {
   test(`${name} answers held requests`, async () => {
     const done = [];
     const gate = new Gate(run.endpoints.server);
-    const app = await start(gate, deletion, (permit) => (done.push(permit.operation.workspaceId), 204));
+    const app = await start(gate, deletion, (permit) => {
+      done.push(permit.operation.workspaceId);
+      return 204;
+    });
     const ask = (id, headers = {}) => fetch(`${app.url}/${encodeURIComponent(id)}`, { method: "DELETE", headers });
     for (const [id, code, status, reason] of [
       ["the approval is pending", 202, "pending_approval", "unused"],
@@ -55,7 +58,8 @@ for (const [name, start] of Object.entries(applications)) {
       const body = await response.json();
       assert.deepEqual([response.status, body.status], [code, status]);
       assert.equal(response.headers.get("retry-after"), status === "denied" ? "900" : null);
-      if (reason) assert.deepEqual([body.reason, body.action], [reason, status === "refused" ? undefined : "delete_workspace"]);
+      if (reason)
+        assert.deepEqual([body.reason, body.action], [reason, status === "refused" ? undefined : "delete_workspace"]);
     }
     assert.equal((await ask("an approval is consumed", { "x-user": "" })).status, 400);
     assert.deepEqual(done, []);
@@ -68,11 +72,17 @@ for (const [name, start] of Object.entries(applications)) {
     const gate = new Gate(run.authority, run.tokens.backend);
     const approver = new Gate(run.authority, run.tokens.approver);
     const operation = () => ({ workspaceId: name, action: "delete_workspace", onBehalfOf: NOBODY });
-    for (const [status, result] of [[204, OperationResult.SUCCEEDED], [409, OperationResult.FAILED], [304, OperationResult.UNKNOWN]]) {
+    for (const [status, result] of [
+      [204, OperationResult.SUCCEEDED],
+      [409, OperationResult.FAILED],
+      [304, OperationResult.UNKNOWN],
+    ]) {
       const held = await gate.require(operation()).catch((held) => held);
       assert.ok(held instanceof Pending, held);
       const approvalId = held.approval.id;
-      await approver.call((approvals, options) => approvals.decide({ approvalId, decision: Decision.APPROVE }, options));
+      await approver.call((approvals, options) =>
+        approvals.decide({ approvalId, decision: Decision.APPROVE }, options),
+      );
       const app = await start(gate, operation, () => status);
       assert.equal((await fetch(`${app.url}/x`, { method: "DELETE" })).status, status);
       app.close();
@@ -92,7 +102,7 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
     const executed = [];
     const sent = new Promise((resolve) => {
       // For example, a hook that stores a session. The response stays unfinished while it runs.
-      app.addHook("onSend", async (request, reply, content) => {
+      app.addHook("onSend", async (_request, _reply, content) => {
         await new Promise(setImmediate);
         setImmediate(resolve);
         return content;
@@ -105,7 +115,9 @@ for (const [name, framework] of Object.entries({ fastify, oldestFastify })) {
       return deletion(request);
     };
     const gate = new Gate(run.endpoints.server);
-    app.delete("/:id", { preHandler: forFastify.gated(gate, operation) }, async (request) => executed.push(request.params.id));
+    app.delete("/:id", { preHandler: forFastify.gated(gate, operation) }, async (request) =>
+      executed.push(request.params.id),
+    );
     const { port } = new URL(await app.listen({ port: 0, host: "127.0.0.1" }));
     // A failing test must exit too.
     app.server.unref();
@@ -122,7 +134,14 @@ for (const [name, start] of Object.entries(applications)) {
   test(`${name} executes nothing if the operation cannot be determined`, async () => {
     const executed = [];
     for (const error of [undefined, null, "route", "router", new Error("no user")]) {
-      const app = await start(new Gate(run.endpoints.server), () => Promise.reject(error), () => (executed.push(error), 204));
+      const app = await start(
+        new Gate(run.endpoints.server),
+        () => Promise.reject(error),
+        () => {
+          executed.push(error);
+          return 204;
+        },
+      );
       assert.equal((await fetch(`${app.url}/x`, { method: "DELETE" })).status, 500);
       app.close();
     }

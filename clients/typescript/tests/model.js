@@ -15,10 +15,17 @@ const scripted = (specificationVersion, usage, reason) => ({
     const said = (content, why) => ({ content, finishReason: reason(why), usage, warnings: [] });
     const results = parts("tool").map(({ output }) => output.value);
     if (results.length) return said([{ type: "text", text: JSON.stringify(results) }], "stop");
-    const call = (workspace) => ({ type: "tool-call", toolCallId: workspace, toolName: "deleteWorkspace", input: JSON.stringify({ workspace }) });
+    const call = (workspace) => ({
+      type: "tool-call",
+      toolCallId: workspace,
+      toolName: "deleteWorkspace",
+      input: JSON.stringify({ workspace }),
+    });
     return said(parts("user")[0].text.split(" ").map(call), "tool-calls");
   },
 });
 
-export const model = scripted("v4", { inputTokens: { total: 1 }, outputTokens: { total: 1 } }, (unified) => ({ unified }));
+export const model = scripted("v4", { inputTokens: { total: 1 }, outputTokens: { total: 1 } }, (unified) => ({
+  unified,
+}));
 export const modelForMastra = scripted("v2", { inputTokens: 1, outputTokens: 1, totalTokens: 2 }, (reason) => reason);

@@ -25,7 +25,9 @@ test("a token for one call never falls back to the gate's own", async (t) => {
 });
 
 test("secret digests", () => {
-  for (const { key, namespace, workspace_id: workspaceId, secret_name: name, value, digest } of cases("secret_digest.json")) {
+  for (const { key, namespace, workspace_id: workspaceId, secret_name: name, value, digest } of cases(
+    "secret_digest.json",
+  )) {
     const compute = () => secretDigest(Buffer.from(key), { namespace, workspaceId, name, value });
     if (digest === null) assert.throws(compute, TypeError);
     else assert.equal(compute(), digest);
@@ -52,7 +54,12 @@ test("the fake holds, approves once and denies", async () => {
 });
 
 test("the README approves a secret in a tenant", () => {
-  const env = { ...process.env, ADMIN_TOKEN: token("admin"), USER_TOKEN: token("approver"), DIGEST_KEY: "k".repeat(32) };
+  const env = {
+    ...process.env,
+    ADMIN_TOKEN: token("admin"),
+    USER_TOKEN: token("approver"),
+    DIGEST_KEY: "k".repeat(32),
+  };
   const output = execFileSync("node", ["snippets/tenants.mjs"], { env, encoding: "utf8" });
   assert.equal(output, "Write a secret in w1 (Payments)\nAPPROVED\n");
 });

@@ -9,7 +9,14 @@ import { run } from "./run.js";
 const importing = (model) => `// @ts-ignore It has no types.\nimport { ${model} as model } from "../tests/model.js";\n`;
 
 /** The lines above each snippet, in the order of the README. */
-const above = { example: "", express: "", ai: importing("model"), mastra: importing("modelForMastra"), follow: "", tenants: "" };
+const above = {
+  example: "",
+  express: "",
+  ai: importing("model"),
+  mastra: importing("modelForMastra"),
+  follow: "",
+  tenants: "",
+};
 
 const readme = readFileSync("node_modules/approval-client/README.md", "utf8")
   .replaceAll("https://approvals.example.com:50051", run.authority)
@@ -21,6 +28,13 @@ for (const [index, [, snippet]] of [...readme.matchAll(/```ts\n(.*?)```/gs)].ent
   writeFileSync(`snippets/${name}.mts`, lines + snippet);
 }
 const files = process.argv.slice(2).map((name) => `snippets/${name}.mts`);
-const compiler = ["../node_modules/typescript/bin/tsc", "--ignoreConfig", "--strict", "--skipLibCheck", "--module", "nodenext"];
+const compiler = [
+  "../node_modules/typescript/bin/tsc",
+  "--ignoreConfig",
+  "--strict",
+  "--skipLibCheck",
+  "--module",
+  "nodenext",
+];
 const types = ["--types", "node", "--typeRoots", "../node_modules/@types", "--target", "es2022"];
 execFileSync("node", [...compiler, ...types, ...files], { stdio: "inherit" });

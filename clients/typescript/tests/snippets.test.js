@@ -13,15 +13,21 @@ import { approver, cancel, decide, results, step } from "./steps.js";
 
 /** The results of the tools in messages of the AI SDK. */
 const outputs = (messages) =>
-  messages.flatMap(({ role, content }) => (role === "tool" ? content : [])).flatMap(({ output }) => output?.value ?? []);
+  messages
+    .flatMap(({ role, content }) => (role === "tool" ? content : []))
+    .flatMap(({ output }) => output?.value ?? []);
 
 test("Express", async (t) => {
   const { port } = run;
   const server = spawn("node", ["snippets/express.mjs"], { stdio: "inherit", env: { ...process.env, PORT: port } });
   t.after(() => server.kill());
-  const remove = () => fetch(`http://127.0.0.1:${port}/workspaces/w2`, { method: "DELETE", headers: { "x-user": "sam" } });
+  const remove = () =>
+    fetch(`http://127.0.0.1:${port}/workspaces/w2`, { method: "DELETE", headers: { "x-user": "sam" } });
   let held;
-  while (!(held = await remove().catch(() => undefined)) && server.exitCode === null) await pause(50);
+  do {
+    await pause(50);
+    held = await remove().catch(() => undefined);
+  } while (!held && server.exitCode === null);
   assert.equal(held.status, 202);
   await decide("w2");
   assert.equal(await (await remove()).text(), "deleted w2");

@@ -24,7 +24,8 @@ export async function cancel(workspaceId) {
 }
 
 /** For each workspace, the results of its approvals. */
-export const results = (...workspaces) => Promise.all(workspaces.map(async (id) => (await approvals(id)).map(({ result }) => result)));
+export const results = (...workspaces) =>
+  Promise.all(workspaces.map(async (id) => (await approvals(id)).map(({ result }) => result)));
 
 /**
  * Calls a function of a snippet for each argument, in a process that is then killed. Returns the
@@ -32,7 +33,10 @@ export const results = (...workspaces) => Promise.all(workspaces.map(async (id) 
  */
 export function step(snippet, name, ...all) {
   const command = ["tests/step.js", snippet, name, ...all.map((argument) => JSON.stringify(argument))];
-  const { signal, output } = spawnSync("node", command, { stdio: ["ignore", "pipe", "pipe", "pipe"], encoding: "utf8" });
+  const { signal, output } = spawnSync("node", command, {
+    stdio: ["ignore", "pipe", "pipe", "pipe"],
+    encoding: "utf8",
+  });
   assert.equal(signal, "SIGKILL", output.join(""));
   return JSON.parse(output[3]);
 }

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fromJson } from "@bufbuild/protobuf";
-import { SubscriptionError, Gate, WatchApprovalsRequestSchema } from "approval-client";
+import { Gate, SubscriptionError, WatchApprovalsRequestSchema } from "approval-client";
 import { cases, run } from "./run.js";
 
 for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("subscription.json").cases) {
@@ -15,7 +15,8 @@ for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("s
       assert.equal((await messages.next()).value.cursor, cursor);
       if (counts) assert.equal(subscription.snapshotCount, counts[at]);
     }
-    if (ends) await assert.rejects(messages.next(), (error) => error instanceof SubscriptionError && error.reason === ends);
+    if (ends)
+      await assert.rejects(messages.next(), (error) => error instanceof SubscriptionError && error.reason === ends);
     await messages.return();
   });
 }

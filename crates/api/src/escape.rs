@@ -93,9 +93,10 @@ pub fn prose(text: &str) -> String {
 
 /// A value with its lines and indentation. Two different values never look the same.
 pub fn exact(text: &str) -> String {
-    match text.contains('\n') {
-        true => escape_lines(text, is_inexact),
-        false => escape_line(text, is_inexact, true),
+    if text.contains('\n') {
+        escape_lines(text, is_inexact)
+    } else {
+        escape_line(text, is_inexact, true)
     }
 }
 

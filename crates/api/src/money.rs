@@ -47,9 +47,10 @@ pub fn is_currency_code(code: &str) -> bool {
 impl Money {
     /// The unit for a currency code in any case.
     pub fn unit(&self, currency: &str) -> Unit {
-        let code = match is_currency_code(currency) {
-            true => currency.to_ascii_uppercase(),
-            false => quote(currency),
+        let code = if is_currency_code(currency) {
+            currency.to_ascii_uppercase()
+        } else {
+            quote(currency)
         };
         let scale = match self.decimals.get(&code) {
             Some(&decimals) => Scale::Minor { decimals: decimals.min(MAX_DECIMALS) },

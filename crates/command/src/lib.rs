@@ -4,7 +4,6 @@
 pub mod files;
 pub mod generate;
 pub mod help;
-pub mod hook;
 mod program;
 pub mod shell;
 

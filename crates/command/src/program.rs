@@ -11,17 +11,14 @@ pub enum Program {
     Ctl,
 }
 
-/// Shorter or earlier names that people try, with the commands that they mean.
-const ALIASES: [(&[&str], Program, &str); 10] = [
+/// Shorter names that people try, with the commands that they mean.
+const ALIASES: [(&[&str], Program, &str); 7] = [
     (&["explain"], Program::Ctl, "policy explain"),
     (&["invite"], Program::Server, "passkeys invite"),
     (&["lift-denial"], Program::Ctl, "approval lift-denial"),
-    (&["list"], Program::Ctl, "history list"),
     (&["receipt", "check"], Program::Ctl, "verify"),
     (&["report-result"], Program::Ctl, "approval report-result"),
     (&["revoke"], Program::Ctl, "approval revoke"),
-    (&["stats"], Program::Ctl, "history stats"),
-    (&["watch"], Program::Ctl, "history watch"),
     (&["withdraw"], Program::Ctl, "approval withdraw"),
 ];
 
@@ -60,8 +57,8 @@ impl Program {
                     "Decide",
                     &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"],
                 ),
-                ("Gate", &["require", "hook", "mcp", "proxy", "observed", "policy"]),
-                ("Audit", &["history", "verify"]),
+                ("Gate", &["require", "hook", "mcp", "proxy", "observed", "policy", "workspace"]),
+                ("Audit", &["list", "watch", "stats", "verify"]),
             ],
         }
     }
@@ -105,7 +102,7 @@ mod tests {
     fn misplaced_command_gets_a_pointer() {
         for (program, typed, meant) in [
             (Server, "approve w1", "approvalctl approve"),
-            (Server, "list --state denied", "approvalctl history list"),
+            (Server, "list --state denied", "approvalctl list"),
             (Server, "receipt check r.json", "approvalctl verify"),
             (Server, "invite alice", "approval-authority passkeys invite"),
             (Ctl, "serve", "approval-authority serve"),

@@ -18,7 +18,7 @@ const MAX_ACTIONS: usize = 200;
 
 /// The parts of a request or a budget use that are counted.
 #[derive(Clone, Copy, Debug)]
-pub struct Record<'a> {
+pub struct StatsRecord<'a> {
     pub action: &'a str,
     /// When it was requested.
     pub time: Timestamp,
@@ -99,7 +99,7 @@ impl Tally {
         Some(*self.decision_seconds.select_nth_unstable(index).1)
     }
 
-    fn add(&mut self, record: &Record<'_>) {
+    fn add(&mut self, record: &StatsRecord<'_>) {
         let Some(Status { state, decide_time, result }) = record.status else {
             self.budget_uses += 1;
             return;
@@ -138,7 +138,7 @@ impl Stats {
     }
 
     /// Counts a record if it is in the period.
-    pub fn add(&mut self, record: &Record<'_>) {
+    pub fn add(&mut self, record: &StatsRecord<'_>) {
         if !self.period.contains(&record.time) {
             return;
         }
@@ -170,11 +170,11 @@ mod tests {
         Stats::new(at("2026-12-01T00:00Z")..at("2026-12-08T00:00Z"))
     }
 
-    fn request(state: State, decided_after: Option<i64>) -> Record<'static> {
+    fn request(state: State, decided_after: Option<i64>) -> StatsRecord<'static> {
         let time = at("2026-12-02T23:59:59Z");
         let decide_time = decided_after.map(|seconds| time + SignedDuration::from_secs(seconds));
         let status = Status { state, decide_time, result: None };
-        Record { action: "deploy", time, status: Some(status) }
+        StatsRecord { action: "deploy", time, status: Some(status) }
     }
 
     #[test]
@@ -223,7 +223,7 @@ mod tests {
     fn period_includes_its_start_and_excludes_its_end() {
         let mut stats = week();
         for time in ["2026-11-30T23:59:59.999999Z", "2026-12-01T00:00Z", "2026-12-08T00:00Z"] {
-            stats.add(&Record { action: "refund", time: at(time), status: None });
+            stats.add(&StatsRecord { action: "refund", time: at(time), status: None });
         }
         let uses: Vec<u32> = stats.days.values().map(|day| day.budget_uses).collect();
         assert_eq!((uses, stats.total.requests()), (vec![1, 0, 0, 0, 0, 0, 0], 0));
@@ -249,7 +249,7 @@ mod tests {
         let mut stats = week();
         for number in (0..300).chain([0]) {
             let action = &format!("a{number}");
-            stats.add(&Record { action, ..request(State::Pending, None) });
+            stats.add(&StatsRecord { action, ..request(State::Pending, None) });
         }
         let counts = (stats.actions.len(), stats.actions[""].pending, stats.actions["a0"].pending);
         assert_eq!(counts, (MAX_ACTIONS + 1, 100, 2));

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::approval::{
     Approval, ApprovalStatus, Consumption, Decision, Event, EventKind, Operation, Request, State,
-    Verdict, people::Actor, transition::Outcome,
+    Verdict, people::Actor, transition::Transition,
 };
 
 /// The principal of a token.
@@ -76,11 +76,7 @@ impl Approval {
                 version: 1,
                 ..ApprovalStatus::new(create_time + 24.hours(), Some(create_time + 1.hour()))
             },
-            last_run: None,
-            restore_time: None,
-            previous_denial: None,
             erase_time: None,
-            follow_up: None,
         }
     }
 
@@ -156,7 +152,7 @@ impl Approval {
     }
 }
 
-impl<T> Outcome<T> {
+impl<T> Transition<T> {
     /// The kinds of the events, in order.
     pub fn kinds(&self) -> Vec<EventKind> {
         self.events.iter().map(|event| event.kind).collect()

@@ -13,7 +13,7 @@ use approval_api::{
 };
 use csv::{QuoteStyle, Terminator, WriterBuilder};
 
-use super::record::{Record, context_json, is_erased, utc};
+use super::record::{HistoryRecord, context_json, is_erased, utc};
 
 macro_rules! columns {
     ($($column:ident)+) => {
@@ -54,12 +54,12 @@ pub fn header() -> io::Result<Vec<u8>> {
 /// # Errors
 ///
 /// Fails if a context is invalid.
-pub fn rows(records: &[Record<'_>]) -> io::Result<Vec<u8>> {
+pub fn rows(records: &[HistoryRecord<'_>]) -> io::Result<Vec<u8>> {
     let mut writer = writer();
     for record in records {
         let row = match record {
-            Record::Approval(approval) => approval_row(approval),
-            Record::BudgetUse(used) => use_row(used),
+            HistoryRecord::Approval(approval) => approval_row(approval),
+            HistoryRecord::BudgetUse(used) => use_row(used),
         };
         let invalid = |why| io::Error::other(format!("the context of {} {why}", record.id()));
         writer.write_record(row.map_err(invalid)?.cells().map(text_cell))?;

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn large_amount_is_unusual_in_any_spelling() {
+    fn large_amount_is_unusual_in_any_notation() {
         for amounts in [
             ["10.00", "11.00", "90000.00", "12.00"],
             ["10.00", "11.00", "0090000.00", "12.00"],

@@ -15,7 +15,7 @@ use prost_types::Timestamp;
 pub const RAW_VALUES: &str =
     "Shown with raw values, because the policy has changed how this action is displayed";
 
-/// A sentence that contains a time, which each front end formats in its own way.
+/// A message that contains a time, which each front end formats in its own way.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     pub kind: NoticeKind,
@@ -30,21 +30,21 @@ pub struct Notice {
 
 impl Notice {
     /// A warning without a time.
-    pub fn warning(kind: NoticeKind, sentence: String) -> Self {
-        Self { kind, before: sentence, time: None, after: String::new(), is_warning: true }
+    pub fn warning(kind: NoticeKind, message: String) -> Self {
+        Self { kind, before: message, time: None, after: String::new(), is_warning: true }
     }
 
     /// The notice as the API returns it.
     pub fn to_message(&self) -> proto::Notice {
         proto::Notice {
             kind: self.kind.into(),
-            sentence: self.text(TimeZone::UTC),
+            message: self.text(TimeZone::UTC),
             warning: self.is_warning,
             time: self.time,
         }
     }
 
-    /// The whole sentence, with a time such as `21:04 UTC on 3 Dec`.
+    /// The whole message, with a time such as `21:04 UTC on 3 Dec`.
     pub fn text(&self, zone: TimeZone) -> String {
         let time = self.time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok());
         let time = time.map(|time| time.to_zoned(zone).strftime("%H:%M %Z on %-d %b").to_string());
@@ -119,7 +119,7 @@ fn command(warning: &proto::ShellWarning) -> Notice {
         ..=1 => String::new(),
         count => format!(", and {} more", count - 1),
     };
-    let before = format!("{}: {}{others}", Sentence(&warning.sentence), Sentence(&warning.command));
+    let before = format!("{}: {}{others}", Sentence(&warning.message), Sentence(&warning.command));
     Notice::warning(NoticeKind::DangerousCommand, before)
 }
 
@@ -162,11 +162,11 @@ pub fn may_have_run(approval: &Approval) -> Option<Notice> {
     })
 }
 
-/// The sentence of one kind among the notices that the server has sent. Empty if there is none.
+/// The message of one kind among the notices that the server has sent. Empty if there is none.
 pub fn sent(approval: &Approval, kind: NoticeKind) -> String {
     let mut notices = approval.reader_view.iter().flat_map(|view| &view.notices);
     let found = notices.find(|notice| notice.kind() == kind);
-    found.map(|notice| Sentence(&notice.sentence).to_string()).unwrap_or_default()
+    found.map(|notice| Sentence(&notice.message).to_string()).unwrap_or_default()
 }
 
 /// Why the reader cannot give a verdict, without a final period. Empty if they can.
@@ -238,8 +238,8 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         [&excess.budget, &excess.used, &excess.max_total].map(|text| Visible(text));
     let since = if excess.start_time.is_some() { " since " } else { "" };
     let not_applicable = |why: &str| {
-        let sentence = format!("The budget \"{budget}\" does not apply, because {why}.");
-        Notice::warning(NoticeKind::OverBudget, sentence)
+        let message = format!("The budget \"{budget}\" does not apply, because {why}.");
+        Notice::warning(NoticeKind::OverBudget, message)
     };
     let (why, time) = match excess.cause() {
         BudgetExcessCause::Sum | BudgetExcessCause::Unspecified => {

@@ -17,12 +17,12 @@ pub struct InvalidTime;
 
 /// One row of a list or an export.
 #[derive(Clone, Copy, Debug)]
-pub enum Record<'a> {
+pub enum HistoryRecord<'a> {
     Approval(&'a Approval),
     BudgetUse(&'a BudgetUse),
 }
 
-impl<'a> Record<'a> {
+impl<'a> HistoryRecord<'a> {
     /// The rows of a page, newest first.
     pub fn all(page: &'a ListApprovalsResponse) -> Vec<Self> {
         let approvals = page.approvals.iter().map(Self::Approval);

@@ -127,7 +127,7 @@ impl Node {
         node.unwrap_or_else(|| Self::Literal(Sentence(raw.get()).to_string()))
     }
 
-    /// The fields of the object in a string, if it is spelled as the proxy gate stores JSON.
+    /// The fields of the object in a string, if it is formatted as the proxy gate stores JSON.
     fn decoded(&self) -> Option<Fields> {
         let Self::String(text) = self else { return None };
         let raw = json::written(text.as_bytes()).ok().filter(|raw| json::compact(raw) == *text)?;

@@ -234,9 +234,12 @@ pub fn json() -> impl Strategy<Value = Value> {
         ]
     });
     let deep = (0..100usize, any::<bool>()).prop_map(|(levels, lists)| {
-        (0..levels).fold(Value::Null, |inner, _| match lists {
-            true => Value::Array(vec![inner]),
-            false => Value::Object([("d".to_owned(), inner)].into_iter().collect()),
+        (0..levels).fold(Value::Null, |inner, _| {
+            if lists {
+                Value::Array(vec![inner])
+            } else {
+                Value::Object([("d".to_owned(), inner)].into_iter().collect())
+            }
         })
     });
     prop_oneof![8 => tree, 1 => deep]

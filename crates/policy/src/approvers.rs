@@ -42,7 +42,7 @@ impl Policy {
 
     /// Why a pending request cannot be approved, as far as the policy can tell: it names too few
     /// people besides the requester.
-    pub fn obstacle(&self, approval: &Approval) -> Option<String> {
+    pub fn blocked_reason(&self, approval: &Approval) -> Option<String> {
         let request = &approval.request;
         let people = self.people();
         let named =
@@ -265,8 +265,8 @@ mod tests {
             (THREE, "corp:alice bob@corp.example", one),
             (GROUP, "corp:alice", None),
         ] {
-            let obstacle = policy(approvers, "").obstacle(&request(requester));
-            assert_eq!(obstacle.as_deref(), expected, "{approvers} {requester}");
+            let blocked_reason = policy(approvers, "").blocked_reason(&request(requester));
+            assert_eq!(blocked_reason.as_deref(), expected, "{approvers} {requester}");
         }
     }
 

@@ -154,7 +154,7 @@ mod fuzz_tests {
     }
 
     fn policy() -> impl Strategy<Value = Policy> {
-        let empty = file::parse(file::BUILT_IN).unwrap();
+        let empty = file::parse("version = 1\n").unwrap();
         (vec(binding(), 0..8), vec(principal(), 0..2)).prop_map(move |(bindings, distrusted)| {
             let people = People::new(Vec::new(), distrusted);
             let binding_index = BindingIndex::new(&bindings, &people);

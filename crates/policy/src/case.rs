@@ -2,7 +2,7 @@
 
 use approval_api::names::{Principal, WorkspaceId};
 use approval_core::approval::{
-    Operation,
+    Operation, Proxied,
     budget::{Amount, Budget, Charge},
 };
 use serde_json::{Map, Value};
@@ -87,17 +87,24 @@ impl Case {
     /// applies to every context.
     ///
     /// For a proxied request, the field `request` holds everything that its route does not name.
-    fn unread(&self, operation: &Operation, context: &Map<String, Value>) -> Vec<String> {
+    fn unread(
+        &self,
+        operation: &Operation,
+        proxied: Option<&Proxied>,
+        context: &Map<String, Value>,
+    ) -> Vec<String> {
         match self.terms {
             CaseTerms::Allow => {}
-            CaseTerms::Approvals { .. } if operation.is_ambiguous => {
+            CaseTerms::Approvals { .. } if proxied.is_some_and(|proxied| proxied.is_ambiguous) => {
                 return vec![REQUEST_FIELD.to_owned()];
             }
             CaseTerms::Approvals { .. } => return Vec::new(),
         }
         let reads = &self.when.reads;
         let is_read = |name: &String| match name.as_str() {
-            REQUEST_FIELD if operation.own_denial_hash().is_some() => operation.is_fully_declared,
+            REQUEST_FIELD if operation.own_denial_hash().is_some() => {
+                proxied.is_some_and(|proxied| proxied.is_fully_declared)
+            }
             _ => reads.is_empty() || reads.contains(name) || self.extra_fields.contains(name),
         };
         context.keys().filter(|name| !is_read(name)).cloned().collect()
@@ -111,6 +118,7 @@ impl Rule {
     pub fn case(
         &self,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         path: Option<&[WorkspaceId]>,
     ) -> (Vec<Charge>, Option<&Case>) {
         let mut charges = Vec::new();
@@ -119,7 +127,7 @@ impl Rule {
         }
         let context = context_fields(operation);
         for case in &self.cases {
-            match (self.match_case(case, operation, &context, path), &case.budget) {
+            match (self.match_case(case, operation, proxied, &context, path), &case.budget) {
                 (CaseMatch::Yes, Some(budget)) => charges.extend(budget.charge(&context)),
                 (CaseMatch::Yes, None) => return (charges, Some(case)),
                 (CaseMatch::No | CaseMatch::Unread(_), _) => {}
@@ -133,16 +141,21 @@ impl Rule {
     pub fn match_cases(
         &self,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         path: Option<&[WorkspaceId]>,
     ) -> Vec<CaseMatch> {
         let context = context_fields(operation);
-        self.cases.iter().map(|case| self.match_case(case, operation, &context, path)).collect()
+        self.cases
+            .iter()
+            .map(|case| self.match_case(case, operation, proxied, &context, path))
+            .collect()
     }
 
     fn match_case(
         &self,
         case: &Case,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         context: &Map<String, Value>,
         path: Option<&[WorkspaceId]>,
     ) -> CaseMatch {
@@ -155,7 +168,7 @@ impl Rule {
             {
                 CaseMatch::No
             }
-            Some(true) => match case.unread(operation, context) {
+            Some(true) => match case.unread(operation, proxied, context) {
                 none if none.is_empty() => CaseMatch::Yes,
                 unread => CaseMatch::Unread(unread),
             },
@@ -166,9 +179,15 @@ impl Rule {
 impl Policy {
     /// The values that keep the first `allow` case whose condition is true from matching a proxied
     /// request. `unnamed`: the values that its route does not name.
-    pub fn unread_values(&self, operation: &Operation, unnamed: &[String]) -> Vec<String> {
+    pub fn unread_values(
+        &self,
+        operation: &Operation,
+        proxied: Option<&Proxied>,
+        unnamed: &[String],
+    ) -> Vec<String> {
         let rule = self.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty());
-        let mut matches = rule.into_iter().flat_map(|rule| rule.match_cases(operation, None));
+        let mut matches =
+            rule.into_iter().flat_map(|rule| rule.match_cases(operation, proxied, None));
         let unread = matches.find_map(|one| match one {
             CaseMatch::Unread(fields) => Some(fields),
             CaseMatch::Yes | CaseMatch::No | CaseMatch::Unknown => None,

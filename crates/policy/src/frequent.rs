@@ -14,7 +14,7 @@ pub enum Topic<'a> {
     /// Commands are rarely identical, so they count towards each rule that matches them.
     ShellRule {
         id: String,
-        sentence: String,
+        message: String,
     },
     Operation(&'a Operation),
 }
@@ -32,7 +32,7 @@ impl Policy {
     /// Very long commands end the count early.
     pub fn frequent_requests<'a>(
         &self,
-        approvals: &'a [Approval],
+        approvals: &[&'a Approval],
     ) -> (Vec<FrequentRequest<'a>>, usize) {
         let counted = self.countable(approvals.iter().map(|one| &one.request.operation));
         let mut counts = BTreeMap::new();
@@ -65,7 +65,7 @@ impl Policy {
     fn topics<'a>(&self, operation: &'a Operation) -> BTreeMap<String, Topic<'a>> {
         let mut topics = BTreeMap::new();
         for warning in self.describe(operation).shell_warnings().cloned() {
-            let topic = Topic::ShellRule { id: warning.rule.clone(), sentence: warning.sentence };
+            let topic = Topic::ShellRule { id: warning.rule.clone(), message: warning.message };
             topics.insert(warning.rule, topic);
         }
         if topics.is_empty() {

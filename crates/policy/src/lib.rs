@@ -16,7 +16,7 @@ use approval_api::{
     names::{Action, Principal, Text, WorkspaceId},
 };
 use approval_core::{
-    approval::{Operation, Terms, people::People, series::Membership},
+    approval::{Operation, Proxied, Terms, people::People, series::Membership},
     error::Error,
 };
 use approval_shell::RuleSet;
@@ -157,7 +157,7 @@ impl Default for Rule {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UnlistedActions {
-    /// It is not gated. A built-in action is refused instead.
+    /// It is not gated.
     Allow,
     /// It is gated under the defaults.
     Gate,
@@ -180,14 +180,13 @@ impl UnlistedActions {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(clippy::large_enum_variant, reason = "the large one is usual, and is never stored")]
 pub enum Requirement {
-    /// Approval is required on these terms, unless one of their budgets has room.
-    Approval(Terms),
-    /// No approval is required, because the action is not gated.
-    Nothing,
+    /// The call goes to the gate with these terms. Even a [refused](Terms::refusal) call does,
+    /// because only the gate knows whether its idempotency key was allowed before.
+    Gated(Terms),
+    /// No approval is required, because the policy allows the actions that it does not list.
+    Unlisted,
     /// No approval is required, because a case allows the operation.
     Exempt,
-    /// No approval can allow the operation, for this reason.
-    Refused(String),
 }
 
 /// A validated policy. [`file::parse`] reads one from a file.
@@ -198,14 +197,11 @@ pub struct Policy {
     action_names: Arc<[Action]>,
     defaults: Rule,
     unlisted_actions: UnlistedActions,
-    unlisted_built_ins: Vec<Action>,
     bindings: Vec<Binding>,
     binding_index: BindingIndex,
     people: Arc<People>,
     backends: Backends,
     link_hosts: Vec<String>,
-    /// Whether the file has `[actions]`. Otherwise `actions` are the built-in ones.
-    lists_actions: bool,
     has_refusals: bool,
     digest: Arc<str>,
     text: Arc<str>,
@@ -228,13 +224,11 @@ impl Policy {
             actions,
             defaults,
             unlisted_actions,
-            unlisted_built_ins: Vec::new(),
             binding_index: BindingIndex::new(&bindings, &people),
             bindings,
             people: Arc::new(people),
             backends,
             link_hosts,
-            lists_actions: true,
             digest: Arc::default(),
             text: Arc::default(),
         }
@@ -270,12 +264,6 @@ impl Policy {
     /// The rule for actions that are not listed.
     pub fn unlisted_actions(&self) -> UnlistedActions {
         self.unlisted_actions
-    }
-
-    /// The built-in actions that the file omits. They never run without an approval: they are
-    /// refused, unless unlisted actions are gated.
-    pub fn unlisted_built_ins(&self) -> &[Action] {
-        &self.unlisted_built_ins
     }
 
     pub fn bindings(&self) -> &[Binding] {
@@ -339,38 +327,35 @@ impl Policy {
     /// [`Error::ActionUnknown`] if the action is not listed and the policy refuses it.
     /// [`Error::Invalid`] if the request lacks a context field, a reason, or a person in
     /// `on_behalf_of`, that the rule requires.
-    pub fn gating(
+    pub fn requirement(
         &self,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         reason: &Text,
         path: Option<&[WorkspaceId]>,
     ) -> Result<Requirement, Error> {
         let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
             (Some(rule), _) => rule,
             (None, UnlistedActions::Gate) => &self.defaults,
-            (None, UnlistedActions::Allow)
-                if self.unlisted_built_ins.contains(&operation.action) =>
-            {
-                return Err(Error::ActionUnknown);
-            }
-            (None, UnlistedActions::Allow) => return Ok(Requirement::Nothing),
+            (None, UnlistedActions::Allow) => return Ok(Requirement::Unlisted),
             (None, UnlistedActions::Refuse) => return Err(Error::ActionUnknown),
         };
         let missing = self.missing(rule, operation, reason);
         if !missing.is_empty() {
             return Err(Error::Invalid(missing));
         }
-        if let Some(reason) = rule.refusal(operation, path) {
-            return Ok(Requirement::Refused(reason));
+        if let Some(reason) = rule.refusal(operation, proxied, path) {
+            let terms = Terms { refusal: Some(reason), ..self.terms(rule, operation) };
+            return Ok(Requirement::Gated(terms));
         }
-        let (charges, case) = rule.case(operation, path);
+        let (charges, case) = rule.case(operation, proxied, path);
         let terms = Terms { charges, ..self.terms(rule, operation) };
         let Some(Case { when, terms: milder, .. }) = case else {
-            return Ok(Requirement::Approval(terms));
+            return Ok(Requirement::Gated(terms));
         };
         Ok(match milder {
             CaseTerms::Allow => Requirement::Exempt,
-            CaseTerms::Approvals { required, from } => Requirement::Approval(Terms {
+            CaseTerms::Approvals { required, from } => Requirement::Gated(Terms {
                 approvals_required: *required,
                 approvers_from: from.as_slice().into(),
                 condition: Some(when.text().clone()),

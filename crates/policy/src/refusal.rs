@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use approval_api::names::{Action, Text, WorkspaceId};
-use approval_core::approval::Operation;
+use approval_core::approval::{Operation, Proxied};
 use approval_shell::RuleSet;
 use serde::Deserialize;
 use toml::Spanned;
@@ -58,11 +58,12 @@ impl Rule {
     /// The reason of the first refusal whose condition is true, or cannot be evaluated.
     ///
     /// Like a stop, a refusal applies to each of [`Operation::workspaces`]. The context of an
-    /// [ambiguous](Operation::is_ambiguous) request may not be what the backend reads, so no
+    /// [ambiguous](Proxied::is_ambiguous) request may not be what the backend reads, so no
     /// condition on it can be evaluated.
     pub(super) fn refusal(
         &self,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         path: Option<&[WorkspaceId]>,
     ) -> Option<String> {
         if self.refusals.is_empty() {
@@ -72,11 +73,12 @@ impl Rule {
         // GraphQL's further arguments rule out cases, but cannot change one that the rule names.
         let is_graphql =
             context.get(REQUEST_FIELD).is_some_and(|request| request["field"].is_string());
+        let is_ambiguous = proxied.is_some_and(|proxied| proxied.is_ambiguous);
         self.refusals.iter().find_map(|ActionRefusal { when, reason }| {
-            let mut results = operation.workspaces().map(|workspace| {
+            let mut results = operation.workspaces(proxied).map(|workspace| {
                 when.holds(&ConditionInputs { workspace, path, context: &context }, &self.fields)
             });
-            let is_unreliable = operation.is_ambiguous && !is_graphql && !when.reads.is_empty();
+            let is_unreliable = is_ambiguous && !is_graphql && !when.reads.is_empty();
             match results.find(|result| *result != Some(false)) {
                 Some(Some(_)) => Some(reason.to_string()),
                 None if !is_unreliable => None,
@@ -108,9 +110,9 @@ impl Policy {
     }
 
     /// Why this policy refuses a recorded operation, which may predate it. `path` is as for
-    /// [`Policy::gating`].
+    /// [`Policy::requirement`].
     pub fn refusal(&self, operation: &Operation, path: Option<&[WorkspaceId]>) -> Option<String> {
-        let of_action = self.rule(&operation.action).refusal(operation, path);
+        let of_action = self.rule(&operation.action).refusal(operation, None, path);
         of_action.or_else(|| self.route_refusal(operation))
     }
 
@@ -176,10 +178,21 @@ reason = "below prod"
     }
 
     fn outcome(operation: &Operation, path: Option<&[WorkspaceId]>) -> String {
-        match file::parse(POLICY).unwrap().gating(operation, &Text::empty(), path).unwrap() {
-            Requirement::Refused(reason) => reason,
-            Requirement::Approval(_) => "held".to_owned(),
-            Requirement::Nothing | Requirement::Exempt => "allowed".to_owned(),
+        proxied_outcome(operation, None, path)
+    }
+
+    fn proxied_outcome(
+        operation: &Operation,
+        proxied: Option<&Proxied>,
+        path: Option<&[WorkspaceId]>,
+    ) -> String {
+        match file::parse(POLICY)
+            .unwrap()
+            .requirement(operation, proxied, &Text::empty(), path)
+            .unwrap()
+        {
+            Requirement::Gated(terms) => terms.refusal.unwrap_or("held".to_owned()),
+            Requirement::Unlisted | Requirement::Exempt => "allowed".to_owned(),
         }
     }
 
@@ -206,12 +219,14 @@ reason = "below prod"
     }
 
     #[test]
-    fn another_spelling_does_not_evade_a_refusal() {
-        let spelled = operation("PROD", "refund", 5);
-        let spelled = Operation { other_workspaces: vec![id("prod")], ..spelled };
-        assert_eq!(outcome(&spelled, None), "not in prod");
-        let ambiguous = Operation { is_ambiguous: true, ..operation("w1", "refund", 5) };
-        assert!(outcome(&ambiguous, None).starts_with("negative (the condition cannot"));
+    fn path_variant_does_not_evade_a_refusal() {
+        let refund = |workspace, proxied| {
+            proxied_outcome(&operation(workspace, "refund", 5), Some(&proxied), None)
+        };
+        let variant = Proxied { other_workspaces: vec![id("prod")], ..Proxied::default() };
+        assert_eq!(refund("PROD", variant), "not in prod");
+        let ambiguous = Proxied { is_ambiguous: true, ..Proxied::default() };
+        assert!(refund("w1", ambiguous).starts_with("negative (the condition cannot"));
     }
 
     #[test]

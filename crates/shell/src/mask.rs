@@ -53,11 +53,10 @@ pub fn mask(
             let replacements =
                 [placeholder.clone()].into_iter().chain(std::iter::repeat(String::new()));
             in_line.extend(value.pieces().into_iter().zip(replacements));
-            for spelling in [value.as_str(), &line[value.span()]] {
-                if seen.insert(spelling.to_owned()) {
-                    in_description.extend(
-                        occurrences(spelling, description).map(|at| (at, placeholder.clone())),
-                    );
+            for form in [value.as_str(), &line[value.span()]] {
+                if seen.insert(form.to_owned()) {
+                    in_description
+                        .extend(occurrences(form, description).map(|at| (at, placeholder.clone())));
                 }
             }
         }

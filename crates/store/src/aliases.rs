@@ -52,6 +52,6 @@ impl Store {
     /// The principals that have used some aliases.
     pub async fn users_of_aliases(&self, keys: &[String]) -> Result<Vec<Principal>, StoreError> {
         let rows = self.reading_connection().await?.rows(USERS, &[&keys]).await?;
-        rows.iter().map(|row| Columns::of(row).name(Principal::parse)).collect()
+        rows.iter().map(|row| Columns::of(row).parse("principal", Principal::parse)).collect()
     }
 }

@@ -49,7 +49,7 @@ FROM held AS h CROSS JOIN unnest($3::text[], $4::bigint[], $5::bigint[]) AS n (n
 ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, tag = excluded.tag";
 
 const UNDELIVERED_LOGS: &str = "-- logs_with_news(): that end elsewhere than an endpoint's cursor
-SELECT l.namespace, coalesce(c.revision, 0), coalesce(c.tag, 0) FROM approval_authority.endpoints AS h
+SELECT l.namespace, coalesce(c.revision, 0) AS revision, coalesce(c.tag, 0) AS tag FROM approval_authority.endpoints AS h
 CROSS JOIN unnest(coalesce($3::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS l (namespace)
 LEFT JOIN approval_authority.endpoint_cursors AS c ON c.endpoint = h.name AND c.namespace = l.namespace
 WHERE h.name = $1 AND h.holder = $2 AND coalesce(c.revision, 0) <> (
@@ -105,7 +105,7 @@ impl Store {
     ) -> Result<bool, StoreError> {
         let rows = self.reading_connection().await?.rows(CURSORS, &[&lease.endpoint]).await?;
         let known: Vec<&str> =
-            rows.iter().map(|row| Columns::of(row).next()).collect::<Result<_, _>>()?;
+            rows.iter().map(|row| Columns::of(row).get("namespace")).collect::<Result<_, _>>()?;
         let (wanted, mark) = match namespaces {
             Selector::All if known.contains(&ALL_NAMESPACES) => return Ok(true),
             Selector::All => (self.namespaces().await?, Some(ALL_NAMESPACES)),
@@ -159,9 +159,12 @@ impl Store {
         let rows = self.reading_connection().await?.rows(UNDELIVERED_LOGS, &parameters).await?;
         rows.iter()
             .map(|row| {
-                let mut columns = Columns::of(row);
-                let namespace = columns.name(Namespace::parse)?;
-                Ok((namespace, Position { revision: columns.next()?, tag: columns.next()? }))
+                let columns = Columns::of(row);
+                let namespace = columns.parse("namespace", Namespace::parse)?;
+                Ok((
+                    namespace,
+                    Position { revision: columns.get("revision")?, tag: columns.get("tag")? },
+                ))
             })
             .collect()
     }

@@ -37,6 +37,8 @@ pub enum StoreError {
     Unknown,
     /// The namespace has no log yet.
     NoLog,
+    /// An event cannot be hashed, because this version does not know its cancellation cause.
+    NeedsNewerVersion { revision: u64 },
 }
 
 impl StoreError {
@@ -71,7 +73,7 @@ impl StoreError {
             Self::Internal(why) => Self::Internal(with_host(&why)),
             Self::Denied(why) => Self::Denied(with_host(&why)),
             Self::Busy(why) => Self::Busy(with_host(&why)),
-            Self::Unknown | Self::NoLog => self,
+            Self::Unknown | Self::NoLog | Self::NeedsNewerVersion { .. } => self,
         }
     }
 
@@ -82,7 +84,7 @@ impl StoreError {
             | Self::Internal(why)
             | Self::Denied(why)
             | Self::Busy(why) => Some(why),
-            Self::Unknown | Self::NoLog => None,
+            Self::Unknown | Self::NoLog | Self::NeedsNewerVersion { .. } => None,
         }
     }
 
@@ -102,6 +104,11 @@ impl std::fmt::Display for StoreError {
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NoLog => f.write_str("the namespace has no log"),
+            Self::NeedsNewerVersion { revision } => write!(
+                f,
+                "revision {revision} has an unknown cancellation cause: use a newer version of \
+                 approval-authority. If no newer version has used this database, the event was altered"
+            ),
         }
     }
 }
@@ -136,9 +143,10 @@ impl From<StoreError> for Error {
                 Self::StoreFull
             }
             StoreError::Unknown => Self::OutcomeUnknown,
-            StoreError::Internal(_) | StoreError::Denied(_) | StoreError::NoLog => {
-                Self::internal(failure)
-            }
+            StoreError::Internal(_)
+            | StoreError::Denied(_)
+            | StoreError::NoLog
+            | StoreError::NeedsNewerVersion { .. } => Self::internal(failure),
         }
     }
 }

@@ -82,7 +82,7 @@ macro_rules! select_passkeys {
             $label,
             "
 SELECT p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time, p.credential_id, p.credential,
-    p.register_time, p.name, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock()
+    p.register_time, p.name, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock() AS is_expired
 FROM approval_authority.passkeys AS p ",
             $rest
         )
@@ -117,7 +117,7 @@ SELECT $1, $2,
 FROM (SELECT approval_authority.clock() AS now) AS c";
 
 const REGISTER: &str = "-- register_passkey()
-SELECT approval_authority.register_passkey($1, $2, $3, $4, $5)";
+SELECT approval_authority.register_passkey($1, $2, $3, $4, $5) AS is_registered";
 
 const REMOVE: &str = "-- remove_passkeys(): their sessions end with them, see find_session()
 UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
@@ -130,7 +130,7 @@ UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock()
 WHERE register_time IS NULL AND remove_time IS NULL";
 
 const CHALLENGE_KEY: &str = "-- challenge_key()
-SELECT k.secret, approval_authority.clock() FROM approval_authority.challenge_key AS k";
+SELECT k.secret, approval_authority.clock() AS now FROM approval_authority.challenge_key AS k";
 
 const DELETE_OLD_CHALLENGES: &str = "-- delete_old_challenges(): with a margin, in case the clock is set back
 DELETE FROM approval_authority.used_challenges WHERE expire_time < approval_authority.clock() - interval '1 day'";
@@ -211,12 +211,13 @@ impl Store {
         let register = async {
             match tx.query_one(REGISTER, &parameters).await {
                 Err(error) if error.code() == Some(&SqlState::UNIQUE_VIOLATION) => Ok(false),
-                row => row?.try_get::<_, bool>(0),
+                row => row?.try_get::<_, bool>("is_registered"),
             }
         };
-        match tx.with_timeout(register).await? {
-            true => tx.commit().await.map(|()| true),
-            false => tx.rollback().await.map(|()| false),
+        if tx.with_timeout(register).await? {
+            tx.commit().await.map(|()| true)
+        } else {
+            tx.rollback().await.map(|()| false)
         }
     }
 
@@ -239,8 +240,8 @@ impl Store {
     pub async fn challenge_key(&self) -> Result<(Vec<u8>, Timestamp), StoreError> {
         let rows = self.reading_connection().await?.rows(CHALLENGE_KEY, &[]).await?;
         let [row] = &rows[..] else { return Err(StoreError::corrupt("not one challenge key")) };
-        let mut columns = Columns::of(row);
-        Ok((columns.next()?, columns.next()?))
+        let columns = Columns::of(row);
+        Ok((columns.get("secret")?, columns.get("now")?))
     }
 
     /// Uses up a challenge and advances the passkey's counter, atomically.
@@ -261,24 +262,24 @@ impl Store {
 }
 
 fn record(row: &Row) -> Result<PasskeyRecord, StoreError> {
-    let mut columns = Columns::of(row);
+    let columns = Columns::of(row);
     let mut record = PasskeyRecord {
-        id: columns.next()?,
-        principal: columns.name(Principal::parse)?,
-        user_handle: columns.next()?,
-        invitation_hash: columns.next()?,
-        invite_time: columns.next()?,
-        expire_time: columns.next()?,
-        credential_id: columns.next()?,
-        credential: columns.next()?,
-        register_time: columns.next()?,
-        name: columns.next()?,
-        use_time: columns.next()?,
-        remove_time: columns.next()?,
+        id: columns.get("id")?,
+        principal: columns.parse("principal", Principal::parse)?,
+        user_handle: columns.get("user_handle")?,
+        invitation_hash: columns.get("invitation_hash")?,
+        invite_time: columns.get("invite_time")?,
+        expire_time: columns.get("expire_time")?,
+        credential_id: columns.get("credential_id")?,
+        credential: columns.get("credential")?,
+        register_time: columns.get("register_time")?,
+        name: columns.get("name")?,
+        use_time: columns.get("use_time")?,
+        remove_time: columns.get("remove_time")?,
         state: PasskeyState::Removed,
     };
     let is_removed: bool = record.remove_time.is_some();
-    let is_expired: bool = columns.next()?;
+    let is_expired: bool = columns.get("is_expired")?;
     record.state = match (is_removed, record.register_time, is_expired) {
         (true, _, _) => PasskeyState::Removed,
         (false, Some(_), _) => PasskeyState::Registered,

@@ -17,7 +17,7 @@ SELECT q.id FROM unnest($1::uuid[]) AS q (id) WHERE NOT EXISTS (
 
 /// It reads all events. An index would slow down every call, for a command that is rarely run.
 const EFFECTS: &str = "-- passkey_effects(): newest first
-SELECT e.namespace, e.type, coalesce(e.approval_id, e.stop_id), e.workspace_id, e.requester, e.event_time
+SELECT e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id, e.workspace_id, e.requester, e.event_time
 FROM approval_authority.events AS e
 WHERE e.passkeys ?| $1::text[] OR e.type IN ('APPROVED', 'CONSUMED') AND e.verdicts @> ANY ($2::jsonb[])
     AND (e.type = 'CONSUMED' OR EXISTS (
@@ -71,14 +71,14 @@ fn approving_verdicts(passkeys: &[Uuid]) -> Vec<Value> {
 }
 
 fn effect(row: &Row) -> Result<PasskeyEffect, StoreError> {
-    let mut columns = Columns::of(row);
+    let columns = Columns::of(row);
     Ok(PasskeyEffect {
-        namespace: columns.name(Namespace::parse)?,
-        kind: EntryKind::try_from(columns.next::<String>()?).map_err(StoreError::corrupt)?,
-        id: columns.next()?,
-        workspace_id: columns.name(WorkspaceId::parse)?,
-        requester: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),
-        time: columns.next()?,
+        namespace: columns.parse("namespace", Namespace::parse)?,
+        kind: EntryKind::try_from(columns.get::<String>("type")?).map_err(StoreError::corrupt)?,
+        id: columns.get("id")?,
+        workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
+        requester: columns.get::<Option<&str>>("requester")?.map(OnBehalfOf::stored),
+        time: columns.get("event_time")?,
     })
 }
 
@@ -89,5 +89,5 @@ pub(crate) async fn among(tx: &Lease, ids: Vec<Uuid>) -> Result<BTreeSet<Uuid>, 
         return Ok(BTreeSet::new());
     }
     let rows = tx.rows(REMOVED, &[&ids]).await?;
-    rows.iter().map(|row| Columns::of(row).next()).collect()
+    rows.iter().map(|row| Columns::of(row).get("id")).collect()
 }

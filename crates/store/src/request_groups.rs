@@ -2,7 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_core::traffic::{
-    Count, FieldNames, Group, MAX_NAMED_GROUPS, Outcome, RefusalRule, Tally,
+    Count, FieldNames, Group, MAX_NAMED_GROUPS, RefusalRule, Tally, TrafficOutcome,
 };
 use jiff::{SignedDuration, Timestamp};
 use sha2::{Digest, Sha256};
@@ -125,21 +125,22 @@ fn key(Group { outcome, rule, method, route, action, target }: &Group) -> Vec<u8
 }
 
 fn read(row: &Row) -> Result<(Group, Count), StoreError> {
-    let mut columns = Columns::of(row);
+    let columns = Columns::of(row);
     let group = Group {
-        outcome: columns.name(str::parse::<Outcome>)?,
-        rule: columns.optional_name(str::parse::<RefusalRule>)?,
-        method: columns.next()?,
-        route: columns.next()?,
-        action: columns.next()?,
-        target: columns.next()?,
+        outcome: columns.parse("outcome", str::parse::<TrafficOutcome>)?,
+        rule: columns.parse_optional("rule", str::parse::<RefusalRule>)?,
+        method: columns.get("method")?,
+        route: columns.get("route")?,
+        action: columns.get("action")?,
+        target: columns.get("target")?,
     };
-    let Json((headers, query)): Json<(Vec<String>, Vec<String>)> = columns.next()?;
+    let Json((headers, query)): Json<(Vec<String>, Vec<String>)> = columns.get("names")?;
     let count = Count {
         names: FieldNames { headers, query },
-        requests: u64::try_from(columns.next::<i64>()?).map_err(StoreError::corrupt)?,
-        first_time: columns.next()?,
-        last_time: columns.next()?,
+        requests: u64::try_from(columns.get::<i64>("request_count")?)
+            .map_err(StoreError::corrupt)?,
+        first_time: columns.get("first_time")?,
+        last_time: columns.get("last_time")?,
     };
     Ok((group, count))
 }

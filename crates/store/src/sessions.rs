@@ -42,7 +42,7 @@ pub struct Session {
 
 const FIND: &str = "-- find_session(): and whether its last use was a minute ago
 SELECT s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for, s.passkey,
-    s.create_time + $3 * interval '1 millisecond', s.use_time < c.now - interval '1 minute', c.now
+    s.create_time + $3 * interval '1 millisecond' AS expire_time, s.use_time < c.now - interval '1 minute' AS is_stale, c.now
 FROM (SELECT approval_authority.clock() AS now) AS c
 JOIN approval_authority.sessions AS s ON s.key_hash = $1
 WHERE s.use_time > c.now - $2 * interval '1 millisecond' AND s.create_time > c.now - $3 * interval '1 millisecond'
@@ -77,21 +77,21 @@ impl Store {
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         let rows = lease.rows(FIND, &[&key.as_slice(), &idle, &lifetime]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
-        let mut columns = Columns::of(row);
-        let principal = columns.name(Principal::parse)?;
-        let Json(groups): Json<Vec<Principal>> = columns.next()?;
+        let columns = Columns::of(row);
+        let principal = columns.parse("principal", Principal::parse)?;
+        let Json(groups): Json<Vec<Principal>> = columns.get("groups")?;
         let session = Session {
             principal,
             groups,
-            alias: columns.optional_name(Alias::parse)?,
-            may_approve: columns.next()?,
-            login_time: columns.next()?,
-            login_for: columns.next()?,
-            passkey: columns.next()?,
-            expire_time: columns.next()?,
+            alias: columns.parse_optional("alias", Alias::parse)?,
+            may_approve: columns.get("may_approve")?,
+            login_time: columns.get("login_time")?,
+            login_for: columns.get("login_for")?,
+            passkey: columns.get("passkey")?,
+            expire_time: columns.get("expire_time")?,
         };
-        let is_stale: bool = columns.next()?;
-        let now: Timestamp = columns.next()?;
+        let is_stale: bool = columns.get("is_stale")?;
+        let now: Timestamp = columns.get("now")?;
         drop(lease);
         if is_use && is_stale {
             let tx = self.begin_as_reader().await?;

@@ -17,7 +17,7 @@ use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
 use super::{
-    Lease, Store, StoreError, approvals,
+    Lease, Store, StoreError,
     client::rows::{Columns, ordinal_to_index},
     log::append::LockedLog,
     removed_passkeys,
@@ -29,8 +29,8 @@ const MAX_SCANNED_PAGES: usize = 20;
 
 macro_rules! stop {
     () => {
-        "s.id, s.namespace, s.workspace_id, s.requester, s.reason, s.stopped_by, s.stop_time, s.resume_time IS NOT NULL,
-    ARRAY(SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases))"
+        "s.id, s.namespace, s.workspace_id, s.requester, s.reason, s.stopped_by, s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
+    ARRAY(SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)) AS users"
     };
 }
 
@@ -106,7 +106,7 @@ const ENDED: &str = "-- ended_since(): the approvals that a stop has cancelled
 SELECT e.approval_id FROM (
     SELECT e.approval_id, e.type, e.cancellation FROM approval_authority.events AS e
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
-WHERE e.type = 'CANCELLED' AND (e.cancellation ->> 'id')::uuid = $2";
+WHERE e.type = 'CANCELLED' AND e.cancellation ->> 'id' = $2::uuid::text";
 
 const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
 SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
@@ -114,7 +114,7 @@ WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT 
 
 const BUDGET_USERS: &str = "-- budget_users(): of some uses, newest first, with the workspace until retention deletes the event
 SELECT u.revision, u.principal, u.on_behalf_of,
-    (SELECT e.workspace_id FROM approval_authority.events AS e WHERE e.namespace = u.namespace AND e.revision = u.revision)
+    (SELECT e.workspace_id FROM approval_authority.events AS e WHERE e.namespace = u.namespace AND e.revision = u.revision) AS workspace_id
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
@@ -132,8 +132,8 @@ impl Store {
         let rows = lease.rows(ALL, &[]).await?;
         rows.iter()
             .map(|row| {
-                let mut columns = Columns::of(row);
-                Ok((stop(&mut columns)?, columns.next()?))
+                let columns = Columns::of(row);
+                Ok((stop(&columns)?, columns.get("is_swept")?))
             })
             .collect()
     }
@@ -159,13 +159,13 @@ impl Store {
         let identity: [&(dyn ToSql + Sync); 5] =
             [&namespace, &workspace, &requester, &reason, &stopped_by];
         if let Some(row) = tx.rows(SAME, &identity).await?.first() {
-            let same = self::stop(&mut Columns::of(row))?;
+            let same = self::stop(&Columns::of(row))?;
             log.tx.commit().await?;
             return Ok(same);
         }
         let rows = tx.rows(NEWEST, &[&namespace]).await?;
         let newest: Option<Timestamp> = match rows.first() {
-            Some(row) => Columns::of(row).next()?,
+            Some(row) => Columns::of(row).get("create_time")?,
             None => None,
         };
         let time = newest.map_or(time, |newest| newest.max(time));
@@ -214,14 +214,12 @@ impl Store {
         Ok(())
     }
 
-    /// The approvals that a stop has cancelled.
-    pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Approval>, StoreError> {
+    /// The ids of the approvals that a stop has cancelled.
+    pub async fn ended_since(&self, stop: &Stop) -> Result<Vec<Uuid>, StoreError> {
         let Stop { namespace, id, .. } = stop;
         let lease = self.reading_connection().await?;
         let rows = lease.rows(ENDED, &[&namespace.as_str(), id]).await?;
-        let keys = rows.iter().map(|row| Ok((namespace.clone(), Columns::of(row).next()?)));
-        let keys = keys.collect::<Result<Vec<ApprovalKey>, StoreError>>()?;
-        Ok(approvals::find(&lease, &keys).await?.into_values().collect())
+        rows.iter().map(|row| Columns::of(row).get("approval_id")).collect()
     }
 
     /// Whether a matching requester occurs among the newest approvals.
@@ -238,11 +236,15 @@ impl Store {
                 break;
             }
             for row in &rows {
-                let mut columns = Columns::of(row);
-                before = columns.next()?;
-                let principal = columns.name(Principal::parse)?;
-                let requester = Actor { principal, alias: columns.optional_name(Alias::parse)? };
-                let name = Some(columns.next()?).filter(|name: &&str| !name.is_empty());
+                let columns = Columns::of(row);
+                before = columns.get("id")?;
+                let principal = columns.parse("requested_by", Principal::parse)?;
+                let requester = Actor {
+                    principal,
+                    alias: columns.parse_optional("requester_alias", Alias::parse)?,
+                };
+                let name =
+                    Some(columns.get("on_behalf_of")?).filter(|name: &&str| !name.is_empty());
                 if matches(&requester, name.map(OnBehalfOf::stored).as_ref()) {
                     return Ok(true);
                 }
@@ -266,11 +268,13 @@ impl Store {
                 break;
             }
             for row in &rows {
-                let mut columns = Columns::of(row);
-                before = columns.next()?;
-                let requester = Actor { principal: columns.name(Principal::parse)?, alias: None };
-                let on_behalf_of = columns.next::<Option<&str>>()?.map(OnBehalfOf::stored);
-                if matches(&requester, on_behalf_of.as_ref(), columns.next()?) {
+                let columns = Columns::of(row);
+                before = columns.get("revision")?;
+                let requester =
+                    Actor { principal: columns.parse("principal", Principal::parse)?, alias: None };
+                let on_behalf_of =
+                    columns.get::<Option<&str>>("on_behalf_of")?.map(OnBehalfOf::stored);
+                if matches(&requester, on_behalf_of.as_ref(), columns.get("workspace_id")?) {
                     return Ok(true);
                 }
             }
@@ -299,19 +303,19 @@ pub(super) async fn of_calls(
     let mut namespaces = Vec::new();
     let mut workspaces = Vec::new();
     for (index, call) in calls.iter().enumerate() {
-        for workspace in call.operation.workspaces() {
+        for workspace in call.operation.workspaces(call.proxied.as_ref()) {
             indexes.push(index);
             namespaces.push(call.namespace.as_str());
             workspaces.push(workspace.as_str());
         }
     }
     let read = |row: &Row| {
-        let mut columns = Columns::of(row);
-        let index = indexes[ordinal_to_index(columns.next()?, indexes.len())?];
-        Ok((index, stop(&mut columns)?))
+        let columns = Columns::of(row);
+        let index = indexes[ordinal_to_index(columns.get("ordinal")?, indexes.len())?];
+        Ok((index, stop(&columns)?))
     };
     let ignores_case: Vec<bool> =
-        indexes.iter().map(|&index| calls[index].operation.may_ignore_case).collect();
+        indexes.iter().map(|&index| calls[index].may_ignore_case()).collect();
     on.rows(OF_CALLS, &[&namespaces, &workspaces, &ignores_case]).await?.iter().map(read).collect()
 }
 
@@ -338,7 +342,7 @@ async fn of_workspace(
     let workspace = [workspace.as_str()];
     let ignores_case = [false];
     let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..], &&ignores_case[..]]).await?;
-    rows.iter().map(|row| stop(&mut Columns::after(row, 1))).collect()
+    rows.iter().map(|row| stop(&Columns::of(row))).collect()
 }
 
 /// For retried attempts, adds the stops that began after the original request. They invalidated
@@ -355,12 +359,13 @@ pub(super) async fn add_stops_of_retries(
         Some((call, time, &mut inputs.stops))
     });
     for (call, time, stops) in attempts {
-        let workspaces: Vec<&str> = call.operation.workspaces().map(WorkspaceId::as_str).collect();
+        let workspaces: Vec<&str> =
+            call.operation.workspaces(call.proxied.as_ref()).map(WorkspaceId::as_str).collect();
         let namespaces = vec![call.namespace.as_str(); workspaces.len()];
-        let ignores_case = vec![call.operation.may_ignore_case; workspaces.len()];
+        let ignores_case = vec![call.may_ignore_case(); workspaces.len()];
         let rows = on.rows(SINCE, &[&namespaces, &workspaces, &ignores_case, &time]).await?;
         for row in &rows {
-            stops.push(stop(&mut Columns::after(row, 1))?);
+            stops.push(stop(&Columns::of(row))?);
         }
     }
     Ok(())
@@ -372,21 +377,21 @@ pub(super) async fn of_namespace(
     namespace: &Namespace,
 ) -> Result<Vec<Stop>, StoreError> {
     let rows = on.rows(OF_NAMESPACE, &[&namespace.as_str()]).await?;
-    rows.iter().map(|row| stop(&mut Columns::of(row))).collect()
+    rows.iter().map(|row| stop(&Columns::of(row))).collect()
 }
 
-pub(super) fn stop(columns: &mut Columns<'_>) -> Result<Stop, StoreError> {
+pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
     Ok(Stop {
-        id: columns.next()?,
-        namespace: columns.name(Namespace::parse)?,
-        workspace_id: columns.name(WorkspaceId::parse)?,
-        requester: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),
-        reason: columns.name(Text::parse)?,
-        stopped_by: columns.name(Principal::parse)?,
-        stop_time: columns.next()?,
-        is_resumed: columns.next()?,
+        id: columns.get("id")?,
+        namespace: columns.parse("namespace", Namespace::parse)?,
+        workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
+        requester: columns.get::<Option<&str>>("requester")?.map(OnBehalfOf::stored),
+        reason: columns.parse("reason", Text::parse)?,
+        stopped_by: columns.parse("stopped_by", Principal::parse)?,
+        stop_time: columns.get("stop_time")?,
+        is_resumed: columns.get("is_resumed")?,
         users: {
-            let users: Vec<&str> = columns.next()?;
+            let users: Vec<&str> = columns.get("users")?;
             let users: Result<_, _> = users.into_iter().map(Principal::parse).collect();
             users.map_err(StoreError::corrupt)?
         },

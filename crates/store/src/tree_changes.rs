@@ -66,7 +66,7 @@ impl Store {
     /// Registers, moves, renames or deletes a workspace. It is safe to repeat.
     ///
     /// It holds the lock of the namespace's log. So two simultaneous moves cannot form a cycle, no
-    /// request escalates to a former parent, and no decision uses a right that the move has
+    /// request escalates to a former parent, and no decision uses a permission that the move has
     /// removed.
     ///
     /// # Errors
@@ -144,12 +144,16 @@ impl LockedLog<'_> {
     async fn read_nodes(&self, ids: &[WorkspaceId]) -> Result<Tree, StoreError> {
         let mut tree = Tree::default();
         for row in &self.tx.rows(NODES, &[&self.namespace.as_str(), &texts(ids)]).await? {
-            let mut columns = Columns::of(row);
-            let id = columns.name(WorkspaceId::parse)?;
-            let parent_id = columns.optional_name(WorkspaceId::parse)?;
+            let columns = Columns::of(row);
+            let id = columns.parse("id", WorkspaceId::parse)?;
+            let parent_id = columns.parse_optional("parent_id", WorkspaceId::parse)?;
             tree.0.insert(
                 id,
-                Node { parent_id, is_deleted: columns.next()?, revive_time: columns.next()? },
+                Node {
+                    parent_id,
+                    is_deleted: columns.get("is_deleted")?,
+                    revive_time: columns.get("revive_time")?,
+                },
             );
         }
         Ok(tree)
@@ -159,7 +163,7 @@ impl LockedLog<'_> {
         let Some((_, subtree)) = &plan.cancel else { return Ok(BTreeSet::new()) };
         let rows =
             self.tx.rows(OPEN_APPROVALS, &[&self.namespace.as_str(), &texts(subtree)]).await?;
-        rows.iter().map(|row| Columns::of(row).next()).collect()
+        rows.iter().map(|row| Columns::of(row).get("approval_id")).collect()
     }
 
     /// Writes the plan, and commits.
@@ -203,7 +207,7 @@ impl LockedLog<'_> {
         let tx = &self.tx;
         let keys: BTreeSet<_> = ids.iter().map(|id| (self.namespace.clone(), *id)).collect();
         let read =
-            async { approvals::read(tx, &tx.prepare_cached(approvals::LOCK).await?, &keys).await };
+            async { approvals::read(tx, &tx.prepare_cached(&approvals::LOCK).await?, &keys).await };
         let approvals = tx.with_timeout(read).await?;
         let snapshot = Snapshot {
             series: series::read(tx, batch::Subjects::default().series(&approvals)).await?,

@@ -106,7 +106,9 @@ impl Store {
         let rows = lease.rows(NAMES, &[&namespace.as_str(), &texts(ids)]).await?;
         rows.iter()
             .map(Columns::of)
-            .map(|mut columns| Ok((columns.name(WorkspaceId::parse)?, columns.next()?)))
+            .map(|columns| {
+                Ok((columns.parse("id", WorkspaceId::parse)?, columns.get("display_name")?))
+            })
             .collect()
     }
 
@@ -128,12 +130,12 @@ impl Store {
         };
         rows.iter()
             .map(|row| {
-                let mut columns = Columns::of(row);
+                let columns = Columns::of(row);
                 Ok(Workspace {
-                    namespace: columns.name(Namespace::parse)?,
-                    id: columns.name(WorkspaceId::parse)?,
-                    parent_id: columns.optional_name(WorkspaceId::parse)?,
-                    display_name: columns.next()?,
+                    namespace: columns.parse("namespace", Namespace::parse)?,
+                    id: columns.parse("id", WorkspaceId::parse)?,
+                    parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
+                    display_name: columns.get("display_name")?,
                 })
             })
             .collect()
@@ -186,12 +188,12 @@ pub(crate) async fn registered_paths(
     let namespaces = column(workspaces, |(namespace, _)| namespace.as_str());
     let ids = column(workspaces, |(_, id)| id.as_str());
     for row in &on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await? {
-        let mut columns = Columns::of(row);
-        let path = &mut paths[ordinal_to_index(columns.next()?, workspaces.len())?];
+        let columns = Columns::of(row);
+        let path = &mut paths[ordinal_to_index(columns.get("ordinal")?, workspaces.len())?];
         if path.len() == MAX_DEPTH {
             return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
         }
-        path.push(columns.name(WorkspaceId::parse)?);
+        path.push(columns.parse("id", WorkspaceId::parse)?);
     }
     Ok(paths)
 }
@@ -226,7 +228,7 @@ pub(super) async fn subtrees(
     let parameters: [&(dyn ToSql + Sync); 3] =
         [&namespace.as_str(), &texts(roots), &sql_limit(limit)];
     let rows = on.rows(SUBTREES, &parameters).await?;
-    rows.iter().map(|row| Columns::of(row).name(WorkspaceId::parse)).collect()
+    rows.iter().map(|row| Columns::of(row).parse("id", WorkspaceId::parse)).collect()
 }
 
 pub(crate) fn texts(ids: &[WorkspaceId]) -> Vec<&str> {

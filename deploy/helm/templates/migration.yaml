@@ -27,6 +27,8 @@ spec:
             # A configuration needs a way to authenticate callers. The migration does not read it.
             - name: APPROVAL_AUTHORITY_AUTH__TOKENS__FILE
               value: /nowhere
+            - name: APPROVAL_AUTHORITY_POLICY__FILE
+              value: /run/policy/policy.toml
             {{- if .Values.evidence.secret }}
             # Events that end approvals get leaves, too. The migration signs nothing, so it does not read the key.
             - name: APPROVAL_AUTHORITY_EVIDENCE__KEY_FILE
@@ -40,8 +42,28 @@ spec:
             - name: database
               mountPath: /run/database
               readOnly: true
+            - name: policy
+              mountPath: /run/policy
+              readOnly: true
       volumes:
+        - name: policy
+          configMap:
+            name: {{ .Release.Name }}-migrate
         - name: database
           secret:
             secretName: {{ .Values.database.ownerSecret }}
             defaultMode: 0440
+---
+# A configuration needs a policy. The migration gets an empty one, because yours can name files that only the servers have.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ .Release.Name }}-migrate
+  labels: {{- include "labels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install,pre-upgrade
+    helm.sh/hook-weight: "-1"
+    helm.sh/hook-delete-policy: before-hook-creation
+data:
+  policy.toml: |
+    version = 1

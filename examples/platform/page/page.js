@@ -2,7 +2,11 @@
 
 const $ = (selector, parent = document) => parent.querySelector(selector);
 const item = (textContent) => Object.assign(document.createElement("li"), { textContent });
-const words = (name) => name.replace(/^(EVENT_TYPE|APPROVAL_STATE|ELIGIBILITY)_/, "").replaceAll("_", " ").toLowerCase();
+const words = (name) =>
+  name
+    .replace(/^(EVENT_TYPE|APPROVAL_STATE|ELIGIBILITY)_/, "")
+    .replaceAll("_", " ")
+    .toLowerCase();
 
 /** Shows invisible characters, and those that reorder text, as escapes. */
 const visible = (text) => text.replace(/[^\n -~]/gu, (c) => `\\u{${c.codePointAt(0).toString(16)}}`);
@@ -11,21 +15,26 @@ async function api(path, body) {
   const post = body && { method: "POST", headers: { "content-type": "application/json" }, body: JSON.stringify(body) };
   const response = await fetch(path, post);
   const result = await response.json();
-  if (!response.ok) throw new Error(result.reason === "ROLE_MISSING" ? "You are not an approver." : (result.reason ?? result.detail));
+  if (!response.ok)
+    throw new Error(result.reason === "ROLE_MISSING" ? "You are not an approver." : (result.reason ?? result.detail));
   return result;
 }
 
 function card({ id, title, context, onBehalfOf, requestHash, readerView }) {
-  const card = document.getElementById(id) ?? $("#pending").appendChild($("#request").content.firstElementChild.cloneNode(true));
+  const card =
+    document.getElementById(id) ?? $("#pending").appendChild($("#request").content.firstElementChild.cloneNode(true));
   card.id = id;
   $("h3", card).textContent = title;
-  $(".requester", card).textContent = `From the agent of ${Object.values(users).find((user) => user.id === onBehalfOf).name}`;
-  $(".notices", card).textContent = (readerView.notices ?? []).map((notice) => notice.sentence).join("\n");
+  $(".requester", card).textContent =
+    `From the agent of ${Object.values(users).find((user) => user.id === onBehalfOf).name}`;
+  $(".notices", card).textContent = (readerView.notices ?? []).map((notice) => notice.message).join("\n");
   $("pre", card).textContent = Object.keys(context).length ? visible(JSON.stringify(context, null, 2)) : "";
-  $("small", card).textContent = readerView.approve === "ELIGIBILITY_ALLOWED" ? "" : `Cannot approve: ${words(readerView.approve)}`;
+  $("small", card).textContent =
+    readerView.approve === "ELIGIBILITY_ALLOWED" ? "" : `Cannot approve: ${words(readerView.approve)}`;
   for (const button of card.querySelectorAll("button")) {
     button.disabled = readerView[button.name] !== "ELIGIBILITY_ALLOWED";
-    button.onclick = () => api(`/approvals/${id}`, { decision: button.value, request_hash: requestHash, reason: $("input", card).value });
+    button.onclick = () =>
+      api(`/approvals/${id}`, { decision: button.value, request_hash: requestHash, reason: $("input", card).value });
   }
   return card;
 }
@@ -50,6 +59,7 @@ const users = await api("/users");
 $("#login").append(...Object.keys(users).map((login) => new Option(login)));
 $("#login").value = document.cookie.match(/(?:^|; )session=([^;]*)/)?.[1] ?? "";
 $("#login").onchange = ({ target }) => {
+  // biome-ignore lint/suspicious/noDocumentCookie: Older browsers have no Cookie Store API.
   document.cookie = `session=${target.value}; SameSite=Strict`;
   location.reload();
 };

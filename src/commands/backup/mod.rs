@@ -33,14 +33,11 @@ pub(super) mod restore;
 pub(super) struct BackupArgs {
     /// The archive to write, a .tar.gz. An existing one is replaced only by a complete backup.
     file: PathBuf,
-    /// The configuration file.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
-pub(super) async fn run(arguments: BackupArgs) -> Result<()> {
-    let BackupArgs { file, config } = arguments;
-    let saved = back_up(&file, &config).await.map_err(explain_denied);
+pub(super) async fn run(arguments: BackupArgs, config: &Path) -> Result<()> {
+    let BackupArgs { file } = arguments;
+    let saved = back_up(&file, config).await.map_err(explain_denied);
     let saved = saved.with_context(|| format!("the backup to {} failed", file.display()))?;
     print_line!("Wrote {} with the database and {}.", file.display(), list(&saved));
     Ok(())
@@ -99,11 +96,10 @@ fn installation_files(config: &Config, config_file: &Path, dir: &Path) -> Result
     let mut paths = config.files();
     // The owner's URL in the environment hides the file with the service's URL.
     paths.extend(Config::load_without_environment(config_file).iter().flat_map(Config::files));
-    if let Some(policy) = &config.policy.file {
-        // If the policy cannot be read, saving it fails below.
-        let text = fs::read_to_string(policy).unwrap_or_default();
-        paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
-    }
+    let policy = &config.policy.file;
+    // If the policy cannot be read, saving it fails below.
+    let text = fs::read_to_string(policy).unwrap_or_default();
+    paths.extend(named_files(&text).iter().map(|name| path_beside(policy, name)));
     let checkpoint_file = config.evidence.as_ref().map(|evidence| evidence.checkpoint_file());
     let used_marker = config.database.data_dir.as_deref().map(PrivateDatabase::used_marker);
     let mut optional = BTreeSet::from([dir.join(CADDYFILE), dir.join(PUBLIC_KEY_FILE)]);

@@ -1,6 +1,6 @@
 //! `restore`: loads a backup into an empty database, and starts a new history.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_store::postgres::{IfMissing, PrivateDatabase};
@@ -32,17 +32,14 @@ pub(in crate::commands) struct RestoreArgs {
     /// Sign with this directory's evidence key, although the backup's log was signed with another.
     #[arg(long)]
     change_evidence_key: bool,
-    /// The configuration file. The archive's files are created in its directory, unless they exist.
-    #[arg(long, default_value = "approval-authority.toml")]
-    config: PathBuf,
 }
 
-pub(in crate::commands) async fn run(arguments: RestoreArgs) -> Result<()> {
-    restore(&arguments).await.map_err(explain_denied)
+pub(in crate::commands) async fn run(arguments: RestoreArgs, config_file: &Path) -> Result<()> {
+    restore(&arguments, config_file).await.map_err(explain_denied)
 }
 
-async fn restore(arguments: &RestoreArgs) -> Result<()> {
-    let RestoreArgs { file, stopped, change_evidence_key, config: config_file } = arguments;
+async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
+    let RestoreArgs { file, stopped, change_evidence_key } = arguments;
     let archive = Archive::read(file, &config::temp_dir())
         .with_context(|| format!("cannot read {} as an archive from `backup`", file.display()))?;
     let dir = directory_of(config_file)?;

@@ -20,7 +20,7 @@ use self::repeat_removals::repeat_removals;
 use super::{
     files::read_policy,
     owner_stops,
-    removals::{self, Record},
+    removals::{self, RemovalRecord},
 };
 use crate::config::Config;
 
@@ -88,7 +88,7 @@ pub(super) async fn begin_histories(
     Ok(())
 }
 
-fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &[Record]) {
+fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &[RemovalRecord]) {
     match backup_time.map(|time| time.strftime(TIME_FORMAT)) {
         Some(time) => {
             print_line!("The backup ends at {time}. Later stops, denials and runs are lost.")
@@ -119,8 +119,11 @@ fn print_backup_time(config: &Config, backup_time: Option<Timestamp>, records: &
 
 /// Lists the principals that have a role and a credential, and the groups that have a role.
 async fn print_access(config: &Config, store: &Store) -> Result<()> {
-    let Some(policy) = &config.policy.file else { return Ok(()) };
-    let policy = read_policy(policy)?;
+    let policy = read_policy(&config.policy.file)?;
+    // The Helm chart's migration has an empty policy and no tokens file.
+    if policy.bindings().is_empty() {
+        return Ok(());
+    }
     let tokens = match &config.auth.tokens {
         Some(tokens) => files::read(&tokens.file, Tokens::parse)?,
         None => Tokens::default(),
@@ -169,12 +172,9 @@ fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
 async fn known_namespaces(config: &Config, store: &Store) -> Result<BTreeSet<Namespace>> {
     let mut namespaces = BTreeSet::from([Namespace::default_namespace()]);
     namespaces.extend(store.namespaces().await?);
-    if let Some(path) = &config.policy.file {
-        let policy = read_policy(path)?;
-        for binding in policy.bindings() {
-            if let Selector::Some(named) = &binding.namespaces {
-                namespaces.extend(named.iter().cloned());
-            }
+    for binding in read_policy(&config.policy.file)?.bindings() {
+        if let Selector::Some(named) = &binding.namespaces {
+            namespaces.extend(named.iter().cloned());
         }
     }
     Ok(namespaces)

@@ -14,7 +14,7 @@ use crate::{
         edit::{Edit, apply, toml_text},
         init::names::random_topic,
         person::policy,
-        removals::{Record, Removal},
+        removals::{Removal, RemovalRecord},
     },
     config::Config,
 };
@@ -23,10 +23,10 @@ use crate::{
 pub(super) async fn repeat_removals(
     config: &Config,
     store: &Store,
-    records: &[Record],
+    records: &[RemovalRecord],
     backup_time: Option<Timestamp>,
 ) -> Result<()> {
-    for Record { removal, time } in records {
+    for RemovalRecord { removal, time } in records {
         match removal {
             Removal::Passkey { id } => {
                 if let Some(key) = store.passkey(*id).await?
@@ -73,7 +73,7 @@ fn remove_entries(
     key: &str,
     owner_key: &str,
     identify: fn(&Table) -> Removal,
-    records: &[Record],
+    records: &[RemovalRecord],
 ) -> Result<()> {
     let edit = Edit::new(file, |text| {
         toml_text::remove_tables(text, key, |entry| {
@@ -90,7 +90,7 @@ fn remove_entries(
 }
 
 /// Gives each person whose phone was lost another topic. The record does not know their latest one.
-fn replace_lost_topics(file: &Path, records: &[Record]) -> Result<()> {
+fn replace_lost_topics(file: &Path, records: &[RemovalRecord]) -> Result<()> {
     let edit = Edit::new(file, |text| {
         let mut edited = text.to_owned();
         for entry in
@@ -111,7 +111,7 @@ fn replace_lost_topics(file: &Path, records: &[Record]) -> Result<()> {
 
 /// Takes the roles of a login away, and distrusts it.
 fn remove_login(config: &Config, login: &Principal) -> Result<()> {
-    let Some(file) = &config.policy.file else { return Ok(()) };
+    let file = &config.policy.file;
     let read = named_by(file);
     let edit = Edit::new(file, |text| {
         let mut text = policy::without_bindings(text, &[login.as_str()])?;

@@ -23,11 +23,7 @@ use approval_store::Store;
 use super::{
     edit::{Edit, apply, toml_text},
     files::read_policy,
-    init::{
-        names::Approver,
-        print_setup,
-        templates::{self, CONFIG_FILE},
-    },
+    init::{names::Approver, print_setup, templates},
     installation::{Installation, NOT_RELOADED, NewTopic},
     open_store::open_as_owner,
     passkeys::{is_usable, print_invitation, remove_records},
@@ -56,18 +52,13 @@ pub(super) struct PersonArgs {
     /// The person's name, such as carol.
     #[arg(value_parser = Approver::parse)]
     name: Approver,
-    /// The configuration file.
-    #[arg(long, default_value = CONFIG_FILE)]
-    config: PathBuf,
 }
 
-pub(super) async fn run(command: PersonCommand) -> Result<()> {
+pub(super) async fn run(command: PersonCommand, config: &Path) -> Result<()> {
     match command {
-        PersonCommand::Add(PersonArgs { name, config }) => {
-            add(&Installation::open(&config)?, &name).await
-        }
-        PersonCommand::Remove(PersonArgs { name, config }) => {
-            let installation = Installation::open(&config).inspect_err(|_| {
+        PersonCommand::Add(PersonArgs { name }) => add(&Installation::open(config)?, &name).await,
+        PersonCommand::Remove(PersonArgs { name }) => {
+            let installation = Installation::open(config).inspect_err(|_| {
                 eprintln!("Nothing was removed. `passkeys remove {name}` needs no valid policy.");
             });
             remove(&installation?, &name).await
@@ -128,7 +119,7 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let tokens = parse_tokens(&fs::read_to_string(tokens_file)?)?;
     let holders: Vec<Principal> = tokens.holders().cloned().collect();
     let old_text = fs::read_to_string(policy_file)?;
-    let policy::Removed { text, principals, obstacle, mut kept_rights } =
+    let policy::Removed { text, principals, obstacle, mut kept_permissions } =
         policy::remove(&old_text, name, &holders, &named_by(policy_file))?;
 
     let mut failures = Vec::new();
@@ -148,26 +139,27 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     let logins = principals.iter().filter(|one| policy::is_external(one));
     removals::record(config, logins.map(|one| Removal::Login { principal: one.clone() }).collect());
     // A repeated command needs the person's entry to know their principals.
-    let text = match failures.is_empty() || obstacle.is_some() {
-        true => text,
-        false => policy::with_entry_of(&text, name, &installation.policy),
+    let text = if failures.is_empty() || obstacle.is_some() {
+        text
+    } else {
+        policy::with_entry_of(&text, name, &installation.policy)
     };
     is_known |= text != old_text;
     let validated = |_: &str| policy::parse(&text, &named_by(policy_file)).map(|_| text.clone());
     if let Err(error) = Edit::new(policy_file, validated).and_then(|edit| apply(vec![edit])) {
         failures.push(format!("cannot remove the roles: {error:#}"));
     }
-    kept_rights.extend(failures);
+    kept_permissions.extend(failures);
     // The token is void, whether or not its file is still there.
     drop(fs::remove_file(token_file(installation, name)));
     // Also for an unknown name, because an earlier command may have ended before these steps.
     if let Err(error) = installation.reload().await {
-        kept_rights.push(format!("{NOT_RELOADED}: {error:#}"));
+        kept_permissions.push(format!("{NOT_RELOADED}: {error:#}"));
     }
     if let Ok(owner) = &owner {
         // After the reload, so that the agent cannot make another request.
         let cancelled = cancel_requests(&owner.store, &principals).await;
-        kept_rights.extend(cancelled.err().map(|error| format!("{error:#}")));
+        kept_permissions.extend(cancelled.err().map(|error| format!("{error:#}")));
         // Only a hint, so it must not fail the removal.
         drop(print_approvers_without_passkey(&owner.store, policy_file).await);
     }
@@ -181,7 +173,11 @@ async fn remove(installation: &Installation, name: &Approver) -> Result<()> {
     for issuer in issuers_with_groups(installation) {
         print_line!("Groups of {issuer} have roles, so disable any account of {name} there.");
     }
-    ensure!(kept_rights.is_empty(), "{name} is not fully removed: {}", kept_rights.join("; "));
+    ensure!(
+        kept_permissions.is_empty(),
+        "{name} is not fully removed: {}",
+        kept_permissions.join("; ")
+    );
     ensure!(is_known, "nobody is named {name}; see `passkeys list`");
     match obstacle {
         Some(_) => print_line!("Removed the credentials of {name}."),
@@ -236,9 +232,8 @@ async fn print_approvers_without_passkey(store: &Store, policy_file: &Path) -> R
 
 /// The policy file and the tokens file.
 fn access_files(config: &Config) -> Result<[&Path; 2]> {
-    let policy = config.policy.file.as_ref().context("`person` needs policy.file")?;
     let tokens = config.auth.tokens.as_ref().context("`person` needs auth.tokens.file")?;
-    Ok([policy, &tokens.file])
+    Ok([&config.policy.file, &tokens.file])
 }
 
 fn token_file(installation: &Installation, name: &Approver) -> PathBuf {

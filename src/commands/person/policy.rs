@@ -73,7 +73,7 @@ pub(super) fn add(text: &str, name: &Approver, read: ReadFile<'_>) -> Result<Str
 }
 
 /// Whether somebody else issues the principal's credentials, so that only the policy can take its
-/// rights away.
+/// permissions away.
 pub(super) fn is_external(principal: &Principal) -> bool {
     ![PASSKEYS, AUTHENTICATOR].contains(&principal.authenticator())
 }
@@ -87,8 +87,8 @@ pub(super) struct Removed {
     pub(super) principals: Vec<Principal>,
     /// Why the policy still names the person.
     pub(super) obstacle: Option<String>,
-    /// The rights that remain even without the person's passkeys and tokens.
-    pub(super) kept_rights: Vec<String>,
+    /// The permissions that remain even without the person's passkeys and tokens.
+    pub(super) kept_permissions: Vec<String>,
 }
 
 /// Removes a person as far as the policy stays valid. `holders` are the principals with a token,
@@ -106,10 +106,11 @@ pub(super) fn remove(
         old.people().listed.iter().partition(|person| person.name.as_str() == name);
     let listed: Vec<&Principal> = own.iter().flat_map(|person| &person.principals).collect();
     principals.extend(listed.iter().copied().cloned());
-    let mut kept_rights = Vec::new();
+    let mut kept_permissions = Vec::new();
     for other in &others {
         for shared in other.principals.iter().filter(|one| principals.remove(one)) {
-            kept_rights.push(format!("{shared} was kept, because it belongs to {}", other.name));
+            kept_permissions
+                .push(format!("{shared} was kept, because it belongs to {}", other.name));
         }
     }
     let is_listed = |one: &Principal| others.iter().any(|other| other.principals.contains(one));
@@ -118,8 +119,8 @@ pub(super) fn remove(
         !principals.contains(one) && !is_listed(one) && principals.iter().any(is_namesake)
     };
     for namesake in bound(&old).chain(holders).filter(is_unclear).collect::<BTreeSet<_>>() {
-        kept_rights.push(format!(
-            "{namesake} may be {name} and keeps its rights, so list it under its owner in [[people]]"
+        kept_permissions.push(format!(
+            "{namesake} may be {name} and keeps its permissions, so list it under its owner in [[people]]"
         ));
     }
 
@@ -135,17 +136,17 @@ pub(super) fn remove(
             let distrusting = toml_text::distrust(&text, principal.as_str())?;
             match parse(&distrusting, read) {
                 Ok(_) => text = distrusting,
-                Err(_) => kept_rights.push(format!("the verdicts of {principal} still count")),
+                Err(_) => kept_permissions.push(format!("the verdicts of {principal} still count")),
             }
         }
     }
     let new = parse(&text, read)?;
     for login in principals.iter().filter(|one| is_external(one)) {
         for role in roles(&new, login) {
-            kept_rights.push(format!("{login} keeps the role {}", role.as_str()));
+            kept_permissions.push(format!("{login} keeps the role {}", role.as_str()));
         }
     }
-    Ok(Removed { text, principals: Vec::from_iter(principals), obstacle, kept_rights })
+    Ok(Removed { text, principals: Vec::from_iter(principals), obstacle, kept_permissions })
 }
 
 /// Adds the person's entry in the `[[people]]` of `old` again. It grants nothing.
@@ -216,7 +217,7 @@ mod tests {
         let holders = [Principal::parse("tokens:dave").expect("a principal")];
         let removed = remove(text, &name(person), &holders, &no_files)?;
         let problems: Vec<String> =
-            removed.obstacle.into_iter().chain(removed.kept_rights).collect();
+            removed.obstacle.into_iter().chain(removed.kept_permissions).collect();
         ensure!(problems.is_empty(), problems.join("; "));
         Ok(removed.text)
     }
@@ -225,18 +226,18 @@ mod tests {
     fn login_that_a_quorum_needs_is_reported_and_the_quorum_stays() {
         let text = team(&["alice", "bob"]) + "[actions.drop]\napprovals_required = 2\n";
         let removed = remove(&text, &name("bob"), &[], &no_files).unwrap();
-        assert!(removed.text == text && removed.kept_rights.is_empty(), "{removed:?}");
+        assert!(removed.text == text && removed.kept_permissions.is_empty(), "{removed:?}");
         assert!(removed.obstacle.unwrap().contains("drop: approvals_required is 2"));
 
         // The passkey's name fills the quorum, so the other login can be distrusted.
         let both = text.replace("\"passkeys:bob\"", "\"passkeys:bob\", \"corp:b\"");
         let removed = remove(&both, &name("bob"), &[], &no_files).unwrap();
-        assert!(removed.text.starts_with("distrusted") && removed.kept_rights.is_empty());
+        assert!(removed.text.starts_with("distrusted") && removed.kept_permissions.is_empty());
 
         let only_login = text.replace("passkeys:bob", "corp:b");
         let removed = remove(&only_login, &name("bob"), &[], &no_files).unwrap();
         assert_eq!(removed.text, only_login);
-        assert!(removed.kept_rights.contains(&"corp:b keeps the role approver".to_owned()));
+        assert!(removed.kept_permissions.contains(&"corp:b keeps the role approver".to_owned()));
     }
 
     #[test]

@@ -339,7 +339,7 @@ async fn check_login(store: &Store) -> Result<CheckResult> {
         ),
         Err(failure) => return retry_if_unavailable(failure),
     }
-    match store.rights().await {
+    match store.privileges().await {
         Ok(LogPrivileges::Rewrite(name)) => tracing::warn!(
             "the database role {name} can change events; give the service a login that is only a member of {ROLE}"
         ),

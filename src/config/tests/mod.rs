@@ -2,8 +2,8 @@ use super::*;
 
 mod documented;
 
-const MINIMAL_CONFIG: &str =
-    "[database]\nurl = \"postgres://u:secret@h/d\"\n[auth.tokens]\nfile = \"t.toml\"\n";
+const MINIMAL_CONFIG: &str = "[database]\nurl = \"postgres://u:secret@h/d\"\n\
+     [policy]\nfile = \"p.toml\"\n[auth.tokens]\nfile = \"t.toml\"\n";
 
 fn read(text: &str, overrides: &[(&str, &str)]) -> Result<Config, String> {
     let dir = tempfile::tempdir().expect("a directory");
@@ -30,15 +30,24 @@ fn unknown_keys_are_rejected_and_missing_keys_are_named() {
     let missing = read("[auth.tokens]\nfile = \"t\"\n", &[]).expect_err("no database");
     assert!(missing.contains("database"), "{missing}");
     for nobody in ["", "[auth]\n", "[auth.jwt]\n"] {
-        let error = read(&format!("[database]\nurl = \"x\"\n{nobody}"), &[]);
+        let error =
+            read(&format!("[database]\nurl = \"x\"\n[policy]\nfile = \"p.toml\"\n{nobody}"), &[]);
         assert!(error.expect_err("nobody can call").contains("no authenticator"));
     }
 }
 
 #[test]
+fn policy_file_is_required() {
+    let text = MINIMAL_CONFIG.replace("[policy]\nfile = \"p.toml\"\n", "");
+    let error = read(&text, &[]).expect_err("no policy");
+    assert!(error.ends_with("set policy.file"), "{error}");
+    assert!(read(&text, &[("POLICY__FILE", "p.toml")]).is_ok());
+}
+
+#[test]
 fn jwks_file_is_relative_to_the_config() {
-    let issuer =
-        "[database]\nurl = \"x\"\n[auth.jwt.corp]\nissuer = \"https://a\"\naudience = \"b\"\n";
+    let issuer = "[database]\nurl = \"x\"\n[policy]\nfile = \"p.toml\"\n\
+         [auth.jwt.corp]\nissuer = \"https://a\"\naudience = \"b\"\n";
     let keys = |jwks: &str, overrides: &[_]| {
         let mut config = read(&format!("{issuer}jwks = \"{jwks}\"\n"), overrides)?;
         Ok::<_, String>(config.auth.jwt.remove("corp").expect("given").jwks)
@@ -56,7 +65,7 @@ fn jwks_file_is_relative_to_the_config() {
 
 #[test]
 fn a_policy_that_hides_values_needs_a_key() {
-    let text = "[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
+    let text = "[actions.secret_write]\n[[backends.vault.routes]]\nrequest = \"POST /w/{workspace_id}\"\naction = \"secret_write\"\n";
     let missing = |keys: &str, proxy: &str| {
         let policy = approval_policy::file::parse(&format!("{text}{keys}")).expect("a policy");
         let config =

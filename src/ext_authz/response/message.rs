@@ -45,7 +45,7 @@ impl Rejection {
 
     /// The message in an HTTP body, for people and models.
     pub(super) fn http_message(&self) -> String {
-        let can_be_given = self.kind == RejectionKind::Pending && self.obstacle.is_empty();
+        let can_be_given = self.kind == RejectionKind::Pending && self.blocked_reason.is_empty();
         let Some(approval) = self.approval.as_deref().filter(|_| can_be_given) else {
             return self.message();
         };
@@ -74,9 +74,9 @@ impl Rejection {
         let verdicts = self.approval.as_deref().map(ApprovalSummary::sentences).unwrap_or_default();
         let others = verdicts + &self.hints.sentences();
         match self.kind {
-            RejectionKind::Pending if !self.obstacle.is_empty() => format!(
+            RejectionKind::Pending if !self.blocked_reason.is_empty() => format!(
                 "Approval {id} is pending, but it cannot be approved: {}. Nothing was executed.",
-                self.obstacle
+                self.blocked_reason
             ),
             RejectionKind::Pending => format!(
                 "Approval {id} is pending. Nothing was executed. Call again with the same arguments after a person has \

@@ -126,7 +126,7 @@ pub(super) struct Rejection {
     reason: String,
     approval: Option<Box<ApprovalSummary>>,
     /// Why a pending request cannot be approved.
-    obstacle: String,
+    blocked_reason: String,
     hints: Box<Hints>,
     retry_after: Option<u64>,
     earlier: Earlier,
@@ -223,7 +223,7 @@ pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass,
     };
     let about = |kind, reason: &str, retry_after| Rejection {
         approval: ApprovalSummary::of(answer),
-        obstacle: answer.obstacle.clone(),
+        blocked_reason: answer.blocked_reason.clone(),
         hints: Box::new(hints),
         retry_after,
         ..Rejection::plain(kind, reason)
@@ -259,7 +259,7 @@ impl Rejection {
             kind,
             reason: reason.to_string(),
             approval: None,
-            obstacle: String::new(),
+            blocked_reason: String::new(),
             hints: Box::default(),
             retry_after: None,
             earlier: Earlier::Nothing,
@@ -358,8 +358,8 @@ impl Rejection {
                 if !self.hints.unnamed_values.is_empty() {
                     body["unnamed_values"] = self.hints.unnamed_values.clone().into();
                 }
-                if !self.obstacle.is_empty() {
-                    body["obstacle"] = self.obstacle.as_str().into();
+                if !self.blocked_reason.is_empty() {
+                    body["blocked_reason"] = self.blocked_reason.as_str().into();
                 }
                 (code, vec![json], body.to_string())
             }
@@ -406,7 +406,7 @@ impl Rejection {
     fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
         let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
         let is_pending = self.kind == RejectionKind::Pending;
-        let can_be_given = is_pending && !url.is_empty() && self.obstacle.is_empty();
+        let can_be_given = is_pending && !url.is_empty() && self.blocked_reason.is_empty();
         if !can_be_given || !client.shows_pages || client.shown.is_some() {
             return None;
         }

@@ -1,8 +1,8 @@
 //! The signed-in user and their session.
 //!
 //! The browser has a random key in a cookie, and the database has its hash, with the principal of
-//! the login. Rights come from the current policy at each request. So a session ends when a reload
-//! removes the person's last role.
+//! the login. Permissions come from the current policy at each request. So a session ends when a
+//! reload removes the person's last role.
 
 use std::sync::Arc;
 
@@ -44,7 +44,7 @@ use crate::{
 
 /// A signed-in user, and the namespace that the page shows.
 pub(in crate::inbox) struct CurrentUser {
-    /// The person, with their current rights.
+    /// The person, with their current permissions.
     pub(in crate::inbox) caller: Caller,
     pub(in crate::inbox) namespace: Namespace,
     /// The database's time, by which requests expire. The clock of this server may differ.
@@ -74,10 +74,7 @@ impl CurrentUser {
         current_path: &'static str,
     ) -> Layout {
         let can_stop = self.caller.calling(Rpc::Stop).scope(&self.namespace).is_some();
-        let stop = match can_stop {
-            true => link("/stop", &self.namespace, &[]),
-            false => String::new(),
-        };
+        let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
         let here_stopped =
             self.stops.iter().filter(|stop| stop.namespace == self.namespace.as_str());
         let stops = here_stopped.map(ActiveStop::new).collect();
@@ -188,7 +185,7 @@ impl CurrentUser {
         let mut caller = match access.signed_in(identity(&session), now) {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
-                // The session stays deleted even if the rights are restored.
+                // The session stays deleted even if the permissions are restored.
                 inbox.sessions.end_session(&key).await.map_err(failed)?;
                 return Err(match caller {
                     Ok(_) => no_role(&session.principal, None).into_response(),

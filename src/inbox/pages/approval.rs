@@ -88,9 +88,10 @@ pub(in crate::inbox) async fn render_page(
     let read = inbox.read(user, id).await;
     let (card, details) = read.map_err(|error| user.problem(&error))?;
     let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
-    let receipt = match details.has_receipt {
-        true => link(&format!("/approvals/{id}/receipt"), namespace, &[]),
-        false => String::new(),
+    let receipt = if details.has_receipt {
+        link(&format!("/approvals/{id}/receipt"), namespace, &[])
+    } else {
+        String::new()
     };
     let page = ApprovalPage {
         layout: user.layout(card.title.clone(), if card.is_pending { "/" } else { "" }),

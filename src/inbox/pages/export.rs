@@ -5,7 +5,7 @@ use std::{io, sync::Arc};
 
 use approval_api::names::Namespace;
 use approval_core::error::Error;
-use approval_display::{export, record::Record};
+use approval_display::{export, record::HistoryRecord};
 use approval_engine::auth::{Caller, permissions::Rpc};
 use axum::{
     body::Body,
@@ -76,7 +76,7 @@ pub(in crate::inbox) async fn download(
 }
 
 impl Export {
-    /// The lines of the next page, under the current rights.
+    /// The lines of the next page, under the current permissions.
     async fn page(&mut self) -> Result<Vec<u8>, Error> {
         let Self { inbox, caller, namespace, search, before, .. } = &*self;
         let service = &inbox.service;
@@ -88,9 +88,9 @@ impl Export {
                 .await?;
             list_response(&found, &reader)
         };
-        let (page, rest) = service.with_current_rights(service.renewed(caller)?, read).await?;
+        let (page, rest) = service.with_current_permissions(service.renewed(caller)?, read).await?;
         self.before = rest;
-        export::rows(&Record::all(&page)).map_err(Error::internal)
+        export::rows(&HistoryRecord::all(&page)).map_err(Error::internal)
     }
 
     /// A step of the stream after the first page. `None` at the end.

@@ -158,10 +158,11 @@ async fn frequent(
 ) -> Result<(Vec<FrequentRow>, Option<usize>), Error> {
     let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
     let policy = &user.caller.policy;
-    let (repeated, counted) = policy.frequent_requests(&found.approvals);
+    let approvals = Vec::from_iter(found.approvals.iter().map(|one| &one.approval));
+    let (repeated, counted) = policy.frequent_requests(&approvals);
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {
         let title = match one.topic {
-            Topic::ShellRule { id, sentence } => format!("{sentence} ({id})"),
+            Topic::ShellRule { id, message } => format!("{message} ({id})"),
             Topic::Operation(operation) => {
                 policy.describe(operation).title("", Style { name: text::name, command: None })
             }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use approval_core::{error::Error, evidence::receipt::Receipt};
 use approval_engine::auth::permissions::Rpc;
+use approval_store::StoreError;
 use axum::{
     extract::{Path, State},
     http::{StatusCode, header},
@@ -23,7 +24,7 @@ pub(in crate::inbox) async fn download(
     let Some(receipt) = receipt else {
         let problem = user.problem(&Error::ApprovalNotFound);
         let title = "Receipt not available".to_owned();
-        let text = "Its events are not signed yet, they are too old, or they name a workspace that you cannot see. New events are signed within two seconds.";
+        let text = "Its events are not signed yet, they are too old, they need a newer version of the server, or they name a workspace that you cannot see. New events are signed within two seconds.";
         let layout = Box::new(user.layout(title, ""));
         return Err(Problem {
             layout,
@@ -60,7 +61,10 @@ impl Inbox {
                         visible_workspaces.iter().any(|one| one.as_str() == workspace)
                     })
                 };
-                Ok(store.receipt(tree, id, named).await?)
+                match store.receipt(tree, id, named).await {
+                    Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),
+                    receipt => Ok(receipt?),
+                }
             }
             None => Ok(None),
         }

@@ -74,10 +74,7 @@ pub(in crate::inbox) async fn render_page(
     for id in ids {
         let read = inbox.read(user, *id).await;
         let (card, details) = read.map_err(|error| user.problem(&error))?;
-        match card.buttons.is_mine() {
-            true => open.push((card, details)),
-            false => left_out.push(card),
-        }
+        if card.buttons.is_mine() { open.push((card, details)) } else { left_out.push(card) }
     }
     let page = ReviewPage {
         layout: user.layout(format!("Review {} requests", open.len()), ""),

@@ -208,9 +208,10 @@ async fn render_form(
         },
         notice,
         impact: impact.unwrap_or_default(),
-        login: match must_confirm && !user.has_passkey() {
-            true => login_again_path(&link("/stop", &user.namespace, &[])),
-            false => String::new(),
+        login: if must_confirm && !user.has_passkey() {
+            login_again_path(&link("/stop", &user.namespace, &[]))
+        } else {
+            String::new()
         },
         needs_passkey: must_confirm && user.has_passkey(),
     };

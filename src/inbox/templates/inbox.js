@@ -1,4 +1,5 @@
 // Keeps a page up to date. Everything works without it, too.
+// biome-ignore lint/suspicious/noRedundantUseStrict: The page loads this as a classic script, not as a module.
 "use strict";
 
 const day = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
@@ -46,7 +47,9 @@ function keep(main) {
     for (const input of next.querySelectorAll(decided)) input.value = seen.get(id(input)) ?? input.value;
     for (const input of next.querySelectorAll("input[type=checkbox]")) input.checked = checked.has(input.value);
     for (const area of next.querySelectorAll("textarea")) area.value = typed.get(area.id) || area.value;
-    next.querySelectorAll("details").forEach((details, index) => (details.open = open[index] ?? false));
+    next.querySelectorAll("details").forEach((details, index) => {
+      details.open = open[index] ?? false;
+    });
     if (!focused) return;
     const all = [...next.querySelectorAll("a, button, input, textarea, summary")];
     const same = all.find((one) => (one.id || one.value || one.getAttribute("href")) === key);
@@ -81,7 +84,9 @@ const { changes, waits } = document.querySelector("main").dataset;
 // The list changes only when the user asks, because a row that moves just before a tap could cause
 // the wrong decision.
 const isList = waits !== undefined;
-let source, after = changes, count = 0;
+let source,
+  after = changes,
+  count = 0;
 
 // Shows the number of changes above the list.
 function announce(text) {
@@ -132,12 +137,16 @@ function listen() {
 // Ignores a click on a decision that follows another click within a second: it may have been meant for another page. The stylesheet covers the
 // first second of this one.
 let last = -Infinity;
-addEventListener("click", (event) => {
-  const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
-  if (isHasty && event.target.closest(".buttons")) event.preventDefault();
-  // Opening the note or the reasons, or choosing one, loads no other page.
-  if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, #approve summary")) last = event.timeStamp;
-}, true);
+addEventListener(
+  "click",
+  (event) => {
+    const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
+    if (isHasty && event.target.closest(".buttons")) event.preventDefault();
+    // Opening the note or the reasons, or choosing one, loads no other page.
+    if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, #approve summary")) last = event.timeStamp;
+  },
+  true,
+);
 
 // Fills in a common reason without focusing the field, which would open a phone's keyboard.
 addEventListener("click", ({ target }) => {
@@ -195,7 +204,9 @@ addEventListener("keydown", (event) => {
 
 const queue = document.querySelector(".queue");
 const currentRow = queue?.querySelector("[aria-current]");
-if (currentRow) queue.scrollTop = currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
+if (currentRow)
+  queue.scrollTop =
+    currentRow.getBoundingClientRect().bottom - queue.getBoundingClientRect().top - queue.clientHeight * 0.7;
 
 enhance();
 localise(document);

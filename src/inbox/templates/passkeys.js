@@ -2,7 +2,11 @@
 //
 // Bytes are converted here because phones with passkeys may lack WebAuthn's own JSON methods (Safari before 18.4).
 const decode = (text) => Uint8Array.from(atob(text.replaceAll("-", "+").replaceAll("_", "/")), (c) => c.charCodeAt(0));
-const encode = (bytes) => btoa(String.fromCharCode(...new Uint8Array(bytes))).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+const encode = (bytes) =>
+  btoa(String.fromCharCode(...new Uint8Array(bytes)))
+    .replaceAll("+", "-")
+    .replaceAll("/", "_")
+    .replaceAll("=", "");
 const withId = (entity) => ({ ...entity, id: decode(entity.id) });
 
 const MESSAGES = {
@@ -27,7 +31,8 @@ async function ask(options, signal) {
 // Uses a form of its own, because the page may have refreshed itself while the prompt was open.
 function post(path, fields) {
   const form = Object.assign(document.createElement("form"), { method: "post", action: path, hidden: true });
-  for (const [name, value] of fields) form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
+  for (const [name, value] of fields)
+    form.append(Object.assign(document.createElement("input"), { type: "hidden", name, value }));
   document.body.append(form);
   form.submit();
 }
@@ -45,7 +50,8 @@ let openPrompt;
 // `isAutomatic`: nobody has pressed the button, so a browser that refuses the prompt is not an
 // error.
 async function submit(form, button, isAutomatic) {
-  if (!window.PublicKeyCredential) return report(form, "This browser does not support passkeys. Open the link in your usual browser.");
+  if (!window.PublicKeyCredential)
+    return report(form, "This browser does not support passkeys. Open the link in your usual browser.");
   openPrompt?.abort();
   openPrompt = new AbortController();
   const { signal } = openPrompt;
@@ -65,7 +71,8 @@ async function submit(form, button, isAutomatic) {
     // If the challenge was refused, so is the form, with a page that says why.
     post(path, fields);
   } catch (error) {
-    if (!isAutomatic && !signal.aborted) report(form, MESSAGES[error.name] ?? `The passkey did not work: ${error.message}`);
+    if (!isAutomatic && !signal.aborted)
+      report(form, MESSAGES[error.name] ?? `The passkey did not work: ${error.message}`);
   }
 }
 
@@ -81,4 +88,7 @@ if (signIn) submit(signIn, null, true);
 
 // Most people keep the suggestion, and it is enough to recognize a lost phone.
 const passkeyName = document.getElementById("passkey-name");
-if (passkeyName) passkeyName.value ||= ["iPhone", "iPad", "Android", "Mac", "Windows", "Linux"].find((device) => navigator.userAgent.includes(device)) ?? "";
+if (passkeyName)
+  passkeyName.value ||=
+    ["iPhone", "iPad", "Android", "Mac", "Windows", "Linux"].find((device) => navigator.userAgent.includes(device)) ??
+    "";

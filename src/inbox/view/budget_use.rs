@@ -32,9 +32,10 @@ impl BudgetUseRow {
         Ok(Self {
             heading: text::title(&policy.describe(&event.operation()), ""),
             requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
-            context: match record::is_erased(&used) {
-                true => ERASED.to_owned(),
-                false => Sentence(event.used.context.as_str()).to_string(),
+            context: if record::is_erased(&used) {
+                ERASED.to_owned()
+            } else {
+                Sentence(event.used.context.as_str()).to_string()
             },
             receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
             line: Line {

@@ -79,11 +79,11 @@ impl Buttons {
 
     /// Whether the person has approved the request, which still needs others.
     pub(in crate::inbox) fn has_approved(self) -> bool {
-        self.obstacle() == ineligible(Eligibility::AlreadyApproved)
+        self.disabled_reason() == ineligible(Eligibility::AlreadyApproved)
     }
 
     /// Why the person cannot approve. Empty if they can.
-    pub(in crate::inbox) fn obstacle(self) -> &'static str {
+    pub(in crate::inbox) fn disabled_reason(self) -> &'static str {
         match self {
             Self::Deny(why) | Self::LoginToDeny(why) | Self::Nothing(why) => why,
             Self::Decide | Self::Login | Self::Change(_) | Self::LoginToChange(_) => "",

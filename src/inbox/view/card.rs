@@ -6,7 +6,7 @@ use approval_api::{
     names::WorkspaceId,
     proto::{self, ApprovalState, BudgetExcessCause},
 };
-use approval_core::approval::Approval;
+use approval_core::approval::{Approval, ApprovalView};
 use approval_display as display;
 use approval_display::{
     Line,
@@ -95,7 +95,7 @@ pub(in crate::inbox) struct Card {
     /// How long the approval can be used.
     pub(in crate::inbox) usable: String,
     /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
-    pub(in crate::inbox) obstacle: String,
+    pub(in crate::inbox) blocked_reason: String,
     pub(in crate::inbox) is_pending: bool,
     /// The state's class in the stylesheet.
     pub(in crate::inbox) colour: &'static str,
@@ -104,7 +104,7 @@ pub(in crate::inbox) struct Card {
 
 impl Card {
     /// The approval as a person sees it.
-    pub(in crate::inbox) fn new(approval: &Approval, reader: &Reader<'_>) -> Self {
+    pub(in crate::inbox) fn new(approval: &ApprovalView, reader: &Reader<'_>) -> Self {
         let policy = &*reader.caller.policy;
         let now = reader.now;
         let request = &approval.request;
@@ -149,8 +149,8 @@ impl Card {
             approvals: display::approvals(&summary).collect(),
             state: display::state(&summary, now),
             follow_up: display::follow_up(&summary),
-            obstacle: (summary.state() == ApprovalState::Pending)
-                .then(|| policy.obstacle(approval))
+            blocked_reason: (summary.state() == ApprovalState::Pending)
+                .then(|| policy.blocked_reason(approval))
                 .flatten()
                 .unwrap_or_default(),
             expiry_warning: if expires_soon { time_left.clone() } else { String::new() },
@@ -281,7 +281,7 @@ impl OperationDetails {
     pub(in crate::inbox) fn new(
         approval: &Approval,
         summary: &proto::Approval,
-        earlier: Option<&Approval>,
+        earlier: Option<&ApprovalView>,
         breadcrumbs: Vec<String>,
         has_receipt: bool,
         policy: &Policy,
@@ -337,11 +337,11 @@ fn title_has_wording(rule: &Rule) -> bool {
     })
 }
 
-/// The sentence of every rule that matches.
+/// The message of every rule that matches.
 fn command_heading(summary: &proto::Approval) -> String {
     let warnings = summary.display.iter().flat_map(|hints| &hints.shell_warnings);
-    let sentences: Vec<String> = warnings.map(|warning| format!("{}.", warning.sentence)).collect();
-    if sentences.is_empty() { "Runs a shell command.".to_owned() } else { sentences.join(" ") }
+    let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
+    if messages.is_empty() { "Runs a shell command.".to_owned() } else { messages.join(" ") }
 }
 
 #[cfg(test)]

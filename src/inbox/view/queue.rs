@@ -74,9 +74,10 @@ impl Group {
 
     /// The requests to list beside the one with the id `current`: all, if it is in this group.
     pub(in crate::inbox) fn lines(&self, current: &str) -> Vec<&Card> {
-        match self.cards.iter().any(|card| card.id == current) {
-            true => self.cards.iter().take(MAX_GROUP_LINES).collect(),
-            false => self.previews(),
+        if self.cards.iter().any(|card| card.id == current) {
+            self.cards.iter().take(MAX_GROUP_LINES).collect()
+        } else {
+            self.previews()
         }
     }
 }

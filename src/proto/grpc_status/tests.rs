@@ -53,7 +53,7 @@ table! {
         => PermissionDenied, "ROLE_MISSING", None, false;
     Error::Stale, Error::Stale
         => Aborted, "APPROVAL_STALE", None, false;
-    Error::RightsChanged, Error::RightsChanged
+    Error::PermissionsChanged, Error::PermissionsChanged
         => Unavailable, "POLICY_RELOADED", None, true;
     Error::NotAnApprover, Error::NotAnApprover
         => PermissionDenied, "NOT_AN_APPROVER", None, false;

@@ -292,7 +292,7 @@ fn valid_request(method: &str) -> Vec<u8> {
             proto::DeleteWorkspaceRequest { workspace_id: "w1".to_owned(), ..Default::default() }
                 .encode_to_vec()
         }
-        "GetStats" => Vec::new(),
+        "GetStats" | "ListObservedBackends" => Vec::new(),
         "GetApproval" | "WithdrawApproval" => {
             proto::GetApprovalRequest { approval_id, ..Default::default() }.encode_to_vec()
         }

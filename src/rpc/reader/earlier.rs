@@ -2,7 +2,7 @@
 
 use approval_api::{escape::Visible, proto::NoticeKind};
 use approval_core::{
-    approval::{Approval, State},
+    approval::{Approval, ApprovalView, State},
     error::Error,
 };
 use approval_display::{comparison::unconfirmed_claim, notices::Notice};
@@ -21,7 +21,7 @@ impl ApprovalService {
     pub(crate) async fn notices_from_history(
         &self,
         caller: &Caller,
-        approval: &Approval,
+        approval: &ApprovalView,
     ) -> Result<Vec<Notice>, Error> {
         let operation = &approval.request.operation;
         let rule = &caller.policy.display_rule(operation);
@@ -38,8 +38,8 @@ impl ApprovalService {
         let denial = self.previous_denial(caller, approval).await?;
         if let Some(reason) = denial.and_then(|denied| denied.closing()?.reason) {
             let reason = Visible(reason.as_str());
-            let sentence = format!("An approver denied the previous request: \"{reason}\".");
-            let notice = Notice::warning(NoticeKind::PreviousDenial, sentence);
+            let message = format!("An approver denied the previous request: \"{reason}\".");
+            let notice = Notice::warning(NoticeKind::PreviousDenial, message);
             notices.push(Notice { is_warning: false, ..notice });
         }
         Ok(notices)
@@ -51,7 +51,7 @@ impl ApprovalService {
         &self,
         caller: &Caller,
         approval: &Approval,
-    ) -> Result<Option<Approval>, Error> {
+    ) -> Result<Option<ApprovalView>, Error> {
         if approval.state() != State::Pending || approval.request.recent_denials == 0 {
             return Ok(None);
         }
@@ -62,7 +62,7 @@ impl ApprovalService {
             other.requested_by == operation.requested_by
                 && other.on_behalf_of == operation.on_behalf_of
         });
-        Ok(previous.filter(Approval::allows_retry))
+        Ok(previous.filter(|previous| previous.allows_retry()))
     }
 
     /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request
@@ -70,13 +70,13 @@ impl ApprovalService {
     pub(crate) async fn to_compare_with(
         &self,
         caller: &Caller,
-        approval: &Approval,
-    ) -> Result<Option<Approval>, Error> {
+        approval: &ApprovalView,
+    ) -> Result<Option<ApprovalView>, Error> {
         if approval.request.series.is_none() {
             let states = vec![State::Approved, State::Consumed];
             return Ok(self.earlier(caller, approval, states, 1).await?.pop());
         }
-        let id = approval.last_run.as_ref().and_then(|run| run.approval_id);
+        let id = approval.annotations.last_run.as_ref().and_then(|run| run.approval_id);
         let Some(id) = id else { return Ok(None) };
         match self.visible(caller, &approval.request.namespace, id).await {
             Ok(last_run) => Ok(Some(last_run)),
@@ -93,7 +93,7 @@ impl ApprovalService {
         approval: &Approval,
         states: Vec<State>,
         limit: usize,
-    ) -> Result<Vec<Approval>, Error> {
+    ) -> Result<Vec<ApprovalView>, Error> {
         let request = &approval.request;
         let search = ApprovalQuery {
             workspaces: vec![request.operation.workspace_id.clone()],

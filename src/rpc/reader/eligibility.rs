@@ -2,7 +2,7 @@
 
 use approval_api::{names::Text, proto::Eligibility};
 use approval_core::{
-    approval::{Approval, Decision, State, transition::apply},
+    approval::{Approval, ApprovalView, Decision, State, transition::apply},
     error::Error,
 };
 use approval_engine::auth::permissions::Rpc;
@@ -36,7 +36,7 @@ impl Reader<'_> {
     }
 
     /// A login is asked for last, so that nobody signs in only to be refused.
-    pub(super) fn may_approve(&self, approval: &Approval) -> Eligibility {
+    pub(super) fn may_approve(&self, approval: &ApprovalView) -> Eligibility {
         let caller = self.caller;
         let may_deny = self.may_deny(approval);
         if !matches!(may_deny, Eligibility::Allowed | Eligibility::LoginRequired) {
@@ -51,9 +51,10 @@ impl Reader<'_> {
             return Eligibility::Refused;
         }
         let people = caller.policy.people();
-        let last_run = approval.last_run.as_ref().map(|run| run.time);
-        let command = caller.verdict(Decision::Approve, Text::empty(), None, last_run, false, None);
-        let effect = apply(approval, &command, &[], people, self.now);
+        let last_run = approval.annotations.last_run.as_deref();
+        let seen_run = last_run.map(|run| run.time);
+        let command = caller.verdict(Decision::Approve, Text::empty(), None, seen_run, false, None);
+        let effect = apply(approval, last_run, &command, &[], people, self.now);
         match effect.answer {
             Err(Error::SelfApproval) => Eligibility::SelfApproval,
             Err(Error::SamePerson) => Eligibility::SamePerson,

@@ -8,7 +8,7 @@ use approval_api::{
     proto::{self, NoticeKind},
 };
 use approval_core::{
-    approval::{Approval, State},
+    approval::{Approval, ApprovalView, State},
     error::Error,
 };
 use approval_display::{self as display, notices::Notice};
@@ -44,7 +44,7 @@ impl ApprovalService {
         &self,
         caller: &'a Caller,
         namespace: &Namespace,
-        approvals: &[Approval],
+        approvals: &[ApprovalView],
         now: Timestamp,
     ) -> Result<Reader<'a>, Error> {
         let workspaces = approvals.iter().map(|one| one.request.operation.workspace_id.clone());
@@ -83,19 +83,19 @@ impl Reader<'_> {
     }
 
     /// An approval with its `reader_view`, but without its context.
-    pub(crate) fn summary(&self, approval: &Approval) -> proto::Approval {
+    pub(crate) fn summary(&self, approval: &ApprovalView) -> proto::Approval {
         self.described(approval, &self.caller.policy.describe(&approval.request.operation))
     }
 
     /// A [`summary`](Self::summary) for a caller that needs the description, too.
     pub(crate) fn described(
         &self,
-        approval: &Approval,
+        approval: &ApprovalView,
         description: &Description<'_>,
     ) -> proto::Approval {
         let policy = &self.caller.policy;
         let operation = &approval.request.operation;
-        let mut summary = convert::described(approval, policy, description);
+        let mut summary = convert::described(approval, &approval.annotations, policy, description);
         if !self.may_list(approval) {
             convert::hide_last_run(&mut summary, &self.caller.principal);
         }
@@ -118,7 +118,7 @@ impl Reader<'_> {
     /// An approval as the API returns it. `more` follows the notices that need no other approval.
     pub(crate) fn message(
         &self,
-        approval: &Approval,
+        approval: &ApprovalView,
         more: &[Notice],
     ) -> Result<proto::Approval, Error> {
         let mut summary = self.summary(approval);
@@ -139,7 +139,7 @@ impl Reader<'_> {
             }
         };
         warn(NoticeKind::Highlights, &display::highlights(summary));
-        if let Some(why) = self.caller.policy.obstacle(approval) {
+        if let Some(why) = self.caller.policy.blocked_reason(approval) {
             warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
         }
         if self.may_list(approval) {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use approval_core::approval::{
-    Approval,
+    ApprovalView,
     people::{People, target::Target},
     stop::Stop,
 };
@@ -33,7 +33,7 @@ pub(crate) struct Impact {
     /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
     pub(crate) warning: &'static str,
     /// Those that are still open.
-    pub(crate) open: Vec<Approval>,
+    pub(crate) open: Vec<ApprovalView>,
 }
 
 impl ApprovalService {
@@ -59,7 +59,7 @@ impl ApprovalService {
         let mut before = None;
         loop {
             let (open, rest) = open_approvals(&store, &stop, people, before, PAGE_SIZE).await?;
-            cancelled.extend(open.iter().map(Approval::id));
+            cancelled.extend(open.iter().map(|approval| approval.id()));
             all_open.extend(open);
             if rest.is_none() || cancelled.len() >= MAX_COUNTED_APPROVALS as usize {
                 break;
@@ -67,7 +67,7 @@ impl ApprovalService {
             before = rest;
         }
         // Read the closed approvals last, because servers keep closing them while we count.
-        cancelled.extend(store.ended_since(&stop).await?.iter().map(Approval::id));
+        cancelled.extend(store.ended_since(&stop).await?);
         let is_known = !cancelled.is_empty() || self.is_known(&stop, people).await?;
         let cancelled = u32::try_from(cancelled.len())
             .map_or(MAX_COUNTED_APPROVALS, |cancelled| cancelled.min(MAX_COUNTED_APPROVALS));

@@ -181,9 +181,10 @@ impl ApprovalService {
     /// workspaces.
     async fn check_scope(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
         let scope = caller.scope(&stop.namespace).ok_or(Error::NotAnApprover)?;
-        let is_allowed = match stop.is_everywhere() {
-            true => scope == Scope::All,
-            false => is_in_scope(&scope, &self.store, &stop.namespace, &stop.workspace_id).await?,
+        let is_allowed = if stop.is_everywhere() {
+            scope == Scope::All
+        } else {
+            is_in_scope(&scope, &self.store, &stop.namespace, &stop.workspace_id).await?
         };
         if is_allowed { Ok(()) } else { Err(Error::NotAnApprover) }
     }
@@ -198,7 +199,7 @@ impl ApprovalService {
 }
 
 /// Commits a stop or resume. Retries if another transaction holds the log's lock, because nothing
-/// is more urgent than a stop. The caller's rights are checked before each attempt.
+/// is more urgent than a stop. The caller's permissions are checked before each attempt.
 async fn commit<Changed, Changing>(
     caller: &Caller,
     change: impl Fn() -> Changing,
@@ -208,7 +209,7 @@ where
 {
     let started = Instant::now();
     loop {
-        let commit = caller.commit_rights().begin_commit()?;
+        let commit = caller.commit_permissions().begin_commit()?;
         let changed = change().await;
         drop(commit);
         match changed {

@@ -78,7 +78,7 @@ impl UpdateReceiver {
             self.error = self.ended.try_recv().ok();
         }
         if let Some(Error::Unauthenticated | Error::RoleMissing) = self.error {
-            // The message was prepared under rights that the caller no longer has.
+            // The message was prepared under permissions that the caller no longer has.
             self.receiver.close();
             while self.receiver.try_recv().is_ok() {}
         }

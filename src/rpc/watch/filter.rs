@@ -70,7 +70,7 @@ impl EventFilter {
         Arc::new(LoggedEvent { entry, ..(*logged).clone() })
     }
 
-    /// An escalation also needs the right to its approval, which may have moved away since.
+    /// An escalation also needs permission to read its approval, which may have moved away since.
     fn is_in_scope(&self, logged: &LoggedEvent, path: &[WorkspaceId]) -> bool {
         let scope = &self.read_scope.scope;
         scope.covers(path) && (logged.approval_event().is_none() || scope.covers(&logged.origin))

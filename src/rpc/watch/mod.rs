@@ -9,7 +9,7 @@ use approval_api::{
         watch_approvals_response::Message,
     },
 };
-use approval_core::{approval::Approval, error::Error};
+use approval_core::{approval::ApprovalView, error::Error};
 use approval_engine::{
     auth::{Caller, ReadScope},
     feed::{Feed, Subscription, cursor::Cursor},
@@ -79,7 +79,7 @@ pub(crate) struct Update {
 
 enum Payload {
     Event(Arc<LoggedEvent>),
-    Pending(Box<Approval>),
+    Pending(Box<ApprovalView>),
     Bookmark(proto::Bookmark),
 }
 
@@ -113,15 +113,20 @@ impl Update {
         let policy = &*self.policy;
         let message = match self.payload {
             Payload::Event(logged) => {
-                let mut event =
-                    convert::event(&self.namespace, logged.revision, &logged.entry, policy)?;
+                let mut event = convert::event(
+                    &self.namespace,
+                    logged.revision,
+                    &logged.entry,
+                    &logged.annotations,
+                    policy,
+                )?;
                 if let Some(Subject::Approval(approval)) = &mut event.subject {
                     convert::hide_last_run(approval, &self.subscriber);
                 }
                 Message::Event(event)
             }
             Payload::Pending(approval) => {
-                let mut approval = convert::approval(&approval, policy)?;
+                let mut approval = convert::approval(&approval, &approval.annotations, policy)?;
                 convert::hide_last_run(&mut approval, &self.subscriber);
                 Message::PendingApproval(approval)
             }
@@ -144,10 +149,10 @@ pub(crate) struct Watch {
     epoch: Uuid,
     /// The time of the next bookmark.
     next_bookmark: Instant,
-    rights: RenewedCaller,
+    permissions: RenewedCaller,
 }
 
-/// Checks the caller's rights and finds the start of the subscription.
+/// Checks the caller's permissions and finds the start of the subscription.
 pub(crate) async fn start(
     service: &ApprovalService,
     caller: Caller,
@@ -157,8 +162,8 @@ pub(crate) async fn start(
     let feed = &service.feed.for_reader(&caller.principal);
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
-    let mut rights = RenewedCaller::new(&service.access, caller, namespace.clone());
-    let read_scope = rights.read_scope()?;
+    let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
+    let read_scope = permissions.read_scope()?;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };
     let mut pending = None;
     let cursor = match from {
@@ -190,7 +195,7 @@ pub(crate) async fn start(
             Cursor::at_end(&namespace, &log)
         }
     };
-    Ok(Watch::at(store, feed, filter, cursor, pending, rights))
+    Ok(Watch::at(store, feed, filter, cursor, pending, permissions))
 }
 
 impl Watch {
@@ -200,7 +205,7 @@ impl Watch {
         filter: EventFilter,
         cursor: Cursor,
         pending: Option<Vec<Uuid>>,
-        rights: RenewedCaller,
+        permissions: RenewedCaller,
     ) -> Self {
         let pending_complete = pending.is_some();
         let mut watch = Self {
@@ -212,7 +217,7 @@ impl Watch {
             namespace: cursor.namespace,
             epoch: cursor.epoch,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL,
-            rights,
+            permissions,
         };
         let bookmark = watch.bookmark(pending_complete);
         watch.first.push_back(bookmark);
@@ -221,8 +226,8 @@ impl Watch {
 
     /// Waits for the next message. An error ends the stream.
     pub(crate) async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
-        if self.rights.are_stale() {
-            self.renew_rights()?;
+        if self.permissions.are_stale() {
+            self.renew_permissions()?;
         }
         if !self.first.is_empty() && draining.is_cancelled() {
             return Err(Error::Draining);
@@ -240,8 +245,8 @@ impl Watch {
                     self.subscription.drain();
                     continue;
                 }
-                () = self.rights.recheck_due() => {
-                    self.renew_rights()?;
+                () = self.permissions.recheck_due() => {
+                    self.renew_permissions()?;
                     continue;
                 }
                 () = tokio::time::sleep_until(self.next_bookmark) => {
@@ -249,8 +254,8 @@ impl Watch {
                 }
                 logged = self.subscription.next() => logged?,
             };
-            if self.rights.are_stale() {
-                self.renew_rights()?;
+            if self.permissions.are_stale() {
+                self.renew_permissions()?;
             }
             if self.filter.matches(&logged) {
                 let position = logged.position();
@@ -260,13 +265,13 @@ impl Watch {
         }
     }
 
-    fn renew_rights(&mut self) -> Result<(), Error> {
-        let read_scope = self.rights.read_scope()?;
+    fn renew_permissions(&mut self) -> Result<(), Error> {
+        let read_scope = self.permissions.read_scope()?;
         if read_scope == self.filter.read_scope {
             return Ok(());
         }
         if !self.first.is_empty() {
-            // The remaining messages were chosen for the old rights.
+            // The remaining messages were chosen for the old permissions.
             return Err(Error::StoreUnavailable);
         }
         self.filter.read_scope = read_scope;
@@ -295,7 +300,7 @@ impl Watch {
             // Retention has deleted events that are needed to restore these approvals.
             return Err(Error::CursorExpired);
         }
-        let caller = self.rights.caller();
+        let caller = self.permissions.caller();
         self.first.extend(approvals.into_iter().map(|approval| {
             let payload = Payload::Pending(Box::new(approval));
             Update::new(payload, self.namespace.clone(), String::new(), caller)
@@ -318,6 +323,6 @@ impl Watch {
             self.epoch = self.subscription.epoch();
         }
         let cursor = Cursor { namespace: self.namespace.clone(), epoch: self.epoch, revision, tag };
-        Update::new(payload, self.namespace.clone(), cursor.encode(), self.rights.caller())
+        Update::new(payload, self.namespace.clone(), cursor.encode(), self.permissions.caller())
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct WatchQuery {
     pub(super) include_descendants: bool,
     pub(super) types: Vec<EventType>,
     pub(super) from: WatchStart,
-    /// Decoded only after the caller's rights are checked. Empty if `from` applies.
+    /// Decoded only after the caller's permissions are checked. Empty if `from` applies.
     pub(super) after_cursor: String,
 }
 

@@ -324,12 +324,12 @@ async fn no_line_is_wider_than_the_terminal() {
     asked.shows("? [y/N] ").await;
     asked.types("n\n");
     let mut screens = vec![asked.ends().await.1];
-    for command in [&["show", &approval.id][..], &["pending"], &["history", "list"]] {
+    for command in [&["show", &approval.id][..], &["pending"], &["list"]] {
         let (code, screen) = alice.types_within(10_000, command).ends().await;
         assert_eq!(code, Some(0), "{screen}");
         screens.push(screen);
     }
-    let mut watch = alice.types_within(10_000, &["history", "watch"]);
+    let mut watch = alice.types_within(10_000, &["watch"]);
     watch.shows(" left\r\n").await;
     screens.push(watch.screen.clone());
     for screen in screens {

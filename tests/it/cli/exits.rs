@@ -6,7 +6,7 @@ use approval_client::proto::RequireApprovalResponse;
 
 use super::{Person, bare, pending, run, short};
 use crate::{
-    gate::{
+    clients::rust::{
         Token,
         fake::{Fake, approved_response},
     },
@@ -53,8 +53,8 @@ async fn each_outcome_has_its_exit_code() {
         (2, "backend", &["require", "--help", "list_secrets"], "write -- before"),
         (2, "backend", &["require", "w1", "list_secrets", "--help"], "write -- before"),
         (2, "alice", &["pending", "--token", "x"], "--token"),
-        (2, "alice", &["history", "watch", "--after", "x"], "cursor"),
-        (2, "alice", &["history", "watch", "--after", ""], "--after"),
+        (2, "alice", &["watch", "--after", "x"], "cursor"),
+        (2, "alice", &["watch", "--after", ""], "--after"),
         (3, "backend", &["require", "w1", "delete_workspace", "--reason", "because"], ""),
         (4, "nobody-knows", &["pending"], "credential"),
         (5, "stranger", &["pending"], "none of your roles"),

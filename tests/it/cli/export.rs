@@ -1,4 +1,4 @@
-//! `history list --since --until --output csv`, and the period of `ListApprovals` behind it.
+//! `list --since --until --output csv`, and the period of `ListApprovals` behind it.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +7,16 @@ use approval_client::proto::{
     BudgetUses, DecideRequest, Decision, LiftDenialRequest, ListApprovalsRequest, OperationResult,
     ReportResultRequest, RequireApprovalRequest,
 };
-use approval_display::record::Record;
+use approval_display::record::HistoryRecord;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 use tokio::process::Command;
 
 use super::{Person, Terminal};
 use crate::{
+    api::policy::budget_uses::{refund, start, use_budget},
     database::Database,
     harness::{Caller, id, refusal},
-    policy::budget_uses::{refund, start, use_budget},
 };
 
 /// The rows of an export, each by column name.
@@ -79,8 +79,7 @@ async fn row_says_what_ran_and_who_allowed_it() {
     };
     use_budget(&backend, formulas).await;
 
-    let export =
-        Person::of("viewer", server.address).runs(&["history", "list", "--output", "csv"]).await;
+    let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
     assert_eq!((export.code, export.err.as_str()), (Some(0), ""));
     let [used, denied, consumed] = &rows(&export.out)[..] else { panic!("{}", export.out) };
     for (column, expected) in [
@@ -155,7 +154,7 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
     let all = ["requested-last", "use-in", "requested-in", "use-at-start", "ran-in-2", "ran-in-1"];
     let since = "2100-04-01";
     let until = "2100-04-01T02:30:00+02:00";
-    let list = ["history", "list", "--output", "csv", "--since", since, "--until", until];
+    let list = ["list", "--output", "csv", "--since", since, "--until", until];
     for (subject, more, expected) in [
         ("viewer", &[][..], &all[..]),
         ("viewer", &["--limit", "2"], &all[..2]),
@@ -185,9 +184,9 @@ async fn period_has_what_was_requested_or_ran_in_it_and_the_caller_may_see() {
         let mut titles = Vec::new();
         loop {
             let page = alice.list(request.clone()).await.expect("a page");
-            titles.extend(Record::all(&page).iter().map(|record| match record {
-                Record::Approval(approval) => order(&approval.title),
-                Record::BudgetUse(used) => order(&used.title),
+            titles.extend(HistoryRecord::all(&page).iter().map(|record| match record {
+                HistoryRecord::Approval(approval) => order(&approval.title),
+                HistoryRecord::BudgetUse(used) => order(&used.title),
             }));
             request.page_token = page.next_page_token;
             if request.page_token.is_empty() {
@@ -218,7 +217,7 @@ async fn retention_warning_goes_to_stderr_only_if_the_period_is_affected() {
         (&["--since", "2100-03-01"], warning),
         (&["--since", "2100-03-02"], ""),
     ] {
-        let list = [&["history", "list", "--output", "csv"], period].concat();
+        let list = [&["list", "--output", "csv"], period].concat();
         let export = Person::of("viewer", server.address).runs(&list).await;
         assert_eq!((export.code, export.err.as_str()), (Some(0), expected), "{period:?}");
         assert_eq!(orders(&export.out), ["kept"]);
@@ -237,7 +236,7 @@ async fn export_of_several_pages_is_complete_and_shows_progress_on_a_terminal() 
     }
     let file = tempfile::NamedTempFile::new().expect("a file");
     let viewer = Person::of("viewer", server.address);
-    let list = viewer.command(&["history", "list", "--output", "csv"]);
+    let list = viewer.command(&["list", "--output", "csv"]);
     let mut shell = Command::new("sh");
     shell.args(["-c", r#""$@" > "$0""#]).arg(file.path());
     shell.arg(list.as_std().get_program()).args(list.as_std().get_args());

@@ -5,7 +5,7 @@ use std::path::Path;
 use tokio::process::Command;
 
 use super::{bare, bare_server, run};
-use crate::documents::texts;
+use crate::operations::documents::texts;
 
 type Start = fn(&[&str]) -> Command;
 
@@ -88,7 +88,7 @@ async fn command_of_the_other_program_gets_a_pointer_to_it() {
 const COMPLETIONS: &[(&str, &str)] = &[
     ("pen", "pending"),
     ("approve --req", "--request-hash"),
-    ("history list --state with", "withdrawn"),
+    ("list --state with", "withdrawn"),
     ("policy ch", "check"),
 ];
 

@@ -13,8 +13,8 @@ use tokio::process::Command;
 use super::{CommandOutput, Person, bare, dev::Dev, run, run_with, short};
 use crate::{
     database::Database,
-    documents::read,
     harness::{Caller, binding},
+    operations::documents::read,
     server::{ServerBuilder, TestServer, policy_text},
     snapshot::assert_snapshot,
 };

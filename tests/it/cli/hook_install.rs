@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::process::Command;
 
 use super::{
-    CommandOutput, Person, bare, bare_server,
+    CommandOutput, Person, bare,
     hook::{HELD_MESSAGE, actions, call, hook, refusal, server},
     run,
 };
@@ -167,8 +167,7 @@ async fn install_keeps_links_modes_and_neighbouring_hooks() {
     let home = Home::new();
     let person = Person::of("backend", server.address);
     let handler = |command: &str| json!({ "type": "command", "command": command });
-    // An entry that names the server is replaced, too.
-    let handlers = [handler("approval-authority hook --workspace old"), handler("true")];
+    let handlers = [handler("approvalctl hook --workspace old"), handler("true")];
     let settings = json!({ "hooks": { "PreToolUse": [{ "hooks": handlers }] } });
     let target = home.write("dotfiles/claude.json", &settings.to_string());
     fs::set_permissions(&target, Permissions::from_mode(0o640)).expect("set");
@@ -245,29 +244,14 @@ async fn install_checks_the_server_the_token_and_the_policy_first() {
 }
 
 #[tokio::test]
-async fn hook_that_names_the_server_fails_closed() {
-    let ran = hook(bare_server(&["hook", "--workspace=prod", "--all"]), &call("ls", "1")).await;
-    let reason = refusal(&ran);
-    assert!(reason.contains("not executed") && reason.contains("`approvalctl hook install`"));
-
-    // Any other exit code would block or resume the agent.
-    for command in ["report", "wake"] {
-        let ran = hook(bare_server(&["hook", command, "claude"]), "{}").await;
-        assert_eq!((ran.code, ran.out.as_str()), (Some(0), ""), "{ran:?}");
-    }
-    let ran = run(bare_server(&["hook", "install", "claude"])).await;
-    assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{ran:?}");
-}
-
-#[tokio::test]
-async fn install_replaces_every_entry_that_names_the_server() {
+async fn install_replaces_every_entry_of_another_copy() {
     let (_database, server) = server().await;
     let home = Home::new();
     let person = Person::of("backend", server.address);
     home.install(&person, &["claude"]).await;
     let installed = home.read(CLAUDE_FILE);
     let ctl = crate::program::ctl().canonicalize().expect("a path").display().to_string();
-    for old in ["/usr/bin/approval-authority", "'/opt/my tools/approval-authority'"] {
+    for old in ["/usr/bin/approvalctl", "'/opt/my tools/approvalctl'"] {
         let settings = installed.replace(&ctl, old);
         assert_eq!(settings.matches(old).count(), 4, "{settings}");
         home.write(CLAUDE_FILE, &settings);
@@ -296,7 +280,7 @@ async fn status_finds_what_keeps_a_hook_from_working() {
 
     let installed = home.read(CLAUDE_FILE);
     let address = server.address.to_string();
-    let wrong_token = crate::gate::Token::of("unknown");
+    let wrong_token = crate::clients::rust::Token::of("unknown");
     let token = installed.split("--token-file=").nth(1).and_then(|rest| rest.split(' ').next());
     for (old, new, words) in [
         ("|PowerShell", "", "outdated or was edited"),

@@ -16,12 +16,13 @@ use tokio::{
 };
 
 use crate::{
-    gate::Token,
+    clients::rust::Token,
     harness::{TestServer, request},
     program::approvalctl,
     server::program,
 };
 
+mod config_option;
 mod deciding;
 pub mod dev;
 mod exits;
@@ -39,6 +40,7 @@ pub mod stats;
 mod status;
 mod waiting;
 mod watching;
+mod workspaces;
 
 /// A CLI user, interactive or scripted.
 pub struct Person {

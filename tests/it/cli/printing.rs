@@ -29,7 +29,7 @@ async fn json_output_follows_the_proto_schema() {
     let shown = alice.runs(&["show", &approval.id, "--output", "json"]).await;
     assert_snapshot!("show_json", shown.out);
 
-    for command in [&["pending"][..], &["history", "list"]] {
+    for command in [&["pending"][..], &["list"]] {
         let listed = alice.runs(&[command, &["-o", "json"]].concat()).await;
         let listed: serde_json::Value = serde_json::from_str(&listed.out).expect("JSON");
         let shown: serde_json::Value = serde_json::from_str(&shown.out).expect("JSON");
@@ -64,7 +64,7 @@ async fn lists_show_requester_operation_reason_and_time() {
     let listed = alice.runs(&["pending"]).await.out;
     assert!(listed.starts_with(short(&approval)), "the first to expire is at the top: {listed}");
     server.caller("bob").await.deny(&second.id).await;
-    let listed = alice.runs(&["history", "list"]).await.out;
+    let listed = alice.runs(&["list"]).await.out;
     let lines: Vec<&str> = listed.lines().collect();
     assert_eq!(lines.len(), 2, "{listed}");
     let denied = format!("{}   denied     Write a secret in w2  requested ", short(&second));
@@ -73,10 +73,9 @@ async fn lists_show_requester_operation_reason_and_time() {
     assert!(lines[0].contains("  denied by tokens:bob, "), "{listed}");
     assert!(lines[0].ends_with(": \"as discussed\""), "{listed}");
     assert!(lines[1].starts_with(&format!("{}   pending  ", short(&approval))), "{listed}");
-    let denied =
-        alice.runs(&["history", "list", "--state", "denied", "--action", "secret_write"]).await.out;
+    let denied = alice.runs(&["list", "--state", "denied", "--action", "secret_write"]).await.out;
     assert!(denied.contains(short(&second)) && !denied.contains(short(&approval)), "{denied}");
-    let newest = alice.runs(&["history", "list", "--limit", "1"]).await.out;
+    let newest = alice.runs(&["list", "--limit", "1"]).await.out;
     assert!(newest.contains(short(&second)) && !newest.contains(short(&approval)), "{newest}");
     let elsewhere = alice.runs(&["pending", "--workspace", "w2"]).await.out;
     assert_eq!(elsewhere, "nothing is pending\n");
@@ -100,7 +99,7 @@ async fn show_prints_the_operation_before_the_ids() {
     alice.runs(&["approval", "revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
     assert_snapshot!("show_revoked", shown);
-    let listed = alice.runs(&["history", "list"]).await.out;
+    let listed = alice.runs(&["list"]).await.out;
     assert!(listed.ends_with(": \"the wrong one\"\n"), "{listed}");
     assert!(listed.contains("  revoked by tokens:alice, "), "{listed}");
 }
@@ -112,7 +111,7 @@ async fn times_are_in_the_time_zone_of_the_reader() {
     let alice = Person::of("alice", server.address);
     let created = approval.create_time.expect("a time").seconds;
     for (zone, hours) in [("UTC", 0), ("<+05>-5", 5), ("Asia/Tokyo", 9)] {
-        let mut command = alice.command(&["history", "list"]);
+        let mut command = alice.command(&["list"]);
         command.env("TZ", zone);
         let time = jiff::Timestamp::from_second(created + hours * 3600).expect("a time");
         let expected = time.strftime("requested %-d %b %H:%M by").to_string();
@@ -138,13 +137,13 @@ async fn all_pages_of_a_list_are_read() {
     }
     asking.join_all().await;
     let alice = Person::of("alice", server.address);
-    for command in [&["pending"][..], &["history", "list"]] {
+    for command in [&["pending"][..], &["list"]] {
         let listed = alice.runs(command).await.out;
         assert_eq!(listed.lines().count(), 510);
     }
 
     // None is approved, so `revoke` looks among the newest of all.
-    let listed = alice.runs(&["history", "list", "--output", "json"]).await.out;
+    let listed = alice.runs(&["list", "--output", "json"]).await.out;
     let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
     let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
     let found = alice.runs(&["approval", "revoke", &id(0), "--reason", "x"]).await;

@@ -3,7 +3,9 @@
 use rcgen::{BasicConstraints, CertificateParams, IsCa};
 
 use super::{Person, bare, run};
-use crate::{certificates::Authority, database::Database, gate::Token, server::ServerBuilder};
+use crate::{
+    certificates::Authority, clients::rust::Token, database::Database, server::ServerBuilder,
+};
 
 #[tokio::test]
 #[ignore = "slow"]

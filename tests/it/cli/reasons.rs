@@ -15,7 +15,7 @@ use crate::{
 /// The reasons that this test does not cause, and why.
 const OTHER_REASONS: [(ErrorReason, &str); 21] = [
     (ErrorReason::Unspecified, "no server gives it"),
-    (ErrorReason::AlreadyCounted, "guarantees::twin_requests causes it"),
+    (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
     (ErrorReason::WorkspaceHasChildren, "no command deletes workspaces"),
     (ErrorReason::WorkspaceIdReserved, "nor creates them"),
@@ -149,12 +149,12 @@ async fn each_error_reason_has_its_exit_code() {
     let first = watch::next(&mut stream).await;
     let second = watch::next(&mut stream).await;
     runs.run_cases(&[
-        (Reason::TooManyCalls, 7, "alice", &["history", "watch"], "too many calls or streams"),
+        (Reason::TooManyCalls, 7, "alice", &["watch"], "too many calls or streams"),
         (
             Reason::CursorInvalid,
             2,
             "bob",
-            &["history", "watch", "--after", "x"],
+            &["watch", "--after", "x"],
             "does not belong to this namespace",
         ),
     ])
@@ -163,11 +163,11 @@ async fn each_error_reason_has_its_exit_code() {
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";
     owner.batch_execute(cut).await.expect("cut");
-    let expired = ["history", "watch", "--after", &first.cursor];
+    let expired = ["watch", "--after", &first.cursor];
     runs.run_cases(&[(Reason::CursorExpired, 6, "carol", &expired, "has expired")]).await;
     let new_history = "UPDATE approval_authority.logs SET epoch = gen_random_uuid()";
     owner.batch_execute(new_history).await.expect("another history");
-    let changed = ["history", "watch", "--after", &second.cursor];
+    let changed = ["watch", "--after", &second.cursor];
     runs.run_cases(&[(Reason::HistoryChanged, 6, "viewer", &changed, "history has changed")]).await;
 
     let stop = ["stop", "--workspace", "w9", "--reason", "an agent runs wild"];

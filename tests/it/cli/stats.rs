@@ -1,4 +1,4 @@
-//! `history stats` and `GetStats`.
+//! `stats` and `GetStats`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,10 +13,10 @@ use serde_json::Value;
 
 use super::Person;
 use crate::{
+    api::policy::budgets::refund,
     database::Database,
-    documents::recipe,
     harness::{Caller, TestServer, id},
-    policy::budgets::refund,
+    operations::documents::recipe,
     server::{ServerBuilder, policy_text},
 };
 
@@ -48,7 +48,7 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     fill(&database, 4_500).await;
     let viewer = Person::of("viewer", server.address);
     let tree = Person::of("tree-approver", server.address);
-    let all = viewer.runs(&["history", "stats"]).await;
+    let all = viewer.runs(&["stats"]).await;
     let text = all.out.split(' ').filter(|word| !word.is_empty()).collect::<Vec<_>>().join(" ");
     for words in [
         "requests: 5012 (3482 approved, 1500 denied, 30 expired, 0 withdrawn, 0 cancelled, 0 pending)",
@@ -60,15 +60,12 @@ async fn stats_prints_each_action_and_its_hints_for_the_callers_workspaces() {
     }
     assert!(!text.contains("tokens:") && all.err.is_empty(), "{all:?}");
 
-    for ran in [
-        tree.runs(&["history", "stats"]).await,
-        viewer.runs(&["history", "stats", "--workspace", "tree"]).await,
-    ] {
+    for ran in [tree.runs(&["stats"]).await, viewer.runs(&["stats", "--workspace", "tree"]).await] {
         assert!(ran.out.contains("requests: 412 ") && !ran.out.contains("deploy"), "{ran:?}");
     }
-    let hidden = tree.runs(&["history", "stats", "--workspace", "w1"]).await;
+    let hidden = tree.runs(&["stats", "--workspace", "w1"]).await;
     assert!(hidden.out.ends_with(": no requests\n"), "{hidden:?}");
-    let too_long = viewer.runs(&["history", "stats", "--since", "2001-01-01"]).await;
+    let too_long = viewer.runs(&["stats", "--since", "2001-01-01"]).await;
     assert!(too_long.code != Some(0) && too_long.err.contains("400 days"), "{too_long:?}");
 }
 
@@ -251,9 +248,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
     let since = day(-32);
     let until = day(2);
     let run = async |command, format| {
-        viewer
-            .runs(&["history", command, "--since", &since, "--until", &until, "--output", format])
-            .await
+        viewer.runs(&[command, "--since", &since, "--until", &until, "--output", format]).await
     };
     let exported = from_the_export(&run("list", "csv").await.out);
     let stats: Value = serde_json::from_str(&run("stats", "json").await.out).expect("JSON");
@@ -284,7 +279,7 @@ async fn export_stats_and_event_log_agree_on_a_month_of_traffic() {
 
     let namespace = Namespace::default_namespace();
     database.store().prune_log(&namespace, SignedDuration::from_hours(10 * 24)).await.expect("cut");
-    assert!(viewer.runs(&["history", "stats"]).await.err.contains("retention has deleted"));
+    assert!(viewer.runs(&["stats"]).await.err.contains("retention has deleted"));
     let start_time = Some(std::time::SystemTime::now().into());
     let recent =
         alice.reports.clone().get_stats(GetStatsRequest { start_time, ..Default::default() }).await;

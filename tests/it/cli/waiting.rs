@@ -5,8 +5,8 @@ use tonic::Status;
 
 use super::Person;
 use crate::{
+    clients::rust::fake::{Fake, approved_response},
     database::Database,
-    gate::fake::{Fake, approved_response},
     harness::{Caller, TestServer},
     port::unused_address,
     server::ServerBuilder,

@@ -1,4 +1,4 @@
-//! `history watch` across server restarts.
+//! `watch` across server restarts.
 
 use std::{process::Stdio, time::Duration};
 
@@ -23,7 +23,7 @@ struct Watcher {
 
 impl Watcher {
     fn start(person: &Person, arguments: &[&str]) -> Self {
-        let mut command = person.command(&[&["history", "watch"], arguments].concat());
+        let mut command = person.command(&[&["watch"], arguments].concat());
         let mut child = command
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
@@ -107,7 +107,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
     };
     let one = id(&backend.ask(hostile).await.expect("an answer"));
     let viewer = Person::of("viewer", server.address);
-    let mut terminal = Terminal::start(viewer.command(&["history", "watch", "--from", "oldest"]));
+    let mut terminal = Terminal::start(viewer.command(&["watch", "--from", "oldest"]));
     terminal
         .shows(r#"Delete workspace w1\u{200d}  by tokens:backend: "\u{1b}[2J\u{202e}\n""#)
         .await;

@@ -2,13 +2,13 @@
 //! of them together.
 
 mod changing_tree;
-mod exactly_this;
+mod denial_is_binding;
+mod duplicate_requests;
+mod exactly_this_operation;
 pub mod fail_closed;
 pub mod history;
-mod no_means_no;
 mod no_self_approval;
 pub mod nothing_is_lost;
 mod once;
-mod one_question;
+mod one_request;
 mod patroni;
-mod twin_requests;

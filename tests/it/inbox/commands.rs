@@ -7,9 +7,9 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
+    api::policy::series::execute,
     cli::Person,
     harness::{id, request_with},
-    policy::series::execute,
 };
 
 const POLICY: &str = r#"

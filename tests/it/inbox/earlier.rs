@@ -11,9 +11,9 @@ use super::{
     recipes::with_chat,
 };
 use crate::{
+    api::policy::series::execute,
     cli::{Person, export::rows},
     harness::{id, request_with},
-    policy::series::execute,
 };
 
 /// The page of an approval, and the output of `show`.
@@ -90,6 +90,6 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
         check(&view, &["someone (erased)"], &[]);
     }
     let viewer = Person::of("viewer", site.process.address);
-    let row = rows(&viewer.runs(&["history", "list", "--output", "csv"]).await.out).remove(0);
+    let row = rows(&viewer.runs(&["list", "--output", "csv"]).await.out).remove(0);
     assert!(row["context"].is_empty() && !row["erased_utc"].is_empty(), "{row:?}");
 }

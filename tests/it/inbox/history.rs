@@ -11,9 +11,9 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
+    api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     cli::{Person, export::orders},
     harness::id,
-    policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     poll,
 };
 
@@ -28,7 +28,7 @@ workspaces = ["w2"]
 #[ignore = "slow"]
 async fn history_and_export_show_the_uses_that_the_person_may_see() {
     let keys = tempfile::tempdir().expect("a directory");
-    crate::evidence::new_key(keys.path()).await;
+    crate::api::evidence::new_key(keys.path()).await;
     let config = format!("[evidence]\nkey_file = {:?}\n", keys.path().join("evidence.key"));
     let site = Site::with(&format!("{REFUNDS}{CAROL}"), &config).await;
     let approver = site.process.caller("alice").await;
@@ -47,8 +47,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     check(&alice.read("/history?words=a-3+broken").await, &["A-3"], &["A-1", "A-2"]);
     check(&carol.read("/history").await, &["A-3"], &["A-1", "A-2"]);
 
-    let terminal =
-        Person::of("alice", site.process.address).runs(&["history", "list", "-o", "csv"]).await;
+    let terminal = Person::of("alice", site.process.address).runs(&["list", "-o", "csv"]).await;
     assert_eq!(orders(&terminal.out), ["A-4", "A-3", "A-2", "<A-1>"]);
     assert_eq!(alice.read("/history.csv").await.trim_start_matches('\u{feff}'), terminal.out);
     assert_eq!(orders(&alice.read(link).await), ["A-3", "<A-1>"]);

@@ -10,9 +10,9 @@ use super::{
     reading::{Reader, check},
 };
 use crate::{
+    api::policy::series::execute,
     cli::Person,
     harness::{id, request, request_with},
-    policy::series::execute,
 };
 
 /// The part of an iPhone 13's screen that Safari leaves for the page.

@@ -279,7 +279,7 @@ async fn every_page_is_accessible() {
 async fn a_person_downloads_the_receipt_of_an_approval() {
     let Some(mut browser) = Browser::new(DESKTOP).await else { return };
     let key = tempfile::tempdir().expect("a directory");
-    crate::evidence::new_key(key.path()).await;
+    crate::api::evidence::new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let site = Site::with("", &format!("[evidence]\nkey_file = {file}\n")).await;
     let approval = site.request("w1", "delete_workspace").await;

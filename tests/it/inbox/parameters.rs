@@ -11,11 +11,11 @@ use super::{
     recipes::with_chat,
 };
 use crate::{
+    api::policy::series::{HEADING, deploy, execute},
     cli::{Person, bare, run},
-    documents::recipe,
-    envoy::{Backend, Envoy},
     harness::{id, request_with},
-    policy::series::{HEADING, deploy, execute},
+    operations::documents::recipe,
+    proxy::envoy::{Backend, Envoy},
 };
 
 const DIFFS: &str = "Diffs and highlights";

@@ -1,7 +1,6 @@
 //! The texts of the pages. The tests fetch them without a browser, to be faster.
 
 use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
-use approval_policy::file::BUILT_IN;
 use futures_util::future::join_all;
 use jiff::{Timestamp, ToSpan, tz::TimeZone};
 use reqwest::{Client, RequestBuilder, Response, StatusCode, header, redirect::Policy};
@@ -11,7 +10,8 @@ use super::Site;
 use crate::{
     cli::Person,
     harness::{context, id, request, request_with},
-    notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    operations::notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    server::ACTIONS,
 };
 
 /// Somebody who is signed in, without a browser.
@@ -233,7 +233,7 @@ async fn database_error_is_not_shown_as_a_missing_role_or_a_refusal() {
 #[ignore = "slow"]
 async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     let key = tempfile::tempdir().expect("a directory");
-    crate::evidence::new_key(key.path()).await;
+    crate::api::evidence::new_key(key.path()).await;
     let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
     let payments = "\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"corp:carol\"]\nworkspaces = [\"payments\"]\nactions = [\"*\"]\n";
     let site = Site::with(payments, &format!("[evidence]\nkey_file = {file}\n")).await;
@@ -360,7 +360,7 @@ actions = ["*"]
     let url = format!("http://{}/services/T0/B0/x", phone.address);
     let team = Endpoint::new("team", "slack", &url, "");
     let mut site = Site::with("", &team.config).await;
-    site.process.write("policy.toml", &format!("{BUILT_IN}{POLICY}"));
+    site.process.write("policy.toml", &format!("{ACTIONS}{POLICY}"));
     site.process.signal(nix::sys::signal::Signal::SIGHUP);
     site.process.logs("reloaded the policy").await;
     until_followed(&site.database, "team").await;
@@ -371,7 +371,7 @@ actions = ["*"]
     };
     let answer = site.ask(for_bob).await;
     let why = "2 must approve, but the policy names only 1 person who can";
-    assert_eq!((answer.outcome(), answer.obstacle.as_str()), (Outcome::Pending, why));
+    assert_eq!((answer.outcome(), answer.blocked_reason.as_str()), (Outcome::Pending, why));
     let message = phone.next().await.json();
     let text = message["text"].as_str().expect("a text");
     assert!(text.contains(&format!("\nCannot be approved: `{why}`\n")), "{text}");

@@ -11,12 +11,14 @@ use super::{
     request_with_reason,
 };
 use crate::{
-    documents::recipe,
-    harness::{id, refusal},
-    notify::{Endpoint, programs::until_followed, receiver::Receiver},
-    policy::{
+    api::policy::{
         budgets::{refund, use_190},
         series::{HEADING, WARNING, deploy, execute},
+    },
+    harness::{id, refusal},
+    operations::{
+        documents::recipe,
+        notify::{Endpoint, programs::until_followed, receiver::Receiver},
     },
 };
 

@@ -189,7 +189,7 @@ async fn a_client_secret_that_the_provider_refuses_raises_an_alert() {
     browser.press("link", "Log in as alice").await;
     browser.see("invalid_client").await;
     let admin = site.process.admin().await;
-    crate::telemetry::until_failing(admin, "oidc_client_secret").await;
+    crate::operations::telemetry::until_failing(admin, "oidc_client_secret").await;
 }
 
 #[tokio::test]

@@ -45,9 +45,12 @@ impl Authority {
         let mut params = CertificateParams::default();
         params.subject_alt_names = names
             .iter()
-            .map(|name| match name.contains(':') {
-                true => SanType::URI((*name).try_into().expect("ASCII")),
-                false => SanType::DnsName((*name).try_into().expect("ASCII")),
+            .map(|name| {
+                if name.contains(':') {
+                    SanType::URI((*name).try_into().expect("ASCII"))
+                } else {
+                    SanType::DnsName((*name).try_into().expect("ASCII"))
+                }
             })
             .collect();
         change(&mut params);

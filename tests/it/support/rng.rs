@@ -1,4 +1,4 @@
-//! Random numbers that a seed repeats.
+//! Seeded random numbers, so that a failed test can be replayed.
 
 use std::ops::Range;
 
@@ -10,11 +10,20 @@ impl Rng {
         Self(seed)
     }
 
-    /// Draws a seed and prints it, so that a failure can be repeated.
-    pub fn drawn(what: &str) -> Self {
-        let (seed, _) = uuid::Uuid::new_v4().as_u64_pair();
-        println!("{what}: seed {seed}");
+    /// Takes the seed from `TEST_SEED`, or else picks a random one, and prints it. Call this once
+    /// per test, and [`fork`](Self::fork) the result, so that one seed replays the complete test.
+    pub fn from_env() -> Self {
+        let seed = match std::env::var("TEST_SEED") {
+            Ok(seed) => seed.parse().expect("TEST_SEED must be an unsigned 64-bit number"),
+            Err(_) => uuid::Uuid::new_v4().as_u64_pair().0,
+        };
+        println!("to replay this test, set TEST_SEED={seed}");
         Self(seed)
+    }
+
+    /// A generator for another task, whose numbers don't depend on how the tasks are scheduled.
+    pub fn fork(&mut self) -> Self {
+        Self(self.next())
     }
 
     pub fn next(&mut self) -> u64 {

@@ -23,7 +23,7 @@ use approval_engine::auth::{
     jwt::Issuers,
     tokens::{self, Tokens},
 };
-use approval_policy::file::{self, BUILT_IN};
+use approval_policy::file;
 use approval_runtime::admin::Readiness;
 use jiff::SignedDuration;
 use tempfile::TempDir;
@@ -57,9 +57,15 @@ pub const LIMITS: Limits = Limits {
     ping_interval: Duration::from_secs(24 * 3600),
 };
 
+/// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
+pub const ACTIONS: &str = concat!(
+    "unlisted_actions = \"allow\"\n",
+    include_str!("../../../src/commands/sample_actions.toml")
+);
+
 /// The policy that the tests run under.
 pub fn policy_text() -> String {
-    format!("{BUILT_IN}{BINDINGS}")
+    format!("{ACTIONS}{BINDINGS}")
 }
 
 /// The tokens of the tests' subjects.

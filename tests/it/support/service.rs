@@ -6,18 +6,17 @@ use approval_api::{
 };
 use approval_core::{
     approval::{
-        Approval, Decision, Operation,
-        gate::{Consumes, Permission, Require},
+        ApprovalView, Decision, Operation,
+        gate::{Consumes, GateOutcome, Require},
         people::Actor,
         transition::Command,
     },
     error::Error,
 };
-use approval_engine::{auth::commit_rights::CommitRights, executor::Executor, feed::Feed};
-use approval_policy::{
-    Requirement,
-    file::{self, BUILT_IN},
+use approval_engine::{
+    auth::commit_permissions::CommitPermissions, executor::Executor, feed::Feed,
 };
+use approval_policy::{Requirement, file};
 use approval_store::Store;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -37,15 +36,15 @@ pub fn principal(subject: &str) -> Principal {
     Principal::parse(format!("tokens:{subject}")).expect("a name")
 }
 
-/// A call of the backend's to delete "w1", under the built-in policy.
+/// A call of the backend's to delete "w1", under the tests' policy.
 pub fn call() -> Require {
-    let policy = file::parse(BUILT_IN).expect("a policy");
+    let policy = file::parse(crate::server::ACTIONS).expect("a policy");
     let action = Action::parse("delete_workspace").expect("a name");
     let workspace = WorkspaceId::parse("w1").expect("a name");
     let context = Context::from_canonical("{}");
     let operation = Operation::new(workspace, action, context, principal("backend"), None);
     let reason = Text::empty();
-    let Ok(Requirement::Approval(terms)) = policy.gating(&operation, &reason, None) else {
+    let Ok(Requirement::Gated(terms)) = policy.requirement(&operation, None, &reason, None) else {
         panic!("gated")
     };
     Require {
@@ -54,6 +53,7 @@ pub fn call() -> Require {
         requester_alias: None,
         reason,
         key: None,
+        proxied: None,
         consumes: Consumes::Any,
         terms,
     }
@@ -70,20 +70,22 @@ impl Service {
         Self { database, store, executor, feed }
     }
 
-    pub async fn require(&self, call: Require) -> Result<Permission, Error> {
-        self.executor.require(call, CommitRights::default(), &CancellationToken::new()).await
+    pub async fn require(&self, call: Require) -> Result<GateOutcome, Error> {
+        self.executor
+            .submit_call(call, CommitPermissions::default(), &CancellationToken::new())
+            .await
     }
 
     /// Makes a request that is held.
     pub async fn pending(&self) -> Uuid {
         match self.require(call()).await.expect("an answer") {
-            Permission::Pending(approval) => approval.id(),
+            GateOutcome::Pending { approval, .. } => approval.id(),
             other => panic!("{other:?}"),
         }
     }
 
     /// A verdict of alice's.
-    pub async fn decide(&self, id: Uuid, decision: Decision) -> Result<Approval, Error> {
+    pub async fn decide(&self, id: Uuid, decision: Decision) -> Result<ApprovalView, Error> {
         let verdict = Command::Decide {
             approver: Actor { principal: principal("alice"), alias: None },
             decision,
@@ -96,7 +98,7 @@ impl Service {
             passkeys: Vec::new(),
         };
         let namespace = Namespace::default_namespace();
-        let rights = CommitRights::default();
-        self.executor.command(&namespace, id, verdict, rights).await
+        let permissions = CommitPermissions::default();
+        self.executor.command(&namespace, id, verdict, permissions).await
     }
 }

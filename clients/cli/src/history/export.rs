@@ -1,4 +1,4 @@
-//! `history list --output csv`: writes each page as it arrives, so memory does not grow with the
+//! `list --output csv`: writes each page as it arrives, so memory does not grow with the
 //! export.
 
 use std::io::{self, IsTerminal, Write};
@@ -6,7 +6,7 @@ use std::io::{self, IsTerminal, Write};
 use approval_client::proto::ListApprovalsRequest;
 use approval_display::{
     export,
-    record::{Record, retention_warning},
+    record::{HistoryRecord, retention_warning},
 };
 
 use crate::{authority::Authority, exit::CommandFailure, output::print_stderr};
@@ -30,7 +30,7 @@ pub(crate) async fn run(
     write(&export::header()?)?;
     let mut written = 0;
     loop {
-        let records = Record::all(&page);
+        let records = HistoryRecord::all(&page);
         write(&export::rows(&records)?)?;
         written += records.len();
         progress(&format!("\rrows exported: {written}"));

@@ -1,4 +1,4 @@
-//! `pending` and `history list`.
+//! `pending` and `list`.
 
 use std::{
     io::{self, IsTerminal},
@@ -12,7 +12,7 @@ use approval_client::proto::{
 };
 use approval_display as display;
 use approval_display::{
-    record::{self, Record},
+    record::{self, HistoryRecord},
     requester, short_id,
 };
 use clap::{Args, ValueEnum};
@@ -69,11 +69,11 @@ pub struct Pending {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  approvalctl history list
-  approvalctl history list --state denied --state revoked --limit 20
-  approvalctl history list --person alice
-  approvalctl history list --action delete_workspace --output json
-  approvalctl history list --since 2026-10-01 --until 2027-01-01 --output csv \\
+  approvalctl list
+  approvalctl list --state denied --state revoked --limit 20
+  approvalctl list --person alice
+  approvalctl list --action delete_workspace --output json
+  approvalctl list --since 2026-10-01 --until 2027-01-01 --output csv \\
     > q4.csv")]
 pub struct List {
     #[command(flatten)]
@@ -224,10 +224,12 @@ impl List {
         };
         let listed = authority.list(request, limit, CALL_TIMEOUT).await?;
         let listing = Listing::new(&authority, &listed.approvals).await;
-        let records = Record::all(&listed);
-        let text = |record: &Record<'_>| match record {
-            Record::Approval(approval) => entry(record.id(), past_or_pending(approval, &listing)),
-            Record::BudgetUse(used) => entry(record.id(), budget_use(used)),
+        let records = HistoryRecord::all(&listed);
+        let text = |record: &HistoryRecord<'_>| match record {
+            HistoryRecord::Approval(approval) => {
+                entry(record.id(), past_or_pending(approval, &listing))
+            }
+            HistoryRecord::BudgetUse(used) => entry(record.id(), budget_use(used)),
         };
         output.print(&listed, || match records.as_slice() {
             [] if listed.next_page_token.is_empty() => "no matching approvals\n".to_owned(),
@@ -299,9 +301,10 @@ fn past_or_pending(approval: &Approval, listing: &Listing) -> Vec<String> {
 fn budget_use(used: &BudgetUse) -> Vec<String> {
     let state = "allowed";
     let style = colour(ApprovalState::Consumed);
-    let context = match record::is_erased(used) {
-        true => display::ERASED.to_owned(),
-        false => record::context_json(used.context.as_ref()).unwrap_or_default(),
+    let context = if record::is_erased(used) {
+        display::ERASED.to_owned()
+    } else {
+        record::context_json(used.context.as_ref()).unwrap_or_default()
     };
     vec![
         format!("{style}{state:9}{style:#}  {TITLE}{}{TITLE:#}", Sentence(&used.title)),

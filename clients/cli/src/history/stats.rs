@@ -1,4 +1,4 @@
-//! `history stats`.
+//! `stats`.
 
 use approval_api::{
     escape::{Sentence, quoted},
@@ -26,9 +26,9 @@ use crate::{
 A request counts on the UTC day on which it was made. The JSON output also has the figures of each day.
 
 Examples:
-  approvalctl history stats
-  approvalctl history stats --since 2026-10-01 --until 2027-01-01
-  approvalctl history stats --workspace acme --descendants --output json")]
+  approvalctl stats
+  approvalctl stats --since 2026-10-01 --until 2027-01-01
+  approvalctl stats --workspace acme --descendants --output json")]
 pub struct Stats {
     /// The start of the period: a UTC date, or a time with an offset [default: 30 days before its
     /// end]

@@ -1,4 +1,4 @@
-//! `history watch`: shows events as they happen.
+//! `watch`: shows events as they happen.
 
 use std::io;
 
@@ -34,9 +34,9 @@ off. If that happens while it lists the pending approvals, it lists them again. 
 json, each message is one line, whose \"cursor\" you can pass to --after.
 
 Examples:
-  approvalctl history watch
-  approvalctl history watch --workspace acme --descendants --from now
-  approvalctl history watch --from oldest --output json | jq -c .event")]
+  approvalctl watch
+  approvalctl watch --workspace acme --descendants --from now
+  approvalctl watch --from oldest --output json | jq -c .event")]
 pub struct Watch {
     /// Where to start.
     #[arg(long, value_enum, default_value_t, conflicts_with = "after")]

@@ -173,11 +173,11 @@ async fn send_test_request(
     let response = authority.gate.require_with_key(&request, &key).await;
     let response = response.map_err(|error| CommandFailure::from(error).at(&authority.server))?;
     let url = response.url.clone();
-    let obstacle = response.obstacle.clone();
+    let blocked_reason = response.blocked_reason.clone();
     let Answer::Pending(approval) = answer::validate(&request, response)? else {
         return Ok(plain("Connected. The policy decided the test request without a person.\n")?);
     };
-    if obstacle.is_empty() {
+    if blocked_reason.is_empty() {
         plain(&format!("Sent a test request. Approve it on your phone: {}\n", Visible(&url)))?;
         tokio::select! {
             _ = is_decided_by(Instant::now() + wait, authority, &approval.id) => {}
@@ -196,8 +196,8 @@ async fn send_test_request(
         });
         withdrawn.await?;
     }
-    if !obstacle.is_empty() {
-        let why = format!("the test request cannot be approved: {}", Visible(&obstacle));
+    if !blocked_reason.is_empty() {
+        let why = format!("the test request cannot be approved: {}", Visible(&blocked_reason));
         return Err(CommandFailure::new(Exit::Refused, why));
     }
     Ok(plain(match state {

@@ -7,7 +7,7 @@ use std::{
 };
 
 use approval_client::{
-    Held, Operation, Outcome, User,
+    Held, Operation, RequireOutcome, User,
     answer::{self, Answer},
     proto::{Approval, ApprovalState},
 };
@@ -109,10 +109,10 @@ impl GateArgs {
             Err(error) => return Err(authority.request_failure(error).await),
         };
         let url = response.url.clone();
-        let obstacle = response.obstacle.clone();
+        let blocked_reason = response.blocked_reason.clone();
         let answer = match answer::validate(&request, response)? {
-            Answer::Pending(approval) if !obstacle.is_empty() => {
-                return Ok(Verdict::Refuse(message::unapprovable(&approval, &obstacle)));
+            Answer::Pending(approval) if !blocked_reason.is_empty() => {
+                return Ok(Verdict::Refuse(message::unapprovable(&approval, &blocked_reason)));
             }
             Answer::Pending(approval) => {
                 let record = session.add_waiting(&approval.id);
@@ -241,11 +241,13 @@ async fn consume(
     id: &str,
 ) -> Result<Answer, CommandFailure> {
     match authority.gate.require_approval(operation, id).await {
-        Outcome::Permitted(permit) => {
+        RequireOutcome::Permitted(permit) => {
             Ok(Answer::Permitted(permit.approval().cloned().map(Box::new)))
         }
-        Outcome::Held(Held::Pending(approval)) => Ok(Answer::Pending(approval)),
-        Outcome::Held(Held::Denied(denied)) => Ok(Answer::Denied(denied)),
-        Outcome::Held(Held::Error(error)) => Err(CommandFailure::from(error).at(&authority.server)),
+        RequireOutcome::Held(Held::Pending(approval)) => Ok(Answer::Pending(approval)),
+        RequireOutcome::Held(Held::Denied(denied)) => Ok(Answer::Denied(denied)),
+        RequireOutcome::Held(Held::Error(error)) => {
+            Err(CommandFailure::from(error).at(&authority.server))
+        }
     }
 }

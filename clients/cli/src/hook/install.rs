@@ -11,7 +11,7 @@ use std::{
 };
 
 use approval_client::{
-    Held, Outcome,
+    Held, RequireOutcome,
     proto::{DecideRequest, Decision, UnlistedActions},
 };
 use approval_command::{Program, shell};
@@ -146,7 +146,7 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
         }
         let operation = gate.operation(authority, action)?.context(context).reason("a test");
         let outcome = authority.gate.require_approval(operation, &unknown_id).await;
-        if let Outcome::Held(Held::Error(error)) = outcome
+        if let RequireOutcome::Held(Held::Error(error)) = outcome
             && error.reason() != "APPROVAL_NOT_FOUND"
         {
             let what = format!("cannot request {action} in {}", gate.workspace);
@@ -221,8 +221,7 @@ fn write(file: &Path, text: &str) -> io::Result<()> {
     replace().inspect_err(|_| drop(fs::remove_file(&temporary)))
 }
 
-/// Whether a command runs `hook` of this binary, of another copy of it, or of the server's binary,
-/// which refuses every call.
+/// Whether a command runs `hook` of this binary, or of another copy of it.
 pub(super) fn runs_hook(command: &str, binary: &str) -> bool {
     let Some((first, _)) = command.split_once(" hook ") else { return false };
     let path = match first.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')) {
@@ -231,8 +230,7 @@ pub(super) fn runs_hook(command: &str, binary: &str) -> bool {
         None => first,
     };
     let name = path.rsplit('/').next().unwrap_or(path);
-    first == binary
-        || [Program::Ctl, Program::Server].iter().any(|ours| name.starts_with(ours.name()))
+    first == binary || name.starts_with(Program::Ctl.name())
 }
 
 /// This binary's absolute path, quoted, because an editor may start the agent with another `PATH`.

@@ -37,17 +37,16 @@ pub(super) fn held(approval: &Approval, url: &str) -> String {
     }
 }
 
-pub(super) fn unapprovable(approval: &Approval, obstacle: &str) -> String {
-    format!("{} cannot be approved: {}\n{HELD}", operation(approval), Visible(obstacle))
+pub(super) fn unapprovable(approval: &Approval, blocked_reason: &str) -> String {
+    format!("{} cannot be approved: {}\n{HELD}", operation(approval), Visible(blocked_reason))
 }
 
 /// An empty `reason` is left out.
 pub(super) fn denied(approval: &Approval, reason: &str) -> String {
-    let advice = match display::allows_retry(approval) {
-        true => {
-            "You may ask again once you have addressed the approver's reason. Do not work around it."
-        }
-        false => "Do not repeat it or work around it; continue with other work, or end your turn.",
+    let advice = if display::allows_retry(approval) {
+        "You may ask again once you have addressed the approver's reason. Do not work around it."
+    } else {
+        "Do not repeat it or work around it; continue with other work, or end your turn."
     };
     format!("Denied. {advice}\n{}{}", operation(approval), quotation(reason))
 }

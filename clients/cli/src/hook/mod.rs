@@ -4,10 +4,14 @@
 //! of a turn. They share a `session` on disk. Only the gate decides anything, so it turns
 //! every failure into a refusal, while the other two ignore theirs.
 
-use std::{ffi::OsString, panic, process};
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal, Write},
+    panic, process,
+};
 
-use approval_command::hook::print_refusal;
 use clap::{Parser, Subcommand, error::ErrorKind};
+use serde_json::json;
 
 use super::{
     authority::ConnectionArgs,
@@ -151,8 +155,22 @@ fn not_executed(why: impl std::fmt::Display) -> String {
     format!("approvalctl: not executed: {why}")
 }
 
+/// Prints a refusal in the formats of all agents at once. The caller must then exit with 2.
+///
+/// It must not have `hookSpecificOutput`, because Copilot CLI 1.0.102 then drops the reason.
 fn refuse(reason: &str) {
-    print_refusal(reason);
+    let refusal = json!({
+        "decision": "block",
+        "reason": reason,
+        "permissionDecision": "deny",
+        "permissionDecisionReason": reason,
+        "cancel": true,
+        "errorMessage": reason,
+    });
+    // If the stream is closed, the exit code still refuses the call.
+    if !io::stdout().is_terminal() {
+        let _ = writeln!(io::stdout(), "{refusal}");
+    }
     print_stderr(reason);
 }
 

@@ -102,7 +102,7 @@ impl Selection {
             Err(error) => vec![error.to_string()],
             Ok(matches) => {
                 Vec::from_iter(matches.into_iter().map(|Match { rule, span, .. }| {
-                    format!("{} ({}): {}", rule.sentence, rule.id, line.get(span).unwrap_or(line))
+                    format!("{} ({}): {}", rule.message, rule.id, line.get(span).unwrap_or(line))
                 }))
             }
         };
@@ -188,7 +188,7 @@ mod tests {
     fn options_add_to_the_built_in_rules_or_turn_them_off() {
         let built_in = Selection::default();
         let file = tempfile::NamedTempFile::new().expect("a file");
-        fs::write(&file, "[[rule]]\nid = 'a'\nsentence = 'A'\ncommands = ['echo two']").unwrap();
+        fs::write(&file, "[[rule]]\nid = 'a'\nmessage = 'A'\ncommands = ['echo two']").unwrap();
         let added = Selection { rules: Some(file.path().to_owned()), ..Selection::default() };
         let skipped = vec![parse_rule("git-discard").expect("a rule")];
         let reduced = Selection { skipped, ..Selection::default() };

@@ -57,11 +57,10 @@ pub(crate) fn token_file() -> Result<PathBuf, CommandFailure> {
     });
     let Some((file, token)) = stored else {
         // An installation from `init` has passkeys, which cannot sign in a terminal.
-        let why = match Path::new("viewer.token").is_file() {
-            true => {
-                "you have given no credential: in this directory, add --token-file viewer.token"
-            }
-            false => "you are not logged in: run `approvalctl login URL`, or set --token-file",
+        let why = if Path::new("viewer.token").is_file() {
+            "you have given no credential: in this directory, add --token-file viewer.token"
+        } else {
+            "you are not logged in: run `approvalctl login URL`, or set --token-file"
         };
         return Err(CommandFailure::new(Exit::Credential, why));
     };

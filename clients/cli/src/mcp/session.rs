@@ -300,19 +300,17 @@ impl Session {
             call.cancelled.cancelled().await;
             sleep(CANCEL_GRACE).await;
         };
-        let unanswered = match is_forwarded {
-            false => (
-                proto::OperationResult::Failed,
-                "the call was cancelled before it reached the server",
-            ),
-            true => tokio::select! {
+        let unanswered = if is_forwarded {
+            tokio::select! {
                 biased;
                 Ok(result) = result => return (result, ""),
                 () = self.server_gone.cancelled() => {
                     (proto::OperationResult::Unknown, "the server exited without a response")
                 }
                 () = cancelled => (proto::OperationResult::Unknown, "the client cancelled the running call"),
-            },
+            }
+        } else {
+            (proto::OperationResult::Failed, "the call was cancelled before it reached the server")
         };
         self.state().calls.remove(&key(&call.id));
         unanswered

@@ -22,14 +22,16 @@ impl Listing {
     pub(crate) async fn new(authority: &Authority, approvals: &[Approval]) -> Self {
         let has_verdicts =
             |one: &Approval| one.state() == ApprovalState::Pending && !one.verdicts.is_empty();
-        let reader = match approvals.iter().any(has_verdicts) {
-            true => authority.status().await.map(|status| status.principal).unwrap_or_default(),
-            false => String::new(),
+        let reader = if approvals.iter().any(has_verdicts) {
+            authority.status().await.map(|status| status.principal).unwrap_or_default()
+        } else {
+            String::new()
         };
         let titles: HashSet<&str> = approvals.iter().map(|one| one.title.as_str()).collect();
-        let rules = match titles.len() < approvals.len() {
-            true => authority.policy().await.map(|policy| policy.actions).unwrap_or_default(),
-            false => Vec::new(),
+        let rules = if titles.len() < approvals.len() {
+            authority.policy().await.map(|policy| policy.actions).unwrap_or_default()
+        } else {
+            Vec::new()
         };
         let unlisted = ActionPolicy::default();
         let fields = |one: &Approval| {

@@ -8,8 +8,8 @@ use approval_api::{
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
 use approval_command::files;
-use approval_core::approval::{Operation, budget::Usage};
-use approval_display::{record::Record, short_id};
+use approval_core::approval::{Operation, Terms, budget::Usage};
+use approval_display::{record::HistoryRecord, short_id};
 use approval_policy::{Case, CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -53,7 +53,7 @@ impl Compare {
         let mut different = 0;
         loop {
             let page = authority.page(&request, PAGE_SIZE).await?;
-            for record in Record::all(&page) {
+            for record in HistoryRecord::all(&page) {
                 let recorded = Recorded::of(record);
                 if recorded.is_erased() {
                     continue;
@@ -139,9 +139,9 @@ struct Recorded<'a> {
 }
 
 impl<'a> Recorded<'a> {
-    fn of(record: Record<'a>) -> Self {
+    fn of(record: HistoryRecord<'a>) -> Self {
         match record {
-            Record::Approval(approval) => Self {
+            HistoryRecord::Approval(approval) => Self {
                 title: &approval.title,
                 namespace: Namespace::parse(&approval.namespace).ok(),
                 workspace: &approval.workspace_id,
@@ -158,7 +158,7 @@ impl<'a> Recorded<'a> {
                 ),
                 was_over_budget: approval.budget_excess.is_some(),
             },
-            Record::BudgetUse(used) => Self {
+            HistoryRecord::BudgetUse(used) => Self {
                 title: &used.title,
                 namespace: None,
                 workspace: &used.workspace_id,
@@ -183,13 +183,16 @@ impl<'a> Recorded<'a> {
     fn under(&self, policy: &Policy) -> String {
         let required = self.operation().and_then(|operation| {
             if let Some(why) = policy.route_refusal(&operation) {
-                return Ok(Requirement::Refused(why));
+                return Err(why);
             }
             let reason = Text::parse(self.reason).map_err(|error| error.to_string())?;
-            policy.gating(&operation, &reason, None).map_err(|error| error.to_string())
+            policy.requirement(&operation, None, &reason, None).map_err(|error| error.to_string())
         });
         match required {
-            Ok(Requirement::Approval(terms)) => {
+            Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) | Err(why) => {
+                format!("refused: {why}")
+            }
+            Ok(Requirement::Gated(terms)) => {
                 let from = match &self.namespace {
                     Some(namespace) => groups_in(&terms.approvers_from, namespace),
                     None => terms.approvers_from.clone(),
@@ -206,8 +209,7 @@ impl<'a> Recorded<'a> {
                     format!("over budget: {approvals}")
                 }
             }
-            Ok(Requirement::Exempt | Requirement::Nothing) => "no approval".to_owned(),
-            Ok(Requirement::Refused(why)) | Err(why) => format!("refused: {why}"),
+            Ok(Requirement::Exempt | Requirement::Unlisted) => "no approval".to_owned(),
         }
     }
 

@@ -19,7 +19,7 @@ const POLICY_KEYS: [&str; 7] =
 
 #[derive(Default)]
 pub(super) struct Config {
-    /// `None`: the built-in policy.
+    /// `None` if the file does not set it. The server's environment may.
     pub(super) policy: Option<PathBuf>,
     pub(super) proxy: ProxyConfig,
     tokens: Option<PathBuf>,

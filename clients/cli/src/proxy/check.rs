@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use super::{
     grpc::Deadline,
-    record::{METRICS, Record},
+    record::{METRICS, RequestRecord},
     rejection::Rejection,
     request::Prepared,
 };
@@ -102,7 +102,7 @@ impl Checker {
         &self,
         request: &Prepared,
         consumes: Consumes,
-        record: &Record,
+        record: &RequestRecord,
     ) -> Checked {
         let mut answer = self.call(request, consumes, CHECK_TIMEOUT).await;
         let headers_only = request.body.is_unread();

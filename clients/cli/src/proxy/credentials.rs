@@ -13,7 +13,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tokio::sync::watch;
 
-use super::headers::{HOP_BY_HOP, HOST_OVERRIDES, is_any_spelling, remove_where};
+use super::headers::{HOP_BY_HOP, HOST_OVERRIDES, is_alias_of_any, remove_where};
 
 /// The current contents of both files.
 pub(super) struct Credentials {
@@ -58,7 +58,7 @@ impl Credentials {
         let secrets = self.current.borrow();
         let is_known = (secrets.names.iter().flat_map(|name| headers.get_all(name)))
             .any(|value| has_token(value, secrets.client_token));
-        remove_where(headers, |name| is_any_spelling(name, &secrets.names));
+        remove_where(headers, |name| is_alias_of_any(name, &secrets.names));
         is_known.then_some(secrets.client_token)
     }
 
@@ -70,7 +70,7 @@ impl Credentials {
     pub(super) fn set_headers(&self, headers: &mut HeaderMap) {
         let secrets = self.current.borrow();
         // A reload may have added a name since the client was authenticated.
-        remove_where(headers, |name| is_any_spelling(name, &secrets.names));
+        remove_where(headers, |name| is_alias_of_any(name, &secrets.names));
         for (name, value) in secrets.names.iter().zip(&secrets.values) {
             headers.insert(name, value.clone());
         }
@@ -135,7 +135,7 @@ fn parse_headers(
             Some((name, _)) if is_reserved(name.as_str(), user_header) => {
                 problems.push(format!("line {number} must not set {name}"));
             }
-            Some((name, _)) if is_any_spelling(name.as_str(), &names) => {
+            Some((name, _)) if is_alias_of_any(name.as_str(), &names) => {
                 problems.push(format!("line {number} repeats a header"));
             }
             Some((name, value)) => {
@@ -159,8 +159,8 @@ fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
 /// Whether the backend would get another request than the one that the authority has judged.
 fn is_reserved(name: &str, user_header: Option<&HeaderName>) -> bool {
     changes_request(name)
-        || is_any_spelling(name, &["expect", "host"])
-        || is_any_spelling(name, &HOP_BY_HOP)
-        || is_any_spelling(name, &HOST_OVERRIDES)
-        || is_any_spelling(name, user_header.as_slice())
+        || is_alias_of_any(name, &["expect", "host"])
+        || is_alias_of_any(name, &HOP_BY_HOP)
+        || is_alias_of_any(name, &HOST_OVERRIDES)
+        || is_alias_of_any(name, user_header.as_slice())
 }

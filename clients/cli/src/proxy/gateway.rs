@@ -23,11 +23,11 @@ use super::{
     graphql::Answer,
     grpc,
     pool::Connection,
-    record::{self, METRICS, Record},
+    record::{self, METRICS, RequestRecord},
     rejection::Rejection,
     request::{Prepared, Rules},
     response::{ResponseBody, Watcher},
-    result::Outcome,
+    result::BackendOutcome,
     upstream::{Failure, Upstream},
 };
 use crate::check_call::ConsumedApproval;
@@ -53,7 +53,7 @@ pub(super) struct Gateway {
 /// A request in progress.
 struct Exchange {
     request: Prepared,
-    record: Record,
+    record: RequestRecord,
     client: Client,
     /// A check that outlives its client still counts against the limit of connections.
     busy: Busy,
@@ -108,7 +108,7 @@ impl Gateway {
         request: Request<Incoming>,
         client: &Client,
     ) -> (Reply, Option<Busy>) {
-        let mut record = Record::new(&request);
+        let mut record = RequestRecord::new(&request);
         let Some(mut client) = client.admit() else {
             return (reject(record, Rejection::unavailable("too many requests are open")), None);
         };
@@ -270,14 +270,14 @@ impl Gateway {
         let outcome = match (head, watcher) {
             (Ok(status), Some(watcher)) if is_graphql => {
                 let answer = self.closing.run_until_cancelled(watcher.graphql_answer()).await;
-                Outcome::Graphql(status, answer.unwrap_or(Answer::Incomplete))
+                BackendOutcome::Graphql(status, answer.unwrap_or(Answer::Incomplete))
             }
             (Ok(status), Some(watcher)) => {
                 let ending = self.closing.run_until_cancelled(watcher.ending()).await;
-                Outcome::Grpc(status, ending.unwrap_or_default())
+                BackendOutcome::Grpc(status, ending.unwrap_or_default())
             }
-            (Ok(status), None) => Outcome::Http(status),
-            (Err(failure), _) => Outcome::Failure(failure),
+            (Ok(status), None) => BackendOutcome::Http(status),
+            (Err(failure), _) => BackendOutcome::Failure(failure),
         };
         let Some((result, detail)) = outcome.report(is_exclusive) else {
             METRICS.approvals_in_doubt.inc();
@@ -290,7 +290,7 @@ impl Gateway {
         }
     }
 
-    fn reply(&self, mut record: Record, mut response: Response<ResponseBody>) -> Reply {
+    fn reply(&self, mut record: RequestRecord, mut response: Response<ResponseBody>) -> Reply {
         record.status = Some(response.status());
         self.rules.remove_sessions(response.headers_mut());
         response.map(Either::Left)
@@ -304,7 +304,7 @@ impl Exchange {
     }
 }
 
-fn reject(mut record: Record, rejection: Rejection) -> Reply {
+fn reject(mut record: RequestRecord, rejection: Rejection) -> Reply {
     let is_approved = record.outcome == record::APPROVED;
     record.outcome = rejection.label().to_owned().into();
     record.status = Some(rejection.0.status());

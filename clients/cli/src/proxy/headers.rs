@@ -48,7 +48,7 @@ impl Host {
     pub(super) fn apply(&self, headers: &mut HeaderMap) -> Result<(), Rejection> {
         let keeps = matches!(self, Self::Kept(_));
         remove_where(headers, |name| {
-            is_any_spelling(name, &HOST_OVERRIDES) && !(keeps && name == FORWARDED_HOST)
+            is_alias_of_any(name, &HOST_OVERRIDES) && !(keeps && name == FORWARDED_HOST)
         });
         match self {
             Self::Fixed(host) => drop(headers.insert(HOST, host.clone())),
@@ -70,7 +70,7 @@ impl Host {
 
 /// Whether a name differs from one of the others at most in its punctuation. CGI reads `x_user` as
 /// `x-user`. All names are in lower case.
-pub(super) fn is_any_spelling(name: &str, others: &[impl AsRef<str>]) -> bool {
+pub(super) fn is_alias_of_any(name: &str, others: &[impl AsRef<str>]) -> bool {
     fn letters(name: &str) -> impl Iterator<Item = u8> {
         name.bytes().filter(u8::is_ascii_alphanumeric)
     }

@@ -149,9 +149,10 @@ impl ProxyArgs {
             Some(name) => User::Fixed(name, user_header),
             None => User::Header(user_header.context("--user or --user-header is required")?),
         };
-        let host = match self.keep_host.is_empty() {
-            true => Host::Fixed(self.to.authority.as_str().parse()?),
-            false => Host::Kept(self.keep_host.clone()),
+        let host = if self.keep_host.is_empty() {
+            Host::Fixed(self.to.authority.as_str().parse()?)
+        } else {
+            Host::Kept(self.keep_host.clone())
         };
         Ok(Rules { user, host, credentials: files.map(Credentials::load).transpose()? })
     }

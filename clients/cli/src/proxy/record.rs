@@ -91,7 +91,7 @@ pub(super) fn metrics_page() -> prometheus::Result<String> {
 }
 
 /// Logs and counts a request when it is dropped, so also if its client disconnects.
-pub(super) struct Record {
+pub(super) struct RequestRecord {
     method: Method,
     uri: Uri,
     /// The content type of a gRPC call, whose rejection needs a gRPC status.
@@ -103,7 +103,7 @@ pub(super) struct Record {
     pub(super) approval: Option<Uuid>,
 }
 
-impl Record {
+impl RequestRecord {
     pub(super) fn new<B>(request: &Request<B>) -> Self {
         METRICS.open_requests.inc();
         let method = request.method().clone();
@@ -128,7 +128,7 @@ impl Record {
     }
 }
 
-impl Drop for Record {
+impl Drop for RequestRecord {
     fn drop(&mut self) {
         METRICS.open_requests.dec();
         METRICS.requests.with_label_values(&[&*self.outcome]).inc();

@@ -8,7 +8,7 @@ use super::{graphql::Answer, response::Ending, upstream::Failure};
 
 /// The outcome of an approved request.
 #[derive(Clone, Copy)]
-pub(super) enum Outcome {
+pub(super) enum BackendOutcome {
     Http(StatusCode),
     /// A gRPC response has the status 200, whatever its result is.
     Grpc(StatusCode, Ending),
@@ -16,7 +16,7 @@ pub(super) enum Outcome {
     Failure(Failure),
 }
 
-impl Outcome {
+impl BackendOutcome {
     /// The result and its detail. `is_exclusive`: no other request can pass on the approval.
     pub(super) fn report(self, is_exclusive: bool) -> Option<(OperationResult, String)> {
         // A backend refuses a request while another one with its key runs, whose success can
@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     fn result(status: StatusCode, ending: Ending, is_exclusive: bool) -> OperationResult {
-        Outcome::Grpc(status, ending).report(is_exclusive).expect("a result").0
+        BackendOutcome::Grpc(status, ending).report(is_exclusive).expect("a result").0
     }
 
     #[test]
@@ -116,7 +116,7 @@ mod tests {
             (500, r#"{"data":{"a":true}}"#, Unknown),
         ] {
             let status = StatusCode::from_u16(status).expect("a status");
-            let report = Outcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
+            let report = BackendOutcome::Graphql(status, Answer::of(body.as_bytes())).report(true);
             assert_eq!(report.expect("a result").0, expected, "{status} {body}");
         }
     }

@@ -49,9 +49,10 @@ pub(super) async fn accept(
     let mut listener = Listener::new(socket, tls, max_connections, WRITE_TIMEOUT);
     loop {
         let client = Client::new(listener.next().await);
-        match client.is_http2() {
-            true => gateway.tasks.spawn(serve_http2(client, gateway.clone())),
-            false => gateway.tasks.spawn(serve_http1(client, gateway.clone())),
+        if client.is_http2() {
+            gateway.tasks.spawn(serve_http2(client, gateway.clone()))
+        } else {
+            gateway.tasks.spawn(serve_http1(client, gateway.clone()))
         };
     }
 }

@@ -146,9 +146,10 @@ impl Upstream {
         connection: Connection,
     ) -> Result<Response<ResponseBody>, Failure> {
         let is_http2 = request.is_grpc || self.options.prefers_http2 && request.upgrade.is_none();
-        let sent = match is_http2 {
-            true => self.exchange_http2(request, connection).await,
-            false => self.exchange_http1(request, connection).await,
+        let sent = if is_http2 {
+            self.exchange_http2(request, connection).await
+        } else {
+            self.exchange_http1(request, connection).await
         };
         let error = match sent {
             Ok(mut response) => {
@@ -162,9 +163,12 @@ impl Upstream {
         };
         // If the client disconnects or stalls, the body that we send fails. hyper then resets the
         // stream, or reports a user error.
-        let is_only_this_request = error.chain().any(|cause| match is_http2 {
-            true => cause.downcast_ref::<h2::Error>().is_some_and(h2::Error::is_reset),
-            false => cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_user),
+        let is_only_this_request = error.chain().any(|cause| {
+            if is_http2 {
+                cause.downcast_ref::<h2::Error>().is_some_and(h2::Error::is_reset)
+            } else {
+                cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_user)
+            }
         });
         if !is_only_this_request {
             self.outage.record_failure(format_args!("{error:#}"));
@@ -172,9 +176,10 @@ impl Upstream {
         // Connecting includes the TLS handshake.
         let is_unsent = error.is::<NotConnected>()
             || error.downcast_ref::<legacy::Error>().is_some_and(legacy::Error::is_connect);
-        Err(match is_unsent {
-            true => Failure::NotSent("the proxy cannot connect to the backend"),
-            false => Failure::NoResponse,
+        Err(if is_unsent {
+            Failure::NotSent("the proxy cannot connect to the backend")
+        } else {
+            Failure::NoResponse
         })
     }
 

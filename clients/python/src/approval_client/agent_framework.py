@@ -47,7 +47,9 @@ class Gated(FunctionMiddleware):
             call_id = context.metadata["call_id"]
             occurrence = context.metadata.get("function_call_occurrence_id", call_id)
             call = Content.from_function_call(call_id, name, arguments=arguments, id=occurrence)
-            context.result = Content.from_function_approval_request(occurrence, call, additional_properties=pending_details(held))
+            context.result = Content.from_function_approval_request(
+                occurrence, call, additional_properties=pending_details(held)
+            )
         except Held as held:
             context.result = message_for_model(held)
         else:

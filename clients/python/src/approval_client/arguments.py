@@ -81,8 +81,7 @@ def is_declared(kind: tuple[str, str], declared: Any) -> bool:
 
 
 def _kinds(declared: Any) -> Iterator[Any]:
-    """Yields a declared type without its parameters, its Annotated metadata, and its union members.
-    """
+    """Yields a declared type without its parameters, its Annotated metadata, and its union members."""
     while declared is not None:
         yield from getattr(declared, "__metadata__", ())
         yield declared

@@ -42,7 +42,11 @@ def _value(value: object, level: int) -> str:
         case Mapping() | list() | tuple() if level > MAX_DEPTH:
             raise ValueError(f"is more than {MAX_DEPTH} levels deep")
         case Mapping():
-            return "{" + ",".join(f"{_string(name)}:{_value(value[name], level + 1)}" for name in _sorted_keys(value)) + "}"
+            return (
+                "{"
+                + ",".join(f"{_string(name)}:{_value(value[name], level + 1)}" for name in _sorted_keys(value))
+                + "}"
+            )
         case list() | tuple():
             return "[" + ",".join(_value(item, level + 1) for item in value) + "]"
     raise ValueError(f"contains a {type(value).__name__}, which is not JSON")

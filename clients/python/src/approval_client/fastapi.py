@@ -22,7 +22,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Any]) -> Callable[..., Async
     exception "unknown". Add `approval_client.asgi.HeldMiddleware` to respond to held requests.
     """
 
-    async def permitted(request: Request, resolved: Annotated[Operation, Depends(operation)]) -> AsyncIterator[AsyncPermit]:
+    async def permitted(
+        request: Request, resolved: Annotated[Operation, Depends(operation)]
+    ) -> AsyncIterator[AsyncPermit]:
         if response_started(request.scope):
             raise Held("the response has already been sent")
         async with await gate.require(resolved) as permit:

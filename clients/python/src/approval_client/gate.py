@@ -111,8 +111,7 @@ class _Permit:
         return proto.ReportResultRequest(namespace=namespace, approval_id=approval_id, result=RESULTS[result])
 
     def _exit_report(self, error: type[BaseException] | None) -> proto.ReportResultRequest | None:
-        """The request at the end of a `with` block. None if the block has reported a result itself.
-        """
+        """The request at the end of a `with` block. None if the block has reported a result itself."""
         if self.is_reported:
             return None
         return self._report("succeeded" if error is None else self.result_on_exception)

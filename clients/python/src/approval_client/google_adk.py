@@ -13,7 +13,15 @@ from google.genai import types
 from .gate import AsyncGate, AsyncPermit
 from .held import Pending
 from .operation import Operation
-from .tools import check_async_gate, gated_with, is_decided, message_for_model, pending_details, require_after_pause, with_context
+from .tools import (
+    check_async_gate,
+    gated_with,
+    is_decided,
+    message_for_model,
+    pending_details,
+    require_after_pause,
+    with_context,
+)
 
 CONFIRMATION_FUNCTION = "adk_request_confirmation"
 _CALL: ContextVar[ToolContext] = ContextVar("call")
@@ -43,7 +51,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Cal
             raise
 
     def decorate(tool: Callable[..., Any]) -> Any:
-        return with_context(gated_with(gate, operation, message_for_model, require)(tool), ToolContext, "google.adk", _CALL)
+        return with_context(
+            gated_with(gate, operation, message_for_model, require)(tool), ToolContext, "google.adk", _CALL
+        )
 
     return decorate
 

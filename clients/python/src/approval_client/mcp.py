@@ -84,4 +84,6 @@ def _page(held: Pending) -> InputRequiredResult | None:
 def _refusal(held: Held) -> CallToolResult:
     # Text alone would break the output schema of a tool with a typed result, and the model would
     # read only that error.
-    return CallToolResult.model_validate({"content": [{"type": "text", "text": message_for_model(held)}], "isError": True})
+    return CallToolResult.model_validate(
+        {"content": [{"type": "text", "text": message_for_model(held)}], "isError": True}
+    )

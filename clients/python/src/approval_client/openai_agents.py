@@ -84,14 +84,18 @@ def gated(
             pending_approvals = _pending_approvals()
             try:
                 args, kwargs = schema.to_call_args(schema.params_pydantic_model(**arguments))
-                response = await gate.prepare_approval(build_operation(*([context] if schema.takes_context else []), *args, **kwargs))
+                response = await gate.prepare_approval(
+                    build_operation(*([context] if schema.takes_context else []), *args, **kwargs)
+                )
             except (Held, ValidationError, ModelBehaviorError):
                 return False  # The call below tells the model why.
             pending_approvals[call_id] = response.approval.id
             return response.approval.state == proto.APPROVAL_STATE_PENDING
 
         # The gate is inside the tool, so approvers see the arguments that the SDK has parsed.
-        tool = function_tool(gated_with(gate, operation, message_for_model, require)(run), needs_approval=needs_approval, **options)
+        tool = function_tool(
+            gated_with(gate, operation, message_for_model, require)(run), needs_approval=needs_approval, **options
+        )
         invoke = tool.on_invoke_tool
 
         async def guarded(context: ToolContext[Any], arguments: str) -> Any:
@@ -115,4 +119,6 @@ def _pending_approvals() -> PendingApprovals:
     try:
         return _PENDING_APPROVALS.get()
     except LookupError:
-        raise UserError("run an agent with gated tools in `with PendingApprovals():`, which remembers the approvals") from None
+        raise UserError(
+            "run an agent with gated tools in `with PendingApprovals():`, which remembers the approvals"
+        ) from None

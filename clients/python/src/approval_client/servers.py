@@ -38,7 +38,10 @@ CHANNEL_OPTIONS = [
 ]
 
 METHODS = {
-    method.input_type.full_name: (f"/{service.full_name}/{method.name}", message_factory.GetMessageClass(method.output_type))
+    method.input_type.full_name: (
+        f"/{service.full_name}/{method.name}",
+        message_factory.GetMessageClass(method.output_type),
+    )
     for module in (approval_service_pb2, workspaces_pb2)
     for service in module.DESCRIPTOR.services_by_name.values()
     for method in service.methods
@@ -142,7 +145,7 @@ class Attempts:
         try:
             return self.servers.metadata(request)
         except Unavailable as error:
-            raise self.unknown_outcome or error
+            raise self.unknown_outcome or error  # noqa: B904 (either error keeps its own cause)
 
     def succeeded(self) -> None:
         self.servers.preferred.index = self.server
@@ -155,7 +158,9 @@ class Attempts:
             self.has_renewed_token = True
             if self._metadata(self.request) != self.metadata:
                 return 0
-        is_temporary = code in TEMPORARY_CODES or (code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None)
+        is_temporary = code in TEMPORARY_CODES or (
+            code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None
+        )
         if not is_temporary and code not in SERVER_FAILURE_CODES:
             message = f"the authority refused the call: {details}"
             if code == grpc.StatusCode.INVALID_ARGUMENT:

@@ -44,7 +44,9 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation], **options: Any) 
                 attempt += 1
 
     def decorate(function: Callable[..., Any]) -> Any:
-        wrapped = with_context(gated_with(gate, operation, message_for_model, require)(function), ToolContext, "strands", _CALL)
+        wrapped = with_context(
+            gated_with(gate, operation, message_for_model, require)(function), ToolContext, "strands", _CALL
+        )
         declared = wrapped.__annotations__.items()
         context = next(name for name, kind in declared if is_declared(("strands", "ToolContext"), kind))
         return tool(context=context, **options)(wrapped)

@@ -20,7 +20,9 @@ def message_for_model(held: Held) -> str:
     was_used = isinstance(held, Closed) and held.state == "CONSUMED"
     reason = held.reason if isinstance(held, Refused) else ""
     if was_used or reason in ("STOPPED_AFTER_USE", "REFUSED_AFTER_USE"):
-        return "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
+        return (
+            "This call was already allowed, so it was not executed again. Check whether the first attempt took effect."
+        )
     if isinstance(held, Closed) and held.state == "EXPIRED":
         return "Not executed: its approval has expired. Call this again to request a new one."
     if isinstance(held, Closed) and held.state == "CANCELLED":
@@ -38,7 +40,9 @@ def pending_details(held: Pending) -> dict[str, str]:
 
 
 def gated(
-    gate: Gate | AsyncGate, operation: Callable[..., Operation], held_result: Callable[[Held], object] = message_for_model
+    gate: Gate | AsyncGate,
+    operation: Callable[..., Operation],
+    held_result: Callable[[Held], object] = message_for_model,
 ) -> Callable[[Callable[..., Any]], Any]:
     """Decorates a tool, which then runs only with an approval. If it is held, the model reads why
     instead of a result.
@@ -74,7 +78,9 @@ def gated_with(
     def decorate(tool: Callable[..., Any]) -> Any:
         if not inspect.isroutine(tool):
             kind = type(tool).__name__
-            raise TypeError(f"this {kind} is not a function: put gated(...) directly above it, below the framework's decorator")
+            raise TypeError(
+                f"this {kind} is not a function: put gated(...) directly above it, below the framework's decorator"
+            )
         name = tool.__name__
         if inspect.isgeneratorfunction(tool) or inspect.isasyncgenfunction(tool):
             raise TypeError(f"{name} is a generator, which runs after the gate: return the complete result")
@@ -151,7 +157,9 @@ def operation_builder(operation: Callable[..., Operation], tool: Callable[..., A
     return build_operation
 
 
-def operation_of(operation: Callable[..., Operation], arguments: Mapping[str, Any], types: Mapping[str, Any]) -> Operation:
+def operation_of(
+    operation: Callable[..., Operation], arguments: Mapping[str, Any], types: Mapping[str, Any]
+) -> Operation:
     """The operation of a tool call. Without a context, it gets the arguments that the model chose.
     Raises InvalidOperation.
     """

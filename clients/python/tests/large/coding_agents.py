@@ -50,18 +50,34 @@ class Model:
     def responses(self, request):
         item = {"type": "message", "role": "assistant", "content": [{"type": "output_text", "text": "done"}]}
         if self.should_call(request, request["input"]):
-            item = {"type": "function_call", "call_id": self.call_id(), "name": self.tool, "arguments": json.dumps(self.arguments)}
+            item = {
+                "type": "function_call",
+                "call_id": self.call_id(),
+                "name": self.tool,
+                "arguments": json.dumps(self.arguments),
+            }
             if self.tool.startswith("mcp__"):
                 item["namespace"], item["name"] = self.tool.rsplit("__", 1)
             if isinstance(self.arguments, str):
-                item = {"type": "custom_tool_call", "call_id": self.call_id(), "name": self.tool, "input": self.arguments}
-        return [{"type": "response.output_item.done", "item": item}, {"type": "response.completed", "response": {"id": "r"}}]
+                item = {
+                    "type": "custom_tool_call",
+                    "call_id": self.call_id(),
+                    "name": self.tool,
+                    "input": self.arguments,
+                }
+        return [
+            {"type": "response.output_item.done", "item": item},
+            {"type": "response.completed", "response": {"id": "r"}},
+        ]
 
     def chat_completions(self, request):
         delta, reason = {"content": "done"}, "stop"
         if self.should_call(request, request["messages"]):
             function = {"name": self.tool, "arguments": json.dumps(self.arguments)}
-            delta, reason = {"tool_calls": [{"index": 0, "id": self.call_id(), "type": "function", "function": function}]}, "tool_calls"
+            delta, reason = (
+                {"tool_calls": [{"index": 0, "id": self.call_id(), "type": "function", "function": function}]},
+                "tool_calls",
+            )
         chunk = {"id": str(uuid4()), "object": "chat.completion.chunk", "created": 0, "model": "scripted"}
         usage = {"prompt_tokens": 1, "completion_tokens": 1, "total_tokens": 2}
         yield chunk | {"choices": [{"index": 0, "delta": {"role": "assistant"} | delta, "finish_reason": None}]}
@@ -150,8 +166,13 @@ class Codex(Agent):
     def trust_hooks(self):
         """Does what Codex does when the user trusts the hooks: it stores the hash of each."""
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
-        with subprocess.Popen([os.environ["CODEX"], "app-server"], cwd=self.home, env=self.variables, **pipes) as server:
-            for method, params in [("initialize", {"clientInfo": {"name": "test", "version": "1"}}), ("hooks/list", {})]:
+        with subprocess.Popen(
+            [os.environ["CODEX"], "app-server"], cwd=self.home, env=self.variables, **pipes
+        ) as server:
+            for method, params in [
+                ("initialize", {"clientInfo": {"name": "test", "version": "1"}}),
+                ("hooks/list", {}),
+            ]:
                 print(json.dumps({"id": method, "method": method, "params": params}), file=server.stdin, flush=True)
                 response = next(message for message in map(json.loads, server.stdout) if message.get("id") == method)
         hooks = response["result"]["data"][0]["hooks"]
@@ -163,7 +184,10 @@ class Gemini(Agent):
     name, shell_tool, write_tool = "gemini", "run_shell_command", "write_file"
 
     def configure(self):
-        settings = {"security": {"auth": {"selectedType": "gemini-api-key"}}, "privacy": {"usageStatisticsEnabled": False}}
+        settings = {
+            "security": {"auth": {"selectedType": "gemini-api-key"}},
+            "privacy": {"usageStatisticsEnabled": False},
+        }
         write(self.home / ".gemini/settings.json", json.dumps(settings))
         self.variables |= {"GOOGLE_GEMINI_BASE_URL": stream(self.model.gemini), "GEMINI_API_KEY": "none"}
         self.variables |= {"GEMINI_CLI_TRUST_WORKSPACE": "true", "GEMINI_CLI_NO_RELAUNCH": "true"}
@@ -174,7 +198,10 @@ class Copilot(Agent):
     name, shell_tool = "copilot", "bash"
 
     def configure(self):
-        self.variables |= {"COPILOT_PROVIDER_BASE_URL": stream(self.model.chat_completions), "COPILOT_MODEL": "scripted"}
+        self.variables |= {
+            "COPILOT_PROVIDER_BASE_URL": stream(self.model.chat_completions),
+            "COPILOT_MODEL": "scripted",
+        }
         self.variables |= {"COPILOT_OFFLINE": "true"}
         return ["--allow-all-tools", "--prompt", PROMPT]
 
@@ -188,7 +215,11 @@ class Qwen(Agent):
     def configure(self):
         settings = {"privacy": {"usageStatisticsEnabled": False}, "memory": {"enableManagedAutoMemory": False}}
         write(self.home / ".qwen/settings.json", json.dumps(settings))
-        self.variables |= {"OPENAI_BASE_URL": stream(self.model.chat_completions), "OPENAI_API_KEY": "none", "OPENAI_MODEL": "scripted"}
+        self.variables |= {
+            "OPENAI_BASE_URL": stream(self.model.chat_completions),
+            "OPENAI_API_KEY": "none",
+            "OPENAI_MODEL": "scripted",
+        }
         return ["--yolo", "--auth-type", "openai", "--prompt", PROMPT]
 
 
@@ -198,7 +229,10 @@ class Kimi(Agent):
     def configure(self):
         provider = f'[providers.scripted]\ntype = "openai"\nbase_url = "{stream(self.model.chat_completions)}"\napi_key = "none"\n'
         model = '[models.scripted]\nprovider = "scripted"\nmodel = "scripted"\nmax_context_size = 200000\n'
-        write(self.home / ".kimi-code/config.toml", f'default_model = "scripted"\ntelemetry = false\n\n{provider}\n{model}')
+        write(
+            self.home / ".kimi-code/config.toml",
+            f'default_model = "scripted"\ntelemetry = false\n\n{provider}\n{model}',
+        )
         return ["--prompt", PROMPT]
 
     def write_file(self, file):
@@ -212,5 +246,9 @@ class Opencode(Agent):
         options = {"baseURL": stream(self.model.chat_completions), "apiKey": "none"}
         provider = {"npm": "@ai-sdk/openai-compatible", "options": options, "models": {"scripted": {}}}
         write(self.home / ".config/opencode/opencode.json", json.dumps({"provider": {"scripted": provider}}))
-        self.variables |= {"OPENCODE_DISABLE_MODELS_FETCH": "1", "OPENCODE_DISABLE_AUTOUPDATE": "1", "npm_config_offline": "true"}
+        self.variables |= {
+            "OPENCODE_DISABLE_MODELS_FETCH": "1",
+            "OPENCODE_DISABLE_AUTOUPDATE": "1",
+            "npm_config_offline": "true",
+        }
         return ["run", "--model", "scripted/scripted", PROMPT]

@@ -7,7 +7,11 @@ for message in map(json.loads, sys.stdin):
     match message.get("method"):
         case "initialize":
             info = {"name": "notes", "version": "1"}
-            result = {"protocolVersion": message["params"]["protocolVersion"], "capabilities": {"tools": {}}, "serverInfo": info}
+            result = {
+                "protocolVersion": message["params"]["protocolVersion"],
+                "capabilities": {"tools": {}},
+                "serverInfo": info,
+            }
         case "tools/list":
             schema = {"type": "object", "properties": {"workspace": {"type": "string"}}}
             result = {"tools": [{"name": "add_note", "description": "Adds a note.", "inputSchema": schema}]}

@@ -21,13 +21,20 @@ def test_parallel_calls_are_decided_separately_and_survive_restarts(approver, tm
         return [{"workspace": name} for name in (first, second) if f"deleted {name}" not in history]
 
     # None of the developer's variables, so that no real model or account is used.
-    variables = {"CONFORMANCE": os.environ["CONFORMANCE"], "HOME": str(tmp_path), "PATH": os.defpath, "PYTHONPATH": ":".join(sys.path)}
+    variables = {
+        "CONFORMANCE": os.environ["CONFORMANCE"],
+        "HOME": str(tmp_path),
+        "PATH": os.defpath,
+        "PYTHONPATH": ":".join(sys.path),
+    }
     variables |= models.claude_code("mcp__workspaces__delete_workspace", inputs, results)
 
     def agent(*session):
         results.clear()
         command = [sys.executable, Path(__file__).with_name("claude_agent.py"), *session]
-        ended = subprocess.run(command, cwd=tmp_path, env=variables, stdout=subprocess.PIPE, text=True, start_new_session=True, timeout=120)
+        ended = subprocess.run(
+            command, cwd=tmp_path, env=variables, stdout=subprocess.PIPE, text=True, start_new_session=True, timeout=120
+        )
         assert ended.returncode == -signal.SIGKILL
         return ended.stdout.strip()
 

@@ -12,8 +12,9 @@ from pathlib import Path
 from uuid import uuid4
 
 import pytest
-from approval_client import proto
 from coding_agents import Claude, Codex, Copilot, Gemini, Kimi, Opencode, Qwen, write
+
+from approval_client import proto
 from servers import RUN, Approver
 
 PAGE = (Path(__file__).parents[4] / "docs/guides/coding-agents.md").read_text()
@@ -96,7 +97,9 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
     machine.approver.decide(machine.workspace)
     assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
     assert machine.executed() == ["destroy"]
-    assert machine.results() == [proto.OPERATION_RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.OPERATION_RESULT_UNSPECIFIED]
+    assert machine.results() == [
+        proto.OPERATION_RESULT_SUCCEEDED if kind in (Claude, Qwen) else proto.OPERATION_RESULT_UNSPECIFIED
+    ]
     assert HELD in machine.run(destroy)
 
     machine.run(machine.agent.shell(f"{SCRIPT} plan"))
@@ -109,12 +112,14 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
 def test_waiting_command_runs_when_it_is_approved(kind, tmp_path):
     machine = Machine(kind, tmp_path)
     rules = tmp_path / "'$HOME' rules.toml"
-    write(rules, '[[rule]]\nid = "fake"\nsentence = "Applies"\ncommands = ["fake-terraform apply"]\n')
+    write(rules, '[[rule]]\nid = "fake"\nmessage = "Applies"\ncommands = ["fake-terraform apply"]\n')
     # The longest wait, whose timeout each agent must accept. The file's name needs careful quoting.
     machine.install("--rules", rules, "--wait", "570s" if kind is Kimi else "24h")
     machine.run(machine.agent.shell(f"{SCRIPT} apply '$HOME'"), proto.DECISION_APPROVE)
     assert machine.executed() == ["apply"] and machine.agent.model.calls == 1
-    assert machine.results() == [proto.OPERATION_RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.OPERATION_RESULT_UNSPECIFIED]
+    assert machine.results() == [
+        proto.OPERATION_RESULT_FAILED if kind in (Claude, Qwen, Kimi) else proto.OPERATION_RESULT_UNSPECIFIED
+    ]
 
 
 @pytest.mark.parametrize("kind", AGENTS)
@@ -187,7 +192,18 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     machine = Machine(kind, tmp_path)
     # These agents pass the call's id on to the server, and most models choose a new one each time.
     machine.agent.model.call_id = lambda: f"call_{uuid4().hex}"
-    wrapper = ["mcp", "--backend", "api", "--server", RUN["authority"], "--token-file", str(machine.token), "--wait", "0s", "--"]
+    wrapper = [
+        "mcp",
+        "--backend",
+        "api",
+        "--server",
+        RUN["authority"],
+        "--token-file",
+        str(machine.token),
+        "--wait",
+        "0s",
+        "--",
+    ]
     server = [sys.executable, str(Path(__file__).with_name("note_server.py")), str(machine.log)]
     machine.agent.add_mcp_server("notes", str(machine.binary), wrapper + server)
     add_note = ("mcp__notes__add_note", {"workspace": machine.workspace})
@@ -204,7 +220,9 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
 def test_documented_plugin_gates_opencode(tmp_path):
     machine = Machine(Opencode, tmp_path)
     plugin = re.search("```js\n(.*?)```", PAGE, re.DOTALL)[1]
-    plugin = plugin.replace("https://approvals.example.com", RUN["authority"]).replace('"prod"', f'"{machine.workspace}"')
+    plugin = plugin.replace("https://approvals.example.com", RUN["authority"]).replace(
+        '"prod"', f'"{machine.workspace}"'
+    )
     write(machine.agent.home / ".config/opencode/plugins/approvals.js", plugin)
     destroy = machine.agent.shell(COMMAND)
     machine.run(destroy, proto.DECISION_APPROVE)

@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 import pytest
+
 from approval_client import NOBODY, AsyncGate, Gate, Operation, proto
 from approval_client.tools import gated
 
@@ -17,7 +18,9 @@ from crewai.tools import tool
 def approve(run, workspace):
     approver = Gate(run["authority"], run["tokens"]["approver"])
     follow = proto.WatchApprovalsRequest(start=proto.WATCH_START_OLDEST, workspace_ids=[workspace])
-    requested = next(event for event, _ in approver.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_REQUESTED)
+    requested = next(
+        event for event, _ in approver.subscribe(follow) if getattr(event, "type", 0) == proto.EVENT_TYPE_REQUESTED
+    )
     approver.call(proto.DecideRequest(approval_id=requested.approval.id, decision=proto.DECISION_APPROVE))
 
 
@@ -47,8 +50,12 @@ def executions(gate, workspace, when_held, caches_tool=True, **settings):
 
     if not caches_tool:
         delete_workspace.cache_function = lambda *_: False
-    agent = Agent(role="admin", goal="tidy up", backstory="none", llm=Scripted(model="scripted"), tools=[delete_workspace])
-    Crew(agents=[agent], tasks=[Task(description="Delete it", expected_output="done", agent=agent)], **settings).kickoff()
+    agent = Agent(
+        role="admin", goal="tidy up", backstory="none", llm=Scripted(model="scripted"), tools=[delete_workspace]
+    )
+    Crew(
+        agents=[agent], tasks=[Task(description="Delete it", expected_output="done", agent=agent)], **settings
+    ).kickoff()
     return len(done)
 
 
@@ -60,7 +67,9 @@ def test_call_waits_for_the_decision(kind, run):
         assert executions(gate, workspace, pytest.fail, cache=True) == 1
 
 
-@pytest.mark.parametrize(("settings", "expected"), [({}, 1), ({"cache": True}, 0), ({"cache": True, "caches_tool": False}, 1)])
+@pytest.mark.parametrize(
+    ("settings", "expected"), [({}, 1), ({"cache": True}, 0), ({"cache": True, "caches_tool": False}, 1)]
+)
 def test_repeated_call_runs_only_without_the_cache(settings, expected, run):
     gate, workspace = Gate(run["authority"], run["tokens"]["backend"]), str(uuid4())
     assert executions(gate, workspace, lambda: approve(run, workspace), **settings) == expected

@@ -1,8 +1,9 @@
 """smolagents sends the source of a tool to the machine that executes it."""
 
+from smolagents import tool
+
 from approval_client import NOBODY, Gate, Operation
 from approval_client.tools import gated
-from smolagents import tool
 
 
 def test_tool_is_held_and_its_source_has_the_gate(run):

@@ -8,18 +8,21 @@ from contextlib import contextmanager
 from pathlib import Path
 from uuid import uuid4
 
-import pages
 import pytest
-from approval_client import Gate, proto
 from temporalio.client import WorkflowFailureError
 from temporalio.testing import WorkflowEnvironment
+
+import pages
+from approval_client import Gate, proto
 
 
 @contextmanager
 def worker(client, directory):
     """A worker in its own process, which is killed at the end."""
     command = [sys.executable, Path(__file__).with_name("temporal_worker.py"), client.service_client.config.target_host]
-    with subprocess.Popen(command, env=os.environ | {"PYTHONPATH": f"{directory}:{os.environ['PYTHONPATH']}"}) as process:
+    with subprocess.Popen(
+        command, env=os.environ | {"PYTHONPATH": f"{directory}:{os.environ['PYTHONPATH']}"}
+    ) as process:
         try:
             yield
         finally:
@@ -61,7 +64,12 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
         await client.start_workflow("DeleteWorkspace", stopped, id=stopped, task_queue="q")
         with worker(client, tmp_path):
             assert await client.get_workflow_handle(second).result() == f"deleted {second}"
-            for workspace, error in ((denied, "Denied"), (withdrawn, "Closed"), (cancelled, "Closed"), (stopped, "Refused")):
+            for workspace, error in (
+                (denied, "Denied"),
+                (withdrawn, "Closed"),
+                (cancelled, "Closed"),
+                (stopped, "Refused"),
+            ):
                 with pytest.raises(WorkflowFailureError) as failure:
                     await client.get_workflow_handle(workspace).result()
                 assert failure.value.cause.cause.type == error

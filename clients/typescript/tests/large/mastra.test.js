@@ -9,7 +9,11 @@ import { approver, cancel, decide, results, step } from "../steps.js";
 test("parallel calls are decided separately and survive restarts", async () => {
   const [first, second, denied] = [randomUUID(), randomUUID(), randomUUID()];
   const [both, other] = step("mastra", "start", `${first} ${second}`, denied).map(({ runId }) => runId);
-  assert.deepEqual(await results(first, second), [[OperationResult.UNSPECIFIED], []], "Mastra makes one call after the other");
+  assert.deepEqual(
+    await results(first, second),
+    [[OperationResult.UNSPECIFIED], []],
+    "Mastra makes one call after the other",
+  );
   await decide(first);
   await decide(denied, Decision.DENY);
   const [again, early, refused] = step("mastra", "resume", both, both, other);

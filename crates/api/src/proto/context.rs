@@ -186,10 +186,7 @@ impl CanonicalWriter {
     }
 
     fn check_length(&self, more: usize) -> Result<(), ContextError> {
-        match self.0.len() + more > CONTEXT_BYTES {
-            true => Err(ContextError::TooLarge),
-            false => Ok(()),
-        }
+        if self.0.len() + more > CONTEXT_BYTES { Err(ContextError::TooLarge) } else { Ok(()) }
     }
 }
 

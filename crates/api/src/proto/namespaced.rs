@@ -30,7 +30,11 @@ macro_rules! impl_namespaced {
 // Implements the trait for every request with a `namespace` field: see build.rs.
 include!(concat!(env!("OUT_DIR"), "/namespaced.rs"));
 #[cfg(feature = "v1alpha")]
-impl_namespaced!(super::v1alpha::GetStatsRequest, super::v1alpha::GetTrafficRequest);
+impl_namespaced!(
+    super::v1alpha::GetStatsRequest,
+    super::v1alpha::GetTrafficRequest,
+    super::v1alpha::ListObservedBackendsRequest
+);
 
 impl Namespaced for PutWorkspaceRequest {
     fn namespace(&self) -> Option<&str> {

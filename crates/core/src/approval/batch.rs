@@ -19,14 +19,14 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    Approval, ApprovalKey, Entry, Event, EventKind, Verdict,
+    Annotations, Approval, ApprovalKey, ApprovalView, Entry, Event, EventKind, Verdict,
     budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
-    gate::{self, Allowance, Permission, Require, RequireInputs},
+    gate::{self, Allowance, GateOutcome, Require, RequireInputs},
     people::People,
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
-    transition::{self, Command, Outcome},
+    transition::{self, Command, Transition},
     voiding,
 };
 use crate::error::Error;
@@ -42,8 +42,8 @@ pub struct Snapshot {
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
-    /// For each approval that a step may close by a withdrawal, a twin's denial or a change of the
-    /// tree: the stops that cover its workspace.
+    /// For each approval that a step may close by a withdrawal, a duplicate's denial or a change of
+    /// the tree: the stops that cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
@@ -58,7 +58,7 @@ pub enum Step<'a> {
     /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
     /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
-    /// A command on an existing approval. `path` is what gives its caller the right, as in
+    /// A command on an existing approval. `path` is what gives its caller permission, as in
     /// [`Verdict::path`](super::Verdict::path).
     Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
@@ -69,9 +69,9 @@ pub enum Step<'a> {
 #[derive(Debug)]
 pub enum Answer {
     /// For [`Step::Require`].
-    Gate(Result<Permission, Error>),
+    Gate(Result<GateOutcome, Error>),
     /// For the other steps: the approval afterwards.
-    Command(Result<Approval, Error>),
+    Command(Result<ApprovalView, Error>),
     /// The call would create a request, but its inputs [lack the
     /// counts](RequireInputs::lacks_counts). It changed nothing, and must be retried.
     NeedsCounts,
@@ -108,10 +108,10 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
     for (index, step) in steps {
         answers[index] = match step {
             Step::Require { call, inputs, people, new_id } => {
-                batch.require(call, *inputs, people, new_id)
+                batch.apply_call(call, *inputs, people, new_id)
             }
             Step::Command { key, command, path, people } => {
-                Answer::Command(batch.command(&key, command, path, people))
+                Answer::Command(batch.apply_command(&key, command, path, people))
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
         };
@@ -126,7 +126,7 @@ struct Batch {
 }
 
 impl Batch {
-    fn require(
+    fn apply_call(
         &mut self,
         call: &Require,
         mut inputs: RequireInputs,
@@ -138,8 +138,8 @@ impl Batch {
             self.void_removed_passkeys(&open.key(), people);
         }
         self.update_inputs(call, &mut inputs);
-        let Outcome { events, answer } =
-            gate::require(call, &inputs, people, new_id, self.state.now);
+        let Transition { events, answer } =
+            gate::evaluate(call, &inputs, people, new_id, self.state.now);
         let read_counts = events.iter().any(Event::is_request)
             || matches!(answer, Err(Error::TooManyPending { .. }));
         if read_counts && inputs.lacks_counts {
@@ -159,25 +159,25 @@ impl Batch {
         }
         self.record(events);
         match &answer {
-            Ok(Permission::Approved { approval, replayed: false }) => {
-                if inputs.block_start.is_some() && call.operation.is_plain() {
+            Ok(GateOutcome::Approved { approval, replayed: false }) => {
+                if inputs.block_start.is_some() && call.is_plain() {
                     let block = (call.namespace.clone(), call.operation.denial_hash);
                     self.changes.started_blocks.remove(&block);
                     self.changes.ended_blocks.insert(block);
                 }
                 self.record_run(call, Some(approval.id()));
             }
-            Ok(Permission::Allowed(Allowance::Used(event))) => {
+            Ok(GateOutcome::Allowed(Allowance::Used(event))) => {
                 let entry = Entry::BudgetUsed((**event).clone());
                 self.changes.entries.push((call.namespace.clone(), entry));
                 self.record_run(call, None);
             }
             Ok(
-                Permission::Approved { replayed: true, .. }
-                | Permission::Allowed(Allowance::Replayed | Allowance::Unused)
-                | Permission::Pending(_)
-                | Permission::Unused(_)
-                | Permission::Denied { .. },
+                GateOutcome::Approved { replayed: true, .. }
+                | GateOutcome::Allowed(Allowance::Replayed | Allowance::Unused)
+                | GateOutcome::Pending { .. }
+                | GateOutcome::Unused(_)
+                | GateOutcome::Denied { .. },
             )
             | Err(_) => {}
         }
@@ -192,7 +192,7 @@ impl Batch {
         }
         let others = open_approvals(&self.state.approvals, &call.namespace).filter(|open| {
             let operation = &open.request.operation;
-            call.operation.may_be(&operation.denial_hash) && !operation.is_same_as(&call.operation)
+            call.may_be(&operation.denial_hash) && !operation.is_same_as(&call.operation)
         });
         let ended = others.flat_map(|open| cancel_if_stopped(open, stops, people, self.state.now));
         let ended = ended.collect();
@@ -216,13 +216,13 @@ impl Batch {
         if !call.reads_other_approvals() {
             return;
         }
-        for hash in &operation.other_denial_hashes {
+        for hash in call.other_denial_hashes() {
             let started = self.changes.started_blocks.get(&(namespace.clone(), *hash));
             inputs.other_block_start = inputs.other_block_start.max(started.copied());
         }
         let now = self.state.now;
         let mut same: Vec<&Approval> = open_approvals(&self.state.approvals, namespace)
-            .filter(|open| operation.may_be(&open.request.operation.denial_hash))
+            .filter(|open| call.may_be(&open.request.operation.denial_hash))
             .collect();
         inputs.has_other_request_over_budget = same.iter().any(|other| {
             let request = &other.request;
@@ -249,18 +249,18 @@ impl Batch {
         let series = series.entry((call.namespace.clone(), membership.series)).or_default();
         let open = open_approvals(approvals, &call.namespace)
             .filter(|open| open.request.series == Some(membership.series));
-        let events = series.record_run(&call.operation, &membership.title, approval_id, open, *now);
+        let events = series.record_run(call, &membership.title, approval_id, open, *now);
         self.record(events);
     }
 
     /// A denial also closes the open approvals for the same operation, whoever requested them.
-    fn command(
+    fn apply_command(
         &mut self,
         key: &ApprovalKey,
         command: &Command,
         path: &[WorkspaceId],
         people: &People,
-    ) -> Result<Approval, Error> {
+    ) -> Result<ApprovalView, Error> {
         let now = self.state.now;
         // The caller's session was checked before the log was locked.
         if command.passkeys().iter().any(|id| self.state.removed_passkeys.contains(id)) {
@@ -271,25 +271,32 @@ impl Batch {
         if let (Command::Withdraw { .. } | Command::Cancel { .. }, Some(stops)) =
             (command, self.state.stops.get(key))
         {
-            let ended = cancel_if_stopped(&self.approval(key)?, stops, people, now);
+            let ended = cancel_if_stopped(&self.approval(key)?.approval, stops, people, now);
             self.record(ended);
         }
         let approval = self.approval(key)?;
-        let Outcome { mut events, answer } =
-            transition::apply(&approval, command, path, people, now);
+        let Transition { mut events, answer } = transition::apply(
+            &approval,
+            approval.annotations.last_run.as_deref(),
+            command,
+            path,
+            people,
+            now,
+        );
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
             let closed: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
-                .filter_map(|twin| {
-                    let closed = transition::close_twin(twin, denial, now)?;
+                .filter_map(|duplicate| {
+                    let closed = transition::close_duplicate(duplicate, denial, now)?;
                     // An earlier stop remains the cause, even if its sweep has not arrived yet.
-                    let stops = self.state.stops.get(&twin.key()).map_or(&[][..], Vec::as_slice);
-                    Some(cancel_if_stopped(twin, stops, people, now).pop().unwrap_or(closed))
+                    let stops =
+                        self.state.stops.get(&duplicate.key()).map_or(&[][..], Vec::as_slice);
+                    Some(cancel_if_stopped(duplicate, stops, people, now).pop().unwrap_or(closed))
                 })
                 .collect();
             events.extend(closed);
         }
         self.record(events);
-        answer
+        answer.map(|approval| self.with_last_run(approval))
     }
 
     /// Voids the verdicts of removed passkeys, before a step can count them.
@@ -312,19 +319,24 @@ impl Batch {
         &mut self,
         key: &ApprovalKey,
         path: &[WorkspaceId],
-    ) -> Result<Approval, Error> {
-        let events = deadlines::apply(&self.approval(key)?, path, self.state.now);
+    ) -> Result<ApprovalView, Error> {
+        let events = deadlines::apply(&self.approval(key)?.approval, path, self.state.now);
         self.record(events);
         self.approval(key)
     }
 
     /// An approval as it is now, with the last run of its series.
-    fn approval(&self, key: &ApprovalKey) -> Result<Approval, Error> {
+    fn approval(&self, key: &ApprovalKey) -> Result<ApprovalView, Error> {
         let approval = self.state.approvals.get(key).ok_or(Error::ApprovalNotFound)?;
+        Ok(self.with_last_run(approval.clone()))
+    }
+
+    fn with_last_run(&self, approval: Approval) -> ApprovalView {
+        let namespace = &approval.request.namespace;
         let series = approval.request.series.filter(|_| approval.state().is_open());
-        let last_run =
-            series.and_then(|hash| self.state.series.get(&(key.0.clone(), hash))?.last_run.clone());
-        Ok(Approval { last_run, ..approval.clone() })
+        let last_run = series
+            .and_then(|hash| self.state.series.get(&(namespace.clone(), hash))?.last_run.clone());
+        ApprovalView { approval, annotations: Annotations { last_run, ..Annotations::default() } }
     }
 
     fn record(&mut self, events: Vec<Event>) {
@@ -380,7 +392,7 @@ fn cancel_if_stopped(
         |stop: &&Stop| stop.cancels(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = stop.cancel_command();
-    transition::apply(approval, &cancel, &[], people, now).events
+    transition::apply(approval, None, &cancel, &[], people, now).events
 }
 
 fn open_approvals<'a>(

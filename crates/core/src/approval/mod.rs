@@ -21,13 +21,13 @@ mod model_tests;
 pub use crate::model::{
     UnknownName,
     approval::{
-        Approval, ApprovalKey, ApprovalStatus, Closing, Consumption, FollowUp, Request, Terms,
-        Verdict,
+        Approval, ApprovalKey, ApprovalStatus, Closing, Consumption, Request, Terms, Verdict,
     },
     cancellation::CancelCause,
     event::{Entry, EntryKind, Event, EventKind},
-    operation::{Operation, OperationKey},
+    operation::{Operation, OperationKey, Proxied},
     signature,
     state::{Decision, OperationResult, State},
+    view::{Annotations, ApprovalView, FollowUp},
     workspace,
 };

@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use super::{
     Approval, Event, EventKind, Operation, State,
+    gate::Require,
     transition::{after, change, expire, revoke_by},
 };
 pub use crate::model::series::{Membership, Run};
@@ -151,12 +152,13 @@ impl Series {
     /// `open` must have all open approvals of the series.
     pub(super) fn record_run<'a>(
         &mut self,
-        operation: &Operation,
+        call: &Require,
         title: &str,
         approval_id: Option<Uuid>,
         open: impl Iterator<Item = &'a Approval>,
         now: Timestamp,
     ) -> Vec<Event> {
+        let operation = &call.operation;
         let previous = self.last_run.take();
         let time =
             previous.as_ref().map_or(now, |run| now.max(after(run.time, TIMESTAMP_RESOLUTION)));
@@ -172,7 +174,7 @@ impl Series {
             },
         };
         let first = self.first_requests.get(&operation.denial_hash);
-        if operation.is_plain() || first.is_some_and(|first| first.request_hash == run.operation) {
+        if call.is_plain() || first.is_some_and(|first| first.request_hash == run.operation) {
             self.first_requests.remove(&operation.denial_hash);
         }
         let mut events = Vec::new();

@@ -90,7 +90,9 @@ impl Tree {
         match &change.kind {
             ChangeKind::Put { parent_id, .. } => {
                 let ancestors = parent_id.as_ref().map(|id| self.path(id)).unwrap_or_default();
-                if parent_id.is_some() && !is_permitted(&ancestors) {
+                // The admin of a subtree can rename its root without a role for the parent.
+                let has_new_parent = parent_id.is_some() && !self.only_renames(change);
+                if has_new_parent && !is_permitted(&ancestors) {
                     return Err(Error::RoleMissing);
                 }
                 self.put(change, ancestors, stops, now)

@@ -207,8 +207,11 @@ impl ReceiptEvent {
         let proof = InclusionProof::parse(&self.proof)
             .ok_or_else(|| VerifyError::Altered("a proof is malformed".to_owned()))?;
         let checkpoint = proof.verify(leaf_hash(self.leaf.as_bytes()), keys)?;
-        let unreadable =
-            |why| VerifyError::CannotVerify(format!("an event has a newer format: {why}"));
+        let unreadable = |why| {
+            VerifyError::CannotVerify(format!(
+                "an event has a newer format, so use a newer version: {why}"
+            ))
+        };
         let leaf = serde_json::from_str(&self.leaf).map_err(unreadable)?;
         let header = self.header().map_err(unreadable)?;
         let private = match &self.private {

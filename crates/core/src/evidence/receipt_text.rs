@@ -172,9 +172,12 @@ fn details(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> Vec<String> {
         lines.push(format!("valid until {}", time(*expire_time)));
     }
     if *kind == EventKind::Denied {
-        lines.extend(cooldown_end.map(|end| match end > leaf.event_time {
-            true => format!("cooldown until {}", time(end)),
-            false => "no cooldown".to_owned(),
+        lines.extend(cooldown_end.map(|end| {
+            if end > leaf.event_time {
+                format!("cooldown until {}", time(end))
+            } else {
+                "no cooldown".to_owned()
+            }
         }));
     }
     lines

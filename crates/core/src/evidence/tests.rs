@@ -83,15 +83,7 @@ fn events() -> Vec<Event> {
     let event = |kind, actor: &str, seconds, status: &ApprovalStatus| Event {
         kind,
         workspace_id: workspace_id.clone(),
-        approval: Approval {
-            request: request.clone(),
-            status: status.clone(),
-            last_run: None,
-            restore_time: None,
-            previous_denial: None,
-            erase_time: None,
-            follow_up: None,
-        },
+        approval: Approval { request: request.clone(), status: status.clone(), erase_time: None },
         actor: Some(principal(actor)),
         note: None,
         passkeys: Vec::new(),

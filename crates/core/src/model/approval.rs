@@ -14,7 +14,7 @@ use super::{
     budget::{Charge, Excess},
     cancellation::CancelCause,
     operation::Operation,
-    series::{Membership, Run},
+    series::Membership,
     signature::Signature,
     state::{Decision, OperationResult, State},
 };
@@ -123,7 +123,7 @@ pub struct ApprovalStatus {
     pub escalated_to: Option<WorkspaceId>,
     /// While pending: the time of the next escalation.
     pub escalate_time: Option<Timestamp>,
-    /// The [time of the run](Run::time) that made it stale. Never cleared.
+    /// The [time of the run](super::series::Run::time) that made it stale. Never cleared.
     pub stale_time: Option<Timestamp>,
 }
 
@@ -204,28 +204,8 @@ pub struct Approval {
     pub request: Arc<Request>,
     /// The part that changes.
     pub status: ApprovalStatus,
-    /// The last run of its series when it was read. Only an open approval has one, and the gate
-    /// does not read it.
-    pub last_run: Option<Arc<Run>>,
-    /// When a backup was restored, if its series has had no run since, so that later runs than
-    /// `last_run` may be lost. Only reads of a pending approval have it, and no rule depends on it.
-    pub restore_time: Option<Timestamp>,
-    /// The reason of the [denial without a cooldown](Self::allows_retry) that this request follows.
-    /// Only the gate's answer has it: a requester that polls never sees that denial itself.
-    pub previous_denial: Option<Text>,
     /// When the schema's owner erased its names, reasons and context.
     pub erase_time: Option<Timestamp>,
-    /// Only for display: no rule reads it, and a batch does not load it.
-    pub follow_up: Option<Box<FollowUp>>,
-}
-
-/// The last event after an approval's final state: a report of its result, or the lifting of its
-/// denial.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
-pub struct FollowUp {
-    pub actor: Principal,
-    pub time: Timestamp,
-    pub note: Option<Text>,
 }
 
 impl Approval {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use uuid::Uuid;
 
 /// Why an open approval was cancelled. The database and receipts have it as JSON, such as
@@ -21,9 +22,31 @@ pub enum CancelCause {
     WorkspaceDeleted,
     /// `person remove` has removed the principal that requested it.
     RequesterRemoved,
+    /// A cause that a newer server has stored. Serializing it fails, so it can be neither written
+    /// back nor hashed. Only [`from_stored`](Self::from_stored) returns it.
+    #[serde(skip)]
+    Unknown,
 }
 
 impl CancelCause {
+    /// Reads a cause from the database. A name that this version does not know gives
+    /// [`Self::Unknown`], whatever the other fields are.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the cause has no name, or a known name with the wrong fields.
+    pub fn from_stored(stored: &Value) -> serde_json::Result<Self> {
+        Self::deserialize(stored).or_else(|error| match stored["cause"].as_str() {
+            Some(name) if !Self::is_known(name) => Ok(Self::Unknown),
+            Some(_) | None => Err(error),
+        })
+    }
+
+    fn is_known(name: &str) -> bool {
+        let shapes = [json!({ "cause": name }), json!({ "cause": name, "id": Uuid::nil() })];
+        shapes.iter().any(|shape| Self::deserialize(shape).is_ok())
+    }
+
     pub fn stop_id(self) -> Option<Uuid> {
         if let Self::Stop(id) = self { Some(id) } else { None }
     }
@@ -43,6 +66,39 @@ impl fmt::Display for CancelCause {
             Self::WorkspaceMoved => f.write_str("its workspace was moved"),
             Self::WorkspaceDeleted => f.write_str("its workspace was deleted"),
             Self::RequesterRemoved => f.write_str("its requester was removed"),
+            Self::Unknown => f.write_str("of a cause that only a newer server can show"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_cause_is_read_from_the_database_but_not_from_a_receipt() {
+        for stored in
+            [json!({ "cause": "UNKNOWN" }), json!({ "cause": "NEW", "id": 1, "more": [] })]
+        {
+            assert_eq!(CancelCause::from_stored(&stored).unwrap(), CancelCause::Unknown);
+            assert!(CancelCause::deserialize(&stored).is_err());
+        }
+    }
+
+    #[test]
+    fn unknown_cause_cannot_be_written() {
+        assert!(serde_json::to_string(&CancelCause::Unknown).is_err());
+    }
+
+    #[test]
+    fn malformed_cause_is_not_an_unknown_cause() {
+        for stored in [
+            json!({}),
+            json!(null),
+            json!({ "cause": "STOP" }),
+            json!({ "cause": "RESTORE", "id": 1 }),
+        ] {
+            assert!(CancelCause::from_stored(&stored).is_err(), "{stored}");
         }
     }
 }

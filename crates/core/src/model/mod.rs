@@ -11,6 +11,7 @@ pub(crate) mod series;
 pub mod signature;
 pub(crate) mod state;
 pub(crate) mod stop;
+pub(crate) mod view;
 pub mod workspace;
 
 /// A string that names no variant of an enum.

@@ -81,9 +81,10 @@ impl StopEvent {
     /// everywhere can be about other workspaces, so it is removed.
     #[must_use]
     pub fn redacted(&self) -> Self {
-        match is_everywhere(&self.workspace_id) && self.requester.is_some() {
-            true => Self { reason: Text::empty(), ..self.clone() },
-            false => self.clone(),
+        if is_everywhere(&self.workspace_id) && self.requester.is_some() {
+            Self { reason: Text::empty(), ..self.clone() }
+        } else {
+            self.clone()
         }
     }
 

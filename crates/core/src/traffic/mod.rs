@@ -23,7 +23,7 @@ mod tally;
     VariantArray,
 )]
 #[strum(serialize_all = "snake_case", parse_err_ty = UnknownName, parse_err_fn = unknown_name)]
-pub enum Outcome {
+pub enum TrafficOutcome {
     /// An `allow` route or tool allowed it.
     Allowed,
     /// A case or a budget allowed it.
@@ -43,7 +43,7 @@ pub enum Outcome {
     WouldRefuse,
 }
 
-impl Outcome {
+impl TrafficOutcome {
     pub const ALL: &[Self] = Self::VARIANTS;
 
     /// The label in the database, the API, the log and the metrics.
@@ -106,7 +106,7 @@ impl RefusalRule {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Group {
-    pub outcome: Outcome,
+    pub outcome: TrafficOutcome,
     /// Set if the outcome is a refusal.
     pub rule: Option<RefusalRule>,
     /// An HTTP method, `tools/call` or `graphql`. Empty in an [overflow](Self::overflow) group.
@@ -123,7 +123,7 @@ pub struct Group {
 impl Group {
     /// The catch-all group for requests with this outcome when there is no room for their own
     /// group.
-    pub fn overflow(outcome: Outcome) -> Self {
+    pub fn overflow(outcome: TrafficOutcome) -> Self {
         let [method, route, action, target] = Default::default();
         Self { outcome, rule: None, method, route, action, target }
     }

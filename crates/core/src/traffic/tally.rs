@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use jiff::Timestamp;
 
-use super::{FieldNames, Group, Outcome};
+use super::{FieldNames, Group, TrafficOutcome};
 
 /// Maximum number of groups per backend, in memory and in the database.
 pub const MAX_GROUPS: usize = 1_000;
 
 /// Maximum number of groups besides the overflow groups, of which there is one per outcome.
-pub const MAX_NAMED_GROUPS: usize = MAX_GROUPS - Outcome::ALL.len();
+pub const MAX_NAMED_GROUPS: usize = MAX_GROUPS - TrafficOutcome::ALL.len();
 
 /// How often the requests of a group were seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ impl Tally {
         }
     }
 
-    pub fn add_to_overflow(&mut self, outcome: Outcome, count: Count) {
+    pub fn add_to_overflow(&mut self, outcome: TrafficOutcome, count: Count) {
         self.add(Group::overflow(outcome), Count { names: FieldNames::default(), ..count });
     }
 

@@ -112,11 +112,11 @@ pub fn unconfirmed_claim([earlier, context]: [&Context; 2], rule: &ActionPolicy)
     let [before, after] = rule.diff.as_slice() else { return None };
     let claimed = tree::take(&mut tree::parse(context), before)?;
     (Some(claimed) != tree::take(&mut tree::parse(earlier), after)).then(|| {
-        let sentence = format!(
+        let message = format!(
             "\"{before}\" differs from the last approved \"{after}\", so lines that look unchanged \
              may be new."
         );
-        Notice::warning(NoticeKind::UnconfirmedBase, sentence)
+        Notice::warning(NoticeKind::UnconfirmedBase, message)
     })
 }
 

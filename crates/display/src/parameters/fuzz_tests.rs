@@ -83,9 +83,10 @@ fn scalar(text: &str) -> Value {
 /// The name in `name: value`, and the rest after the colon.
 fn field(text: &str) -> Option<(String, &str)> {
     let (name, rest) = text.split_once(':')?;
-    match name.starts_with('"') {
-        true => Some((serde_json::from_str(name).ok()?, rest.trim_start())),
-        false => Some((name.to_owned(), rest.trim_start())),
+    if name.starts_with('"') {
+        Some((serde_json::from_str(name).ok()?, rest.trim_start()))
+    } else {
+        Some((name.to_owned(), rest.trim_start()))
     }
 }
 

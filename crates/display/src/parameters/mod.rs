@@ -119,9 +119,12 @@ impl Parameters {
     pub fn highlighted(&self) -> impl Iterator<Item = (String, &Line)> {
         let rows = self.rows.iter().filter(|row| row.line.is_highlighted);
         let blocks = self.blocks().flat_map(|(name, block)| {
-            block.highlighted().map(move |(place, line)| match place.is_empty() {
-                true => (name.to_owned(), line),
-                false => (format!("{name}, {place}"), line),
+            block.highlighted().map(move |(place, line)| {
+                if place.is_empty() {
+                    (name.to_owned(), line)
+                } else {
+                    (format!("{name}, {place}"), line)
+                }
             })
         });
         rows.map(|row| (row.name.clone(), &row.line)).chain(blocks)
@@ -223,9 +226,10 @@ pub(super) fn with_money(context: &Context, rule: &ActionPolicy) -> Fields {
             continue;
         };
         let Some(sent) = node.scalar() else { continue };
-        *node = Node::Literal(match shown.split(' ').next() == Some(sent) {
-            true => shown,
-            false => format!("{shown} (sent as {})", node.scalar_text(|_| false)),
+        *node = Node::Literal(if shown.split(' ').next() == Some(sent) {
+            shown
+        } else {
+            format!("{shown} (sent as {})", node.scalar_text(|_| false))
         });
     }
     fields

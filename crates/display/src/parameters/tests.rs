@@ -29,9 +29,12 @@ pub(crate) fn visible(block: &Block) -> Vec<String> {
         let bar = if line.is_verbatim() { "| " } else { "" };
         format!("{sign}{flag}{}{bar}{}", line.indent(), line.text)
     };
-    let sections = block.sections.iter().flat_map(|section| match section.is_folded {
-        true => vec![block.fold_label(section)],
-        false => section.lines.iter().map(line).collect(),
+    let sections = block.sections.iter().flat_map(|section| {
+        if section.is_folded {
+            vec![block.fold_label(section)]
+        } else {
+            section.lines.iter().map(line).collect()
+        }
     });
     sections.collect()
 }

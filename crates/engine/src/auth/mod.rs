@@ -22,11 +22,11 @@ use self::{
     tokens::Tokens,
 };
 use crate::{
-    auth::commit_rights::{CommitRights, Commits},
+    auth::commit_permissions::{CommitPermissions, Commits},
     call_state::CallState,
 };
 
-pub mod commit_rights;
+pub mod commit_permissions;
 pub mod http_client;
 pub mod jwks;
 pub mod jwt;
@@ -140,10 +140,10 @@ impl Access {
         Ok(self.caller(credential, identity, grants))
     }
 
-    /// The rights under which the service itself acts.
-    pub fn commit_rights(&self) -> CommitRights {
+    /// The permissions under which the service itself acts.
+    pub fn commit_permissions(&self) -> CommitPermissions {
         let people = self.policy.people().clone();
-        CommitRights { people, commits: self.commits.clone(), ..Default::default() }
+        CommitPermissions { people, commits: self.commits.clone(), ..Default::default() }
     }
 
     /// The certificate, if it has a subject.
@@ -368,12 +368,12 @@ impl Caller {
         if is_good { Ok(()) } else { Err(Error::LoginRequired) }
     }
 
-    /// The rights under which the executor runs the caller's commands.
-    pub fn commit_rights(&self) -> CommitRights {
+    /// The permissions under which the executor runs the caller's commands.
+    pub fn commit_permissions(&self) -> CommitPermissions {
         let people = self.policy.people().clone();
         let commits = self.commits.clone();
         let expires = self.expires;
-        CommitRights { people, commits, expires, scope_check: None, call: self.call.clone() }
+        CommitPermissions { people, commits, expires, scope_check: None, call: self.call.clone() }
     }
 
     /// Checks after a possibly slow read that the policy is unchanged and the credential is still
@@ -381,9 +381,9 @@ impl Caller {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::RightsChanged`] or [`Error::Unauthenticated`].
+    /// Fails with [`Error::PermissionsChanged`] or [`Error::Unauthenticated`].
     pub fn check_again(&self) -> Result<(), Error> {
-        self.commit_rights().check().map(drop)
+        self.commit_permissions().check().map(drop)
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

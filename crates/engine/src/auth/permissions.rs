@@ -79,6 +79,7 @@ rpcs! {
     "approvals.v1alpha.ReportService" {
         GetStats: READERS,
         GetTraffic: &[(Viewer, Workspaces), (Admin, Workspaces)],
+        ListObservedBackends: ANYBODY,
     }
     "approvals.v1alpha.ToolCallService" {
         CheckToolCall: &[(Requester, Workspaces)],

@@ -1,4 +1,4 @@
-//! The part of a namespace that a caller has rights to.
+//! The part of a namespace that a caller has permissions for.
 
 use approval_api::names::{Principal, WorkspaceId};
 

@@ -23,9 +23,10 @@ pub(super) async fn run(store: &Store) {
             // The database read its clock between `before` and now.
             let nearest = database_time.max(before).min(Timestamp::now());
             let ahead = nearest.duration_since(database_time);
-            match ahead.abs() > MAX_SKEW {
-                true => outage.report(describe(ahead)),
-                false => outage.record_success(),
+            if ahead.abs() > MAX_SKEW {
+                outage.report(describe(ahead))
+            } else {
+                outage.record_success()
             }
         }
         tokio::time::sleep(INTERVAL).await;

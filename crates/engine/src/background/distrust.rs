@@ -8,7 +8,7 @@ use approval_store::Store;
 use tokio::sync::watch;
 
 use crate::{
-    auth::{Access, commit_rights::CommitRights},
+    auth::{Access, commit_permissions::CommitPermissions},
     executor::Executor,
     retry::log_retry,
 };
@@ -24,8 +24,8 @@ pub async fn revoke_distrusted(
     mut access: watch::Receiver<Arc<Access>>,
 ) {
     loop {
-        let rights = access.borrow_and_update().commit_rights();
-        match recount(&store, &executor, &rights).await {
+        let permissions = access.borrow_and_update().commit_permissions();
+        match recount(&store, &executor, &permissions).await {
             Ok(()) if access.changed().await.is_err() => return,
             Ok(()) => {}
             Err(error) => {
@@ -38,13 +38,18 @@ pub async fn revoke_distrusted(
 
 /// Counts the verdicts of unused approvals again if a distrusted principal gave one, and revokes
 /// those that have too few.
-async fn recount(store: &Store, executor: &Executor, rights: &CommitRights) -> Result<(), Error> {
-    let distrusted = &rights.people.distrusted;
+async fn recount(
+    store: &Store,
+    executor: &Executor,
+    permissions: &CommitPermissions,
+) -> Result<(), Error> {
+    let distrusted = &permissions.people.distrusted;
     if distrusted.is_empty() {
         return Ok(());
     }
     for (namespace, id) in store.approved_by(distrusted).await? {
-        let recounted = executor.command(&namespace, id, Command::Recount, rights.clone()).await?;
+        let recounted =
+            executor.command(&namespace, id, Command::Recount, permissions.clone()).await?;
         tracing::info!(%namespace, %id, state = recounted.state().as_str(),
             "recounted the verdicts of an approval, because an approver is distrusted");
     }

@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::{
     approval::{
-        Approval, Operation, State,
+        Approval, ApprovalView, Operation, Proxied,
         people::{Actor, People},
         stop::Stop,
     },
@@ -27,11 +27,7 @@ use tokio::{
 };
 use uuid::Uuid;
 
-use crate::{
-    auth::{Access, commit_rights::CommitRights},
-    executor::Executor,
-    retry::log_retry,
-};
+use crate::{auth::Access, executor::Executor, retry::log_retry};
 
 /// How often the stops are read, so that a stop reaches ungated calls on other servers within a
 /// second.
@@ -49,9 +45,6 @@ const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How long calls skip the wait after a refresh timed out, so that read traffic continues while the
 /// database is unreachable.
 const REFRESH_BACKOFF: Duration = Duration::from_secs(5);
-
-/// How many open approvals are read at a time.
-const SWEEP_PAGE_SIZE: usize = 100;
 
 /// This server's cache of the stops in all namespaces.
 #[derive(Clone)]
@@ -171,9 +164,10 @@ impl Stops {
         &self,
         namespace: &Namespace,
         operation: &Operation,
+        proxied: Option<&Proxied>,
         subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
-        let ignores_case = operation.may_ignore_case;
+        let ignores_case = proxied.is_some_and(|proxied| proxied.may_ignore_case);
         loop {
             let stops = self.active().await?;
             let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
@@ -183,7 +177,7 @@ impl Stops {
             if let Some(stop) = everywhere.first() {
                 return Err(Error::stopped(stop));
             }
-            for workspace in operation.workspaces().filter(|_| !below.is_empty()) {
+            for workspace in operation.workspaces(proxied).filter(|_| !below.is_empty()) {
                 let path = self.store.path(namespace, workspace).await?;
                 if let Some(stop) = below.iter().find(|stop| stop.is_on_path(&path, ignores_case)) {
                     return Err(Error::stopped(stop));
@@ -253,19 +247,19 @@ async fn sweep(
     stop: &Stop,
     people: &People,
 ) -> Result<(), Error> {
-    let cancel = stop.cancel_command();
-    let mut before = None;
-    loop {
-        let (open, rest) = open_approvals(store, stop, people, before, SWEEP_PAGE_SIZE).await?;
-        for approval in open.iter().filter(|approval| stop.cancels(approval)) {
-            let id = approval.id();
-            let rights = CommitRights::default();
-            executor.command(&stop.namespace, id, cancel.clone(), rights).await?;
-        }
-        match rest {
-            Some(last) => before = Some(last),
-            None => return Ok(store.mark_stop_swept(stop).await?),
-        }
+    let is_affected =
+        |approval: &Approval| stop.applies_to_request(approval, people) && stop.cancels(approval);
+    executor
+        .cancel_open(&stop.namespace, workspaces_of(stop), is_affected, &stop.cancel_command())
+        .await?;
+    Ok(store.mark_stop_swept(stop).await?)
+}
+
+fn workspaces_of(stop: &Stop) -> Selection {
+    if stop.is_everywhere() {
+        Selection::All
+    } else {
+        Selection::Below(vec![stop.workspace_id.clone()])
     }
 }
 
@@ -277,13 +271,8 @@ pub async fn open_approvals(
     people: &People,
     before: Option<Uuid>,
     size: usize,
-) -> Result<(Vec<Approval>, Option<Uuid>), StoreError> {
-    let workspaces = match stop.is_everywhere() {
-        true => Selection::All,
-        false => Selection::Below(vec![stop.workspace_id.clone()]),
-    };
-    let states = vec![State::Pending, State::Approved];
-    let filter = Filter { workspaces, states, ..Filter::default() };
+) -> Result<(Vec<ApprovalView>, Option<Uuid>), StoreError> {
+    let filter = Filter::open_in(workspaces_of(stop));
     let mut page = store.approvals(&stop.namespace, &filter, before, size).await?;
     page.approvals.retain(|approval| stop.applies_to_request(approval, people));
     Ok((page.approvals, page.rest))

@@ -8,7 +8,9 @@ use std::{
 };
 
 use approval_api::names::{BackendName, Namespace};
-use approval_core::traffic::{Count, FieldNames, Group, MAX_GROUPS, Outcome, RefusalRule, Tally};
+use approval_core::traffic::{
+    Count, FieldNames, Group, MAX_GROUPS, RefusalRule, Tally, TrafficOutcome,
+};
 use approval_policy::{
     backend::Backend,
     routes::{HttpRequest, field_names, header_names},
@@ -35,19 +37,19 @@ pub struct CheckedRequest {
 impl CheckedRequest {
     pub fn new(backend: &Backend, group: Group, request: &HttpRequest<'_>) -> Self {
         // Most requests are allowed, and must stay cheap.
-        let is_allowed = group.outcome == Outcome::Allowed;
+        let is_allowed = group.outcome == TrafficOutcome::Allowed;
         let names = if is_allowed { FieldNames::default() } else { field_names(request) };
         Self { backend: (backend.namespace.clone(), backend.name.clone()), group, names }
     }
 
     /// Replaces the outcome that its route gave it. `rule` is set for a refusal.
-    pub fn set_outcome(&mut self, outcome: Outcome, rule: Option<RefusalRule>) {
+    pub fn set_outcome(&mut self, outcome: TrafficOutcome, rule: Option<RefusalRule>) {
         (self.group.outcome, self.group.rule) = (outcome, rule);
     }
 
     /// Records that only these headers keep it from matching an open approval.
     pub fn set_differing_headers(&mut self, headers: &[String]) {
-        self.set_outcome(Outcome::HeadersDiffer, None);
+        self.set_outcome(TrafficOutcome::HeadersDiffer, None);
         self.names = header_names(headers);
     }
 }
@@ -77,7 +79,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Traffic {
     pub fn new(store: Store) -> Self {
         // A counter must exist at zero, or `rate()` misses its first increase.
-        for outcome in Outcome::ALL {
+        for outcome in TrafficOutcome::ALL {
             METRICS.proxy_requests.with_label_values(&[outcome.as_str()]);
         }
         let unstored = Default::default();

@@ -33,7 +33,7 @@ use super::{
     job::{Effect, Job, Task},
     queue::Lane,
 };
-use crate::auth::commit_rights::Commit;
+use crate::auth::commit_permissions::Commit;
 
 /// How many times a batch is attempted if the database was unreachable or rolled it back.
 const MAX_ATTEMPTS: u32 = 2;
@@ -63,7 +63,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lock_mode: LockM
         let work = attempt(shared, &mut jobs, lock_mode);
         let result = traces::batch("executor.commit", calls.iter(), work).await;
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
-            jobs.iter().for_each(|job| job.rights.call.roll_back());
+            jobs.iter().for_each(|job| job.permissions.call.roll_back());
         }
         match result {
             Ok(changed) => {
@@ -251,7 +251,7 @@ fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes
     let steps = ready.iter().zip(ready_inputs).zip(&permitted_paths);
     let steps = steps.map(|((job, inputs), permitted)| {
         let key = |id: &Uuid| (job.namespace.clone(), *id);
-        let people = &*job.rights.people;
+        let people = &*job.permissions.people;
         match &job.task {
             Task::Require(call, _) => {
                 let inputs = Box::new(inputs.unwrap_or_default());
@@ -298,10 +298,10 @@ fn postponement(job: &Job, inputs: Option<&RequireInputs>, reads: &BatchReads) -
     }
 }
 
-/// Checks the caller's rights to the approval of a command, with the tree as it is under the lock.
-/// Returns the path that grants them, which is empty if they apply everywhere.
+/// Checks the caller's permissions for the approval of a command, with the tree as it is under the
+/// lock. Returns the path that grants them, which is empty if they apply everywhere.
 fn check_scope(job: &Job, reads: &BatchReads) -> Result<Vec<WorkspaceId>, Error> {
-    let (Task::Command(id, ..), Some(check)) = (&job.task, &job.rights.scope_check) else {
+    let (Task::Command(id, ..), Some(check)) = (&job.task, &job.permissions.scope_check) else {
         return Ok(Vec::new());
     };
     let key = (job.namespace.clone(), *id);

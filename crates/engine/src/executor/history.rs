@@ -5,10 +5,9 @@ use approval_core::{
     approval::{CancelCause, transition::Command},
     error::Error,
 };
-use futures_util::future::try_join_all;
+use approval_store::approvals::listing::Selection;
 
-use super::{Executor, MAX_BATCH_SIZE};
-use crate::auth::commit_rights::CommitRights;
+use super::Executor;
 
 impl Executor {
     /// Cancels every open approval of a namespace and gives its log a new epoch. Returns the number
@@ -18,16 +17,11 @@ impl Executor {
     /// cursors could match new events. No server may run meanwhile. After a failure, run this
     /// again.
     pub async fn begin_history(&self, namespace: &Namespace) -> Result<usize, Error> {
-        let limit = i64::try_from(MAX_BATCH_SIZE).map_err(Error::internal)?;
+        let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
         let mut cancelled = 0;
         loop {
-            let open = self.shared.store.open_approvals(namespace, limit).await?;
-            let ended = open.iter().map(|id| {
-                let cancel = Command::Cancel { cause: CancelCause::Restore, by: None };
-                self.command(namespace, *id, cancel, CommitRights::default())
-            });
-            cancelled += try_join_all(ended).await?.len();
-            if open.is_empty() && self.shared.store.begin_epoch(namespace).await? {
+            cancelled += self.cancel_open(namespace, Selection::All, |_| true, &cancel).await?;
+            if self.shared.store.begin_epoch(namespace).await? {
                 return Ok(cancelled);
             }
         }

@@ -3,9 +3,9 @@
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
-        Approval, ApprovalKey, Decision,
+        ApprovalKey, ApprovalView, Decision,
         batch::Answer,
-        gate::{Permission, Require},
+        gate::{GateOutcome, Require},
         transition::Command,
     },
     error::Error,
@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::{
-    auth::commit_rights::{Commit, CommitRights},
+    auth::commit_permissions::{Commit, CommitPermissions},
     call_state::CallState,
 };
 
@@ -24,7 +24,7 @@ use crate::{
 pub(super) struct Job {
     pub(super) namespace: Namespace,
     pub(super) task: Task,
-    pub(super) rights: CommitRights,
+    pub(super) permissions: CommitPermissions,
     /// The approvals that a call to the gate found in its lookup. Its batch locks these.
     pub(super) found: Vec<ApprovalKey>,
     /// Whether the batch must read the counts for a new request, even though the lookup found an
@@ -44,9 +44,9 @@ pub(super) struct Job {
 /// The commands, each with its own kind of reply.
 pub(super) enum Task {
     /// A call to the gate.
-    Require(Box<Require>, Reply<Permission>),
+    Require(Box<Require>, Reply<GateOutcome>),
     /// A command on an approval that exists.
-    Command(Uuid, Command, Reply<Approval>),
+    Command(Uuid, Command, Reply<ApprovalView>),
     /// From the deadlines job: expire or escalate an approval that is due.
     Deadlines(Uuid, Reply<()>),
 }
@@ -147,7 +147,7 @@ impl Job {
 
     /// Whether it depends on the ancestors of the approval's workspace.
     pub(super) fn needs_path(&self) -> bool {
-        self.is_deadline() || self.rights.scope_check.is_some()
+        self.is_deadline() || self.permissions.scope_check.is_some()
     }
 
     /// Whether it expires or escalates an approval.
@@ -167,17 +167,19 @@ impl Job {
             Task::Command(.., reply) => reply.sender.is_closed(),
             Task::Deadlines(_, reply) => reply.sender.is_closed(),
         };
-        self.cancelled.is_cancelled() || is_closed || self.rights.call.timeout_error().is_some()
+        self.cancelled.is_cancelled()
+            || is_closed
+            || self.permissions.call.timeout_error().is_some()
     }
 
     /// Begins to commit the command, unless its caller has disconnected or timed out, or the
-    /// caller's rights have changed.
+    /// caller's permissions have changed.
     pub(super) fn begin_commit(&self) -> Result<Commit, Error> {
         // Acquiring the locks may have taken a long time.
         if self.is_abandoned() {
-            Err(abandoned(&self.rights.call))
+            Err(abandoned(&self.permissions.call))
         } else {
-            self.rights.begin_commit()
+            self.permissions.begin_commit()
         }
     }
 
@@ -196,9 +198,9 @@ impl Job {
         self.effect = Effect::Decided;
         match (&mut self.task, answer) {
             (Task::Require(_, reply), Answer::Gate(result)) => {
-                if result == Err(Error::RightsChanged) {
+                if result == Err(Error::PermissionsChanged) {
                     // The workspace has moved, so the handler repeats the call.
-                    self.rights.call.roll_back();
+                    self.permissions.call.roll_back();
                 }
                 reply.prepare(result);
             }
@@ -206,7 +208,7 @@ impl Job {
                 // The approval from its lookup cannot be used any more.
                 self.needs_counts = true;
                 self.effect = Effect::LookUpAgain;
-                self.rights.call.roll_back();
+                self.permissions.call.roll_back();
             }
             (Task::Command(.., reply), Answer::Command(result)) => reply.prepare(result),
             (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),

@@ -17,8 +17,8 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 use approval_api::names::Namespace;
 use approval_core::{
     approval::{
-        Approval, EventKind,
-        gate::{self, Permission, Require},
+        ApprovalView, EventKind,
+        gate::{self, GateOutcome, Require},
         transition::Command,
     },
     error::Error,
@@ -32,9 +32,10 @@ use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{auth::commit_rights::CommitRights, call_state::CallState};
+use crate::{auth::commit_permissions::CommitPermissions, call_state::CallState};
 
 mod batch;
+mod cancel;
 mod history;
 mod in_doubt;
 mod job;
@@ -97,68 +98,68 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// [`Error::RightsChanged`] if the rights have to be checked again.
-    pub async fn require(
+    /// [`Error::PermissionsChanged`] if the permissions have to be checked again.
+    pub async fn submit_call(
         &self,
         require: Require,
-        rights: CommitRights,
+        permissions: CommitPermissions,
         cancelled: &CancellationToken,
-    ) -> Result<Permission, Error> {
+    ) -> Result<GateOutcome, Error> {
         let (reply, result) = Reply::new();
         let namespace = require.namespace.clone();
-        let call = rights.call.clone();
+        let call = permissions.call.clone();
         // A namespace with its own lane is locked. A lookup does not wait for that lock.
         let is_shared = self.shared.commits.lane_of(&namespace) == Lane::Shared;
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
         let is_first = self.shared.seen.insert(&require) && is_shared;
         let task = Task::Require(Box::new(require), reply);
-        let mut job = job(namespace, task, rights, cancelled.clone());
+        let mut job = job(namespace, task, permissions, cancelled.clone());
         job.found.extend(approved.map(|id| (job.namespace.clone(), id)));
         if is_first || !job.found.is_empty() {
             self.shared.commit_in(Lane::Shared, vec![job]);
         } else {
             self.shared.look_up(vec![job]);
         }
-        let permission = match result.await {
+        let outcome = match result.await {
             Err(_) if cancelled.is_cancelled() => Err(abandoned(&call)),
             result => received(result, &call),
         };
-        if let Ok(Permission::Pending(_)) = permission {
+        if let Ok(GateOutcome::Pending { .. }) = outcome {
             call.hold();
         }
-        permission
+        outcome
     }
 
     /// Runs a command on an approval.
     ///
     /// # Errors
     ///
-    /// [`Error::RightsChanged`] if the caller's rights have to be checked again.
+    /// [`Error::PermissionsChanged`] if the caller's permissions have to be checked again.
     pub async fn command(
         &self,
         namespace: &Namespace,
         id: Uuid,
         command: Command,
-        rights: CommitRights,
-    ) -> Result<Approval, Error> {
+        permissions: CommitPermissions,
+    ) -> Result<ApprovalView, Error> {
         let (reply, result) = Reply::new();
         let task = Task::Command(id, command, reply);
         let never_cancelled = CancellationToken::new();
-        let call = rights.call.clone();
-        self.shared.commit(job(namespace.clone(), task, rights, never_cancelled));
+        let call = permissions.call.clone();
+        self.shared.commit(job(namespace.clone(), task, permissions, never_cancelled));
         received(result.await, &call)
     }
 
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
-        let rights = CommitRights::default();
+        let permissions = CommitPermissions::default();
         let never_cancelled = CancellationToken::new();
-        let call = rights.call.clone();
+        let call = permissions.call.clone();
         self.shared.commit(job(
             namespace.clone(),
             Task::Deadlines(id, reply),
-            rights,
+            permissions,
             never_cancelled,
         ));
         received(result.await, &call)
@@ -168,7 +169,7 @@ impl Executor {
 fn job(
     namespace: Namespace,
     task: Task,
-    rights: CommitRights,
+    permissions: CommitPermissions,
     cancelled: CancellationToken,
 ) -> Job {
     let trace = Trace::current();
@@ -176,7 +177,7 @@ fn job(
     Job {
         namespace,
         task,
-        rights,
+        permissions,
         found: Vec::new(),
         needs_counts: false,
         was_looked_up: false,
@@ -274,11 +275,11 @@ impl Shared {
         };
         for (mut job, (inputs, now)) in jobs.into_iter().zip(found) {
             job.was_looked_up = true;
-            let people = &job.rights.people;
+            let people = &job.permissions.people;
             let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
             // The lookup may have been slow.
-            let answer = answer.map(|permission| job.rights.check().map(|_| permission));
+            let answer = answer.map(|outcome| job.permissions.check().map(|_| outcome));
             match (answer, &mut job.task) {
                 (Some(answer), Task::Require(_, reply)) => {
                     reply.prepare(answer);

@@ -107,7 +107,15 @@ pub(super) mod tests {
             actor: example_principal("admin"),
             time: jiff::Timestamp::UNIX_EPOCH,
         });
-        LoggedEvent { revision, tag: 0, follows: 0, entry, origin: path.clone(), path }
+        LoggedEvent {
+            revision,
+            tag: 0,
+            follows: 0,
+            entry,
+            annotations: Default::default(),
+            origin: path.clone(),
+            path,
+        }
     }
 
     /// The revisions that are cached if `meanwhile` happens while three events are being read.

@@ -11,7 +11,7 @@ use approval_store::log::{Position, events::LoggedEvent};
 use tokio::sync::Notify;
 
 /// The events that may concern a subscriber. A topic grants nothing: the subscriber still checks
-/// its rights to each event. A stop of the whole namespace belongs to every topic.
+/// its permissions for each event. A stop of the whole namespace belongs to every topic.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
     All,

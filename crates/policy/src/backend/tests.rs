@@ -3,7 +3,7 @@ use serde_json::{Value, json};
 
 use crate::{
     Policy,
-    file::parse,
+    file::tests::parse_routes,
     routes::{GatedRequest, HttpRequest, Settings, Treatment},
 };
 
@@ -41,7 +41,7 @@ workspace_id = "store"
 "#;
 
 fn policy(text: &str) -> Policy {
-    parse(text).expect("a policy")
+    parse_routes(text).expect("a policy")
 }
 
 fn delete(backend: &str, target: &str) -> Treatment {
@@ -147,7 +147,7 @@ fn invalid_backend_is_reported_with_its_line() {
             "line 4: this route is unreachable",
         ),
     ] {
-        let errors = parse(&text).expect_err(&text);
+        let errors = parse_routes(&text).expect_err(&text);
         assert!(errors[0].to_string().contains(expected), "{text}: {errors:?}");
     }
 }
@@ -175,7 +175,7 @@ fn mcp_path_is_required_beside_routes_and_refused_without_tools() {
         ("\"/mcp\"", "[]", "at least one path"),
         ("\"/mcp\"", "'mcp'", "mcp.path "),
     ] {
-        let errors = parse(&POLICY.replace(from, to)).expect_err(expected);
+        let errors = parse_routes(&POLICY.replace(from, to)).expect_err(expected);
         assert!(format!("{errors:?}").contains(expected), "{errors:?}");
     }
 }

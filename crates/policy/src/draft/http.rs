@@ -173,8 +173,9 @@ fn closed_reads(held: &[(&Route<'_>, Template)], reading: &[Route<'_>]) -> Vec<T
     let table = |request: &str, keys: &str| {
         format!("[[backends.api.routes]]\nrequest = {}\n{keys}\n", toml::Value::from(request))
     };
-    let gate = "action = \"secret_write\"\nworkspace_id = \"w\"";
-    let text: String = held.iter().map(|(_, one)| table(&one.to_string(), gate)).collect();
+    let gate = "action = \"held\"\nworkspace_id = \"w\"";
+    let mut text = "[actions.held]\n".to_owned();
+    text.extend(held.iter().map(|(_, one)| table(&one.to_string(), gate)));
     let Ok(policy) = file::parse(&(text + &table("GET /{rest...}", "allow = true"))) else {
         return Vec::new();
     };

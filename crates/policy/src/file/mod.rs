@@ -39,9 +39,6 @@ pub use self::{
     warnings::warnings,
 };
 
-/// The policy of a deployment without a policy file. It gives nobody a role.
-pub const BUILT_IN: &str = include_str!("built_in.toml");
-
 /// The only version of the file format.
 const VERSION: i64 = 1;
 
@@ -62,7 +59,7 @@ struct PolicyFile {
     /// Read by [`check_version`].
     #[serde(rename = "version")]
     _version: Option<i64>,
-    unlisted_actions: Option<UnlistedActions>,
+    unlisted_actions: Option<Spanned<UnlistedActions>>,
     #[serde(default)]
     defaults: RuleTable,
     actions: Option<ActionTables>,
@@ -126,7 +123,6 @@ pub fn parse(text: &str) -> Result<Policy, Vec<FileError>> {
 pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileError>> {
     check_version(text)?;
     let file: PolicyFile = document::read(text)?;
-    let built_in = document::read::<PolicyFile>(BUILT_IN)?.actions.unwrap_or_default();
     let mut errors = FileErrors::of(text);
 
     let people = People::new(listed(file.people, &mut errors), file.distrusted);
@@ -148,12 +144,10 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     if defaults.diff.is_some() || !defaults.money.is_empty() {
         errors.add(&WHOLE_FILE, "diff and money belong to one action, not to [defaults]");
     }
-    let lists_actions = file.actions.is_some();
-    let actions = rules(file.actions, &built_in, &defaults, &mut errors);
+    let unlisted = unlisted_actions(file.unlisted_actions, file.actions.as_ref(), &mut errors);
+    let actions = rules(file.actions.unwrap_or_default(), &defaults, &mut errors);
     budgets::check_shared(&actions, &mut errors);
     series::check_shared(&actions, &mut errors);
-    // A file that was truncated before this key must not allow everything.
-    let unlisted = file.unlisted_actions.unwrap_or(UnlistedActions::Refuse);
 
     if people.listed.is_empty()
         && actions.values().chain([&defaults]).any(|rule| rule.require_known_person)
@@ -190,14 +184,12 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     descriptors::load(descriptor_paths, &mut backends, read, &mut errors);
     let link_hosts = file.link_hosts.into_iter().map(|host| link_host(host, &mut errors)).collect();
     errors.finish()?;
-    let omitted = built_in.into_keys().filter(|name| !actions.contains_key(name));
-    let unlisted_built_ins = omitted.map(Spanned::into_inner).collect();
     let actions = actions.into_iter().map(|(name, rule)| (name.into_inner(), rule)).collect();
     let digest = descriptors::digest(digest(text)?, &backends);
     let digest =
         shell_rules_hash.iter().fold(digest, |digest, hash| sha256_hex(digest + hash)).into();
     let policy = Policy::new(actions, defaults, unlisted, bindings, people, backends, link_hosts);
-    Ok(Policy { unlisted_built_ins, lists_actions, digest, text: text.into(), ..policy })
+    Ok(Policy { digest, text: text.into(), ..policy })
 }
 
 /// Runs first, because the keys of another version would be reported as typos.
@@ -245,30 +237,29 @@ fn listed(entries: Vec<Spanned<Person>>, errors: &mut FileErrors) -> Vec<Person>
     entries.into_iter().map(Spanned::into_inner).collect()
 }
 
-/// The rules of the listed actions, or of the built-in ones if the file lists none. A built-in
-/// action keeps its wording and its quorum if the file omits them.
+/// A file that was truncated before this key, or right after it, must not allow everything.
+fn unlisted_actions(
+    written: Option<Spanned<UnlistedActions>>,
+    listed: Option<&ActionTables>,
+    errors: &mut FileErrors,
+) -> UnlistedActions {
+    let Some(written) = written else { return UnlistedActions::Refuse };
+    if *written.get_ref() == UnlistedActions::Allow && listed.is_none() {
+        let message = "unlisted_actions is \"allow\" and there is no [actions] table, so nothing \
+                       would need an approval; add [actions.NAME] for each action to gate";
+        errors.add(&written.span(), message);
+    }
+    written.into_inner()
+}
+
+/// The rules of the listed actions. They inherit the defaults, except for title and description.
 fn rules(
-    listed: Option<ActionTables>,
-    built_in: &ActionTables,
+    listed: ActionTables,
     defaults: &Rule,
     errors: &mut FileErrors,
 ) -> BTreeMap<Spanned<Action>, Rule> {
-    let listed = listed.unwrap_or_else(|| {
-        let names = built_in.keys().map(|name| Spanned::new(WHOLE_FILE, name.get_ref().clone()));
-        names.map(|name| (name, RuleTable::default())).collect()
-    });
-    let rules = listed.into_iter().map(|(name, table)| {
-        let mut base = Rule { title: None, description: String::new(), ..defaults.clone() };
-        if let Some(built_in) = built_in.get(&name) {
-            let own = built_in.rule(&base, errors);
-            base.approvals_required = base.approvals_required.max(own.approvals_required);
-            base.title = own.title;
-            base.description = own.description;
-        }
-        let rule = table.rule(&base, errors);
-        (name, rule)
-    });
-    rules.collect()
+    let base = Rule { title: None, description: String::new(), ..defaults.clone() };
+    listed.into_iter().map(|(name, table)| (name, table.rule(&base, errors))).collect()
 }
 
 impl RuleTable {
@@ -390,4 +381,4 @@ fn link_host(host: Spanned<String>, errors: &mut FileErrors) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -189,31 +189,29 @@ impl<'a> Adviser<'a> {
             ));
         }
         let is_encoded = group.target.contains('%');
-        // `allow` could open a gated read under another spelling, and `{+name}` can hold any path.
+        // `allow` could open a gated read under a path variant, and `{+name}` can hold any path.
         let may_be_gated = backend.routes.routes.iter().any(|route @ Route { request, .. }| {
             route.is_guarded() && request.is_for(method) && (is_encoded || request.is_in(&path))
         });
         let is_read = READS.contains(&method);
-        let gate = match is_read && !may_be_gated {
-            true => None,
-            false => {
-                let word = request.last_literal().unwrap_or("root");
-                let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
-                    return Advice::text("No route lists this.");
-                };
-                // Otherwise its requests would begin to pass while the backend is observed.
-                Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
-            }
+        let gate = if is_read && !may_be_gated {
+            None
+        } else {
+            let word = request.last_literal().unwrap_or("root");
+            let Some(gate) = self.new_gate(backend, &format!("{method}_{word}")) else {
+                return Advice::text("No route lists this.");
+            };
+            // Otherwise its requests would begin to pass while the backend is observed.
+            Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
         };
         let route = Route { request, gate, refuse: None, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
-            return Advice::text(match is_encoded {
-                true => {
-                    "A route matches, but its field does not accept %2F, %25 or %23. Write that \
+            return Advice::text(if is_encoded {
+                "A route matches, but its field does not accept %2F, %25 or %23. Write that \
                      field as {+name}."
-                        .to_owned()
-                }
-                false => format!("No route at the end of the policy can allow this.{warning}"),
+                    .to_owned()
+            } else {
+                format!("No route at the end of the policy can allow this.{warning}")
             });
         }
         let table = route_table(backend, &route.request);
@@ -298,14 +296,8 @@ impl<'a> Adviser<'a> {
     /// its route or tool.
     fn hold(&mut self, backend: &Backend, text: &str, table: &str, gate: &GateRule) -> Advice {
         let policy = self.policy;
-        let mut toml = String::new();
-        if !policy.lists_actions && self.new_actions.is_empty() {
-            toml +=
-                "# The first [actions] table replaces the built-in actions, so these keep them.\n";
-            toml.extend(policy.actions().keys().map(|action| format!("[actions.{action}]\n")));
-        }
         self.new_actions.insert(gate.action.clone());
-        toml += &format!("[actions.{}]\n", gate.action);
+        let mut toml = format!("[actions.{}]\n", gate.action);
         // The route cannot know where a request carries these values.
         if policy.defaults().require_reason {
             toml += "require_reason = false\n";
@@ -315,9 +307,10 @@ impl<'a> Adviser<'a> {
         }
         toml += &format!("{table}{}", gate_keys(backend, gate));
         let mut approvers = policy.bindings().iter().filter(|one| one.role == Role::Approver);
-        let binding = match approvers.any(|binding| binding.actions == Selector::All) {
-            true => "",
-            false => " Add the new action to the binding of an approver.",
+        let binding = if approvers.any(|binding| binding.actions == Selector::All) {
+            ""
+        } else {
+            " Add the new action to the binding of an approver."
         };
         Advice { text: format!("{text}{binding}"), toml }
     }

@@ -87,9 +87,10 @@ impl ParsedRequest<'_> {
                 let is_gated = self.may_have_route_of(&gates);
                 let Ok(is_on_gated_path) = self.check_fields_against(&gates) else { return true };
                 // Another method matters only on a gated path, and a tool can be on any path.
-                let has_other_header = match is_on_gated_path || has_tools {
-                    true => self.request.check_headers().is_err(),
-                    false => self.request.has_path_header(),
+                let has_other_header = if is_on_gated_path || has_tools {
+                    self.request.check_headers().is_err()
+                } else {
+                    self.request.has_path_header()
                 };
                 if is_gated || has_other_header {
                     return true;

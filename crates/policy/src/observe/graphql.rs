@@ -1,6 +1,6 @@
 //! The group of a request that the GraphQL rules decide.
 
-use approval_core::traffic::{Group, Outcome, RefusalRule};
+use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 
 use super::group::OTHER;
 use crate::routes::{Refusal, Treatment, graphql::Judgement, read::field_names::is_name};
@@ -21,13 +21,13 @@ impl Judgement<'_> {
             (Treatment::Refused(Refusal::Invalid(_)), _) => Some(RefusalRule::InvalidOperation),
         };
         let outcome = match self.treatment {
-            Treatment::Ungated => Outcome::Allowed,
-            Treatment::Gated(_) => Outcome::Held,
-            Treatment::Refused(_) => Outcome::Refused,
+            Treatment::Ungated => TrafficOutcome::Allowed,
+            Treatment::Gated(_) => TrafficOutcome::Held,
+            Treatment::Refused(_) => TrafficOutcome::Refused,
         };
         // Queries that a pattern allows are ordinary reads, and would only crowd the report.
         let is_named = |field: &&String| {
-            let is_read = outcome == Outcome::Allowed && !field.starts_with("mutation ");
+            let is_read = outcome == TrafficOutcome::Allowed && !field.starts_with("mutation ");
             !is_read && self.rule.is_none_or(|rule| rule.tool.contains('*'))
         };
         let target = self.field.as_ref().filter(is_named).map(|field| {

@@ -1,6 +1,6 @@
 //! Chooses the group in which a request is counted.
 
-use approval_core::traffic::{Group, Outcome, RefusalRule};
+use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 
 use super::path_template::example_path;
 use crate::routes::{
@@ -46,11 +46,11 @@ impl ParsedRequest<'_> {
         call: Option<&ToolCall<'_>>,
     ) -> Group {
         let (outcome, rule, route) = match treatment {
-            Treatment::Ungated => (Outcome::Allowed, None, route),
-            Treatment::Gated(_) => (Outcome::Held, None, route),
+            Treatment::Ungated => (TrafficOutcome::Allowed, None, route),
+            Treatment::Gated(_) => (TrafficOutcome::Held, None, route),
             Treatment::Refused(refusal) => {
                 let (rule, route) = self.refusing_rule(refusal);
-                (Outcome::Refused, Some(rule), route)
+                (TrafficOutcome::Refused, Some(rule), route)
             }
         };
         let mut group = Group { rule, ..Group::overflow(outcome) };
@@ -97,8 +97,11 @@ impl ParsedRequest<'_> {
     /// Changes the group of a handshake that no route upgrades, unless it is gated or has another
     /// problem.
     pub(super) fn count_as_unlisted_websocket(&self, group: &mut Group) {
-        if group.outcome == Outcome::Allowed || group.rule == Some(RefusalRule::UnlistedRoute) {
-            (group.outcome, group.rule) = (Outcome::Refused, Some(RefusalRule::UnlistedWebsocket));
+        if group.outcome == TrafficOutcome::Allowed
+            || group.rule == Some(RefusalRule::UnlistedRoute)
+        {
+            (group.outcome, group.rule) =
+                (TrafficOutcome::Refused, Some(RefusalRule::UnlistedWebsocket));
             group.target = self.policy.path_template(&self.path);
         }
     }
@@ -106,9 +109,10 @@ impl ParsedRequest<'_> {
     fn method(&self) -> String {
         let method = self.request.method;
         let is_word = method.bytes().all(|byte| byte.is_ascii_alphabetic());
-        match is_word && (1..=MAX_METHOD_BYTES).contains(&method.len()) {
-            true => method.to_ascii_uppercase(),
-            false => OTHER.to_owned(),
+        if is_word && (1..=MAX_METHOD_BYTES).contains(&method.len()) {
+            method.to_ascii_uppercase()
+        } else {
+            OTHER.to_owned()
         }
     }
 

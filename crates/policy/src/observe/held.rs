@@ -5,7 +5,7 @@
 
 use approval_core::{
     approval::Operation,
-    traffic::{Count, Group, Outcome},
+    traffic::{Count, Group, TrafficOutcome},
 };
 
 use super::{
@@ -48,7 +48,7 @@ impl<'a> Offers<'a> {
         counts: &[(Group, Count)],
         denied: &[Operation],
     ) -> Self {
-        let counted = counts.iter().filter(|(group, _)| group.outcome == Outcome::Denied);
+        let counted = counts.iter().filter(|(group, _)| group.outcome == TrafficOutcome::Denied);
         let counted = counted.map(|(group, _)| (group.method.clone(), example_path(&group.target)));
         // A denial is counted only if the client tries again.
         let stored = denied.iter().filter_map(RequestLine::of);
@@ -127,9 +127,10 @@ impl<'a> Offers<'a> {
 fn check_group_is_harmless(group: &Group, count: &Count) -> Result<(), &'static str> {
     check_is_harmless(&group.method, &group.target)?;
     let is_selector = |name: &String| words::is_in(DISPATCHER_FIELDS, &name.to_lowercase());
-    match count.names.query.iter().any(is_selector) {
-        true => Err("Its query seems to choose the operation."),
-        false => Ok(()),
+    if count.names.query.iter().any(is_selector) {
+        Err("Its query seems to choose the operation.")
+    } else {
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@
 //! that decision takes effect, and under which [`Group`] it is counted.
 
 use approval_api::names::WorkspaceId;
-use approval_core::traffic::{Group, Outcome};
+use approval_core::traffic::{Group, TrafficOutcome};
 
 pub use self::{
     advice::Advice,
@@ -100,7 +100,7 @@ impl Backend {
             Treatment::Refused(Refusal::Incomplete(_)) => {
                 let is_gated = !decision.group.action.is_empty();
                 let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();
-                (decision.group.outcome, decision.group.rule) = (Outcome::WouldHold, None);
+                (decision.group.outcome, decision.group.rule) = (TrafficOutcome::WouldHold, None);
                 passes.then_some(decision)
             }
             Treatment::Ungated | Treatment::Refused(_) => Some(decision),

@@ -7,7 +7,7 @@ use std::{
 
 use approval_core::{
     approval::Operation,
-    traffic::{Count, Group, Outcome},
+    traffic::{Count, Group, TrafficOutcome},
 };
 
 use super::{
@@ -83,13 +83,13 @@ fn report(
             report.ungrouped_requests = report.ungrouped_requests.saturating_add(count.requests);
         } else if group.rule.is_some() {
             refusals.push((group, count));
-        } else if group.outcome == Outcome::Allowed && !group.target.is_empty() {
+        } else if group.outcome == TrafficOutcome::Allowed && !group.target.is_empty() {
             report.wildcard_writes.push((group, count));
         } else {
             if !group.action.is_empty() {
                 actions.entry(group.action.clone()).or_default().add(group.outcome, count.requests);
             }
-            let is_held = matches!(group.outcome, Outcome::Held | Outcome::WouldHold);
+            let is_held = matches!(group.outcome, TrafficOutcome::Held | TrafficOutcome::WouldHold);
             let groups = if is_held { &mut held } else { &mut report.other_groups };
             groups.push((group, count));
         }
@@ -113,14 +113,19 @@ fn report(
 }
 
 impl ActionCount {
-    fn add(&mut self, outcome: Outcome, requests: u64) {
+    fn add(&mut self, outcome: TrafficOutcome, requests: u64) {
         let sum = match outcome {
-            Outcome::Held | Outcome::HeadersDiffer | Outcome::WouldHold => &mut self.held,
-            Outcome::WouldUseBudget => &mut self.on_budget,
-            Outcome::Allowed | Outcome::Exempt => &mut self.exempt,
-            Outcome::Approved => &mut self.approved,
-            Outcome::Denied => &mut self.denied,
-            Outcome::Refused | Outcome::WouldRefuse | Outcome::Stopped | Outcome::Failed => return,
+            TrafficOutcome::Held | TrafficOutcome::HeadersDiffer | TrafficOutcome::WouldHold => {
+                &mut self.held
+            }
+            TrafficOutcome::WouldUseBudget => &mut self.on_budget,
+            TrafficOutcome::Allowed | TrafficOutcome::Exempt => &mut self.exempt,
+            TrafficOutcome::Approved => &mut self.approved,
+            TrafficOutcome::Denied => &mut self.denied,
+            TrafficOutcome::Refused
+            | TrafficOutcome::WouldRefuse
+            | TrafficOutcome::Stopped
+            | TrafficOutcome::Failed => return,
         };
         *sum = sum.saturating_add(requests);
     }

@@ -1,4 +1,4 @@
-//! Random spellings of requests, interpreted by many simulated backends. None may delete a
+//! Random variants of requests, interpreted by many simulated backends. None may delete a
 //! workspace for a request that was allowed, or a different workspace from the approved one.
 
 use approval_fuzz as fuzz;
@@ -229,7 +229,7 @@ fn no_observed_backend_deletes_an_unapproved_workspace() {
 }
 
 fn check_deletions(text: &str) {
-    let policy = file::parse(text).expect("a policy");
+    let policy = file::tests::parse_routes(text).expect("a policy");
     let paths = vec(select(PIECES), 1..9).prop_map(|pieces| format!("/{}", pieces.concat()));
     let plain =
         select(&["/v1/workspaces/w1", "/v1/workspaces/w1/", "/en/v1/workspaces/w1", "/x"][..]);
@@ -316,8 +316,9 @@ fn check_recommendation(
     why: &str,
 ) -> Result<(), TestCaseError> {
     let Some((_, route)) = why.split_once("such as ") else { return Ok(()) };
-    let extended =
-        file::parse(&format!("{policy}[[backends.api.routes]]\nrequest = {route}\nallow = true\n"));
+    let extended = file::tests::parse_routes(&format!(
+        "{policy}[[backends.api.routes]]\nrequest = {route}\nallow = true\n"
+    ));
     let extended = extended.map_err(|errors| TestCaseError::fail(format!("{why}: {errors:?}")))?;
     let (treatment, _) = extended.routes().gating(request, &Settings::default());
     prop_assert!(!matches!(treatment, Treatment::Refused(Refusal::Unlisted(_))), "{}", why);
@@ -381,7 +382,7 @@ fn escaped_paths() -> impl Strategy<Value = String> {
 #[test]
 #[ignore = "slow"]
 fn no_reading_of_an_escaped_path_runs_another_operation() {
-    let policy = file::parse(ESCAPES_POLICY).expect("a policy");
+    let policy = file::tests::parse_routes(ESCAPES_POLICY).expect("a policy");
     let outcomes = ["allowed", "allowed with escapes", "held", "held with two readings", "refused"];
     fuzz::run("escaped paths", &outcomes, escaped_paths(), |target| {
         let request = HttpRequest { method: "POST", target: &target, ..HttpRequest::default() };

@@ -137,9 +137,10 @@ impl Title {
     ) -> String {
         let name = style.name;
         // Most titles need no context, which can be large.
-        let context = match detail != Detail::Workspace && self.has_values() {
-            true => context_fields(operation),
-            false => serde_json::Map::new(),
+        let context = if detail != Detail::Workspace && self.has_values() {
+            context_fields(operation)
+        } else {
+            serde_json::Map::new()
         };
         let mut parts = self.0.split('{');
         let mut title = parts.next().unwrap_or_default().to_owned();

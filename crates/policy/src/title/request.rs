@@ -66,10 +66,12 @@ impl RequestLine {
         let mut shown: Vec<String> = match detail {
             Detail::All => {
                 let argument = |(path, value): &Field| {
-                    let value = match without_hidden_values(value) == *value {
-                        true if value.is_empty() => "\"\"".to_owned(),
-                        true => abbreviate(value, MAX_VALUE_CHARS, name),
-                        false => OMITTED.to_owned(),
+                    let value = if without_hidden_values(value) != *value {
+                        OMITTED.to_owned()
+                    } else if value.is_empty() {
+                        "\"\"".to_owned()
+                    } else {
+                        abbreviate(value, MAX_VALUE_CHARS, name)
                     };
                     format!("{}: {value}", name(path))
                 };
@@ -117,9 +119,10 @@ struct Arguments {
 impl Arguments {
     /// A long path is omitted, never shortened: its middle could be a `NOT`.
     fn add(&mut self, path: String, value: String) {
-        match path.len() <= MAX_VALUE_CHARS {
-            true => self.fields.push((path, value)),
-            false => self.has_more = true,
+        if path.len() <= MAX_VALUE_CHARS {
+            self.fields.push((path, value))
+        } else {
+            self.has_more = true;
         }
     }
 

@@ -14,7 +14,7 @@ const MAX_COMMAND_CHARS: usize = 120;
 pub struct ShellWarning {
     pub rule: String,
     /// The effect of the matching commands, without a final period: `Destroys infrastructure`.
-    pub sentence: String,
+    pub message: String,
     /// The first command that matches, escaped and shortened.
     pub command: String,
     /// Only the literal words of its pattern, for messages that leave the service.
@@ -52,7 +52,7 @@ impl ShellField {
             if is_short { (source, (0, 0)) } else { (worst.first, line.others()) };
         let warnings = matches.into_iter().map(|found| ShellWarning {
             rule: found.rule.id.to_string(),
-            sentence: found.rule.sentence.to_string(),
+            message: found.rule.message.to_string(),
             words: found.words,
             command: shorten(found.first, plain_or_quoted(found.first)),
             count: found.count,
@@ -73,7 +73,7 @@ impl ShellField {
         let effects: Vec<_> = self
             .warnings
             .iter()
-            .map(|found| format!("{}: {}", found.sentence, found.words))
+            .map(|found| format!("{}: {}", found.message, found.words))
             .collect();
         if effects.is_empty() { "A shell command".to_owned() } else { effects.join("; ") }
     }

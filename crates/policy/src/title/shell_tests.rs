@@ -70,7 +70,7 @@ fn policy_reads_a_teams_rules_but_not_its_exceptions() {
     const RULES: &str = r#"
 [[rule]]
 id = "payout"
-sentence = "Pays merchants"
+message = "Pays merchants"
 commands = ["shopctl pay"]
 
 [[rule]]
@@ -87,7 +87,7 @@ except = ["dropdb scratch"]
         assert_eq!(policy.refusal(&run(command), None).is_some(), is_refused, "{command}");
     }
     let pay = run("shopctl pay 5");
-    assert_eq!(policy.describe(&pay).shell_warnings().next().unwrap().sentence, "Pays merchants");
+    assert_eq!(policy.describe(&pay).shell_warnings().next().unwrap().message, "Pays merchants");
     assert_eq!(policy.message_title(&pay), "Pays merchants: shopctl pay, for bob");
 
     let changed = parse(&RULES.replace("shopctl", "shop")).expect("a policy");
@@ -124,7 +124,7 @@ fn refusal_reads_the_rules_and_refuses_what_cannot_be_parsed() {
         (json!({ "command": "ls", "tool": "PowerShell" }), true),
     ] {
         let operation = operation(&context);
-        let refusal = policy.rule(&operation.action).refusal(&operation, None);
+        let refusal = policy.rule(&operation.action).refusal(&operation, None, None);
         assert_eq!(refusal.is_some(), is_refused, "{context}");
     }
 }

@@ -6,7 +6,7 @@ use std::{borrow::Cow, collections::BTreeMap};
 use toml::{Table, Value};
 
 const RULE_KEYS: [&str; 11] = [
-    "id", "sentence", "commands", "deletes", "verbs", "queries", "code", "inputs", "except",
+    "id", "message", "commands", "deletes", "verbs", "queries", "code", "inputs", "except",
     "holds", "passes",
 ];
 
@@ -22,7 +22,7 @@ pub struct Rule {
     /// Stable, in kebab case. Users name it in `--skip` and in policies.
     pub id: Cow<'static, str>,
     /// For the approver, such as "Discards uncommitted changes".
-    pub sentence: Cow<'static, str>,
+    pub message: Cow<'static, str>,
     pub(crate) commands: List<Pattern>,
     /// Commands that pass if all their targets are disposable.
     pub(crate) deletes: List<Pattern>,
@@ -84,7 +84,7 @@ impl Reader {
         let inputs = table.get("inputs").map(|inputs| self.alternatives(&one_line(inputs)?));
         Ok(Rule {
             id: one_line(table.get("id").ok_or("`id` is missing")?)?.into(),
-            sentence: table.get("sentence").map(one_line).transpose()?.unwrap_or_default().into(),
+            message: table.get("message").map(one_line).transpose()?.unwrap_or_default().into(),
             commands: self.patterns(table.get("commands"))?,
             deletes: self.patterns(table.get("deletes"))?,
             verbs: self.patterns(table.get("verbs"))?,

@@ -1,4 +1,4 @@
-//! Classifies a path by its spelling: its location, and whether it is safe to delete.
+//! Classifies a path by its text: its location, and whether it is safe to delete.
 
 use super::{
     CACHES, DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES,

@@ -138,11 +138,15 @@ impl<'a> Call<'a> {
         // Only the operand after the pattern's own counts, because a later one may name a target.
         let position = terms.iter().take_while(|term| term.kind == Kind::Operand).count();
         let next = self.operands.iter().filter(|operand| !operand.may_be_value).nth(position);
-        let has = |argument: &Glob| match argument.starts_with('-') {
-            true => self.surely_has(argument),
-            // A setting such as `of=/dev/null` can stand anywhere.
-            false if argument.contains('=') => self.may_have(argument),
-            false => next.is_some_and(|operand| glob(argument, &operand.lowercase)),
+        let has = |argument: &Glob| {
+            if argument.starts_with('-') {
+                self.surely_has(argument)
+            } else if argument.contains('=') {
+                // A setting such as `of=/dev/null` can stand anywhere.
+                self.may_have(argument)
+            } else {
+                next.is_some_and(|operand| glob(argument, &operand.lowercase))
+            }
         };
         terms.iter().any(|Term { kind, alternatives }| match kind {
             Kind::Absent => alternatives.iter().any(has),

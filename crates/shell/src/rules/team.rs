@@ -12,7 +12,7 @@ use super::{
 /// The keys with which a team can narrow a built-in rule.
 const NARROWING_KEYS: [&str; 4] = ["id", "except", "holds", "passes"];
 
-const MAX_SENTENCE_CHARS: usize = 100;
+const MAX_MESSAGE_CHARS: usize = 100;
 
 /// The built-in rules, and those of a team's file. The default has only the built-in ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl RuleSet {
 }
 
 fn check_new_rule(rule: &Rule) -> Result<(), String> {
-    let Rule { id, sentence, commands, deletes, verbs, queries, code, inputs, .. } = rule;
+    let Rule { id, message, commands, deletes, verbs, queries, code, inputs, .. } = rule;
     let is_kebab_case = id.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     if id.is_empty() || !is_kebab_case {
         return Err("`id` must consist of lower-case letters, digits and dashes".to_owned());
@@ -126,9 +126,9 @@ fn check_new_rule(rule: &Rule) -> Result<(), String> {
     if !has_patterns && queries.is_empty() && code.is_empty() && inputs.is_empty() {
         return Err(format!("`{id}` is not a built-in rule, so it needs `commands`"));
     }
-    let has_valid_length = (1..=MAX_SENTENCE_CHARS).contains(&sentence.chars().count());
-    if !has_valid_length || sentence.contains(char::is_control) {
-        return Err(format!("`sentence` must have 1 to {MAX_SENTENCE_CHARS} printable characters"));
+    let has_valid_length = (1..=MAX_MESSAGE_CHARS).contains(&message.chars().count());
+    if !has_valid_length || message.contains(char::is_control) {
+        return Err(format!("`message` must have 1 to {MAX_MESSAGE_CHARS} printable characters"));
     }
     Ok(())
 }

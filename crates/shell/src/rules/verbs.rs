@@ -47,9 +47,10 @@ impl Call<'_> {
                 continue;
             }
             // A bare `delete` counts anywhere.
-            let verb = match expects_names {
-                true => whole_word(&STRONGEST, word),
-                false => in_subcommand(operand.text),
+            let verb = if expects_names {
+                whole_word(&STRONGEST, word)
+            } else {
+                in_subcommand(operand.text)
             };
             match verb {
                 Some(verb) if is_new(word) => return Some(verb),

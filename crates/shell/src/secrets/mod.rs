@@ -4,17 +4,17 @@
 //! masked wherever it stands. Any other value could be code, and is masked only where the walk
 //! knows that it is not: in an assignment, or in an option of a known program.
 
-mod spellings;
+mod patterns;
 
 use std::{collections::BTreeSet, ops::Range};
 
-use self::spellings::{credential, header_value, is_secret_option, prefixed_tokens};
+use self::patterns::{credential, header_value, is_secret_option, prefixed_tokens};
 use crate::{
     secret_names::{Place, is_secret},
     syntax::{Text, Word, expanded_names, is_name_byte},
 };
 
-/// Ways to read a variable without spelling `$NAME`.
+/// Ways to read a variable without writing `$NAME`.
 const INDIRECT_READS: &[&str] = &[
     "${!",
     "\\$$",

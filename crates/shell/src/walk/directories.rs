@@ -165,8 +165,8 @@ impl Walker<'_, '_> {
             return Ok(None);
         }
         self.spend(self.line.len())?;
-        let spellings = [format!("${name}"), format!("${{{name}}}"), format!("${{{name}:?}}")];
-        let length = spellings.iter().find(|one| text.starts_with(*one)).map(String::len);
+        let forms = [format!("${name}"), format!("${{{name}}}"), format!("${{{name}:?}}")];
+        let length = forms.iter().find(|one| text.starts_with(*one)).map(String::len);
         let length = length.filter(|&length| (0..length).all(|at| word.text.is_expanded(at)));
         let value = self.directories.values.get(name).filter(|value| {
             value.scope.contains(&word.text.span().start)

@@ -198,7 +198,7 @@ fn reference_page_is_current() {
     let mut generated = String::from("\n## Rules\n\n| rule | holds | passes |\n|---|---|---|\n");
     for (rule, source) in rules().iter().zip(file["rule"].as_array().unwrap()) {
         let [holds, passes] = ["holds", "passes"].map(|key| code(examples(source, key), "<br>"));
-        writeln!(generated, "| `{}`<br>{} | {holds} | {passes} |", rule.id, rule.sentence).unwrap();
+        writeln!(generated, "| `{}`<br>{} | {holds} | {passes} |", rule.id, rule.message).unwrap();
     }
     generated += "\n## Lists\n\n| list | entries |\n|---|---|\n";
     for (label, section, key) in [

@@ -7,7 +7,7 @@ use crate::{PROJECT, selected};
 const RULES: &str = r#"
 [[rule]]
 id = "payout"
-sentence = "Pays merchants"
+message = "Pays merchants"
 commands = ["shopctl payouts send|delete !$help"]
 holds = ["shopctl payouts send"]
 
@@ -96,7 +96,7 @@ fn invalid_file_is_refused_with_its_problem() {
         (format!("{RULES}[sets]\nhelp = '$help'"), "contains itself"),
         (RULES.replace("commands", "command"), "rule 1: unknown key"),
         (RULES.replace("$help", "$hepl"), "unknown set"),
-        (RULES.replace("Pays merchants", ""), "`sentence`"),
+        (RULES.replace("Pays merchants", ""), "`message`"),
         (RULES.replace("shopctl", "./shopctl"), "without a directory"),
         (RULES.replace("kubernetes-apply", "kubernetes-aply"), "not a built-in rule"),
         (RULES.replace("\"payout\"", "'publish'"), "is built in"),

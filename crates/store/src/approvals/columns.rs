@@ -1,103 +1,273 @@
-//! The columns of an approval: their lists, how they are read, and how they are written. All three
-//! have the same order. Each list takes the name of its table: `request!("a.")` is
-//! `a.id, a.namespace` and so on.
+//! The columns of `approvals`. The statements that read or write a complete approval derive their
+//! lists and parameters from [`COLUMNS`]. [`super::decode`] reads the resulting rows.
 
-use std::sync::Arc;
+use std::sync::LazyLock;
 
 use approval_api::{
-    digest::{Context, RequestHash},
-    names::{Action, Alias, IdempotencyKey, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+    digest::RequestHash,
+    names::{Alias, OnBehalfOf, WorkspaceId},
 };
-use approval_core::approval::{
-    Approval, ApprovalStatus, Closing, Consumption, Operation, OperationResult, Request, State,
-    Verdict, series::Run,
-};
-use jiff::{SignedDuration, Timestamp};
+use approval_core::approval::{Approval, OperationResult};
 use tokio_postgres::{
     Statement,
     types::{Json, ToSql},
 };
 
 use crate::{
-    Connection, StoreError,
-    client::rows::{Columns, column, milliseconds},
+    Connection,
+    client::rows::{column, milliseconds},
 };
 
-/// Columns as SQL.
-macro_rules! list {
-    ($table:literal: $first:ident $($column:ident)*) => {
-        concat!($table, stringify!($first) $(, ", ", $table, stringify!($column))*)
-    };
+static COLUMNS: &[Column] = &[
+    request("id", "uuid", |all| array(all, |a| a.request.id)),
+    request("namespace", "text", |all| array(all, |a| a.request.namespace.as_str())),
+    request("workspace_id", "text", |all| {
+        array(all, |a| a.request.operation.workspace_id.as_str())
+    }),
+    request("action", "text", |all| array(all, |a| a.request.operation.action.as_str())),
+    request("context", "text", |all| array(all, |a| a.request.operation.context.as_str())),
+    request("request_hash", "bytea", |all| {
+        array(all, |a| bytes(&a.request.operation.request_hash))
+    }),
+    request("denial_hash", "bytea", |all| {
+        array(all, |a| a.request.operation.own_denial_hash().map(bytes))
+    }),
+    request("display_digest", "text", |all| {
+        array(all, |a| a.request.operation.display_digest.as_deref())
+    }),
+    request("requested_by", "text", |all| {
+        array(all, |a| a.request.operation.requested_by.as_str())
+    }),
+    request("on_behalf_of", "text", |all| {
+        array(all, |a| a.request.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str))
+    }),
+    request("requester_alias", "text", |all| {
+        array(all, |a| a.request.requester_alias.as_ref().map(Alias::as_str))
+    }),
+    request("reason", "text", |all| array(all, |a| a.request.reason.as_str())),
+    request("approvals_required", "integer", |all| {
+        array(all, |a| a.request.approvals_required.cast_signed())
+    }),
+    request("approved_ttl_ms", "bigint", |all| {
+        array(all, |a| milliseconds(a.request.approved_ttl))
+    }),
+    request("deny_cooldown_ms", "bigint", |all| {
+        array(all, |a| milliseconds(a.request.deny_cooldown))
+    }),
+    request("escalate_after_ms", "jsonb", |all| {
+        array(all, |a| Json(column(&a.request.escalate_after, |delay| milliseconds(*delay))))
+    }),
+    request("self_approval", "boolean", |all| array(all, |a| a.request.self_approval)),
+    request("policy_digest", "text", |all| array(all, |a| &*a.request.policy_digest)),
+    request("recent_denials", "integer", |all| {
+        array(all, |a| a.request.recent_denials.cast_signed())
+    }),
+    request("create_time", "timestamptz", |all| array(all, |a| a.request.create_time)),
+    request("approvers_from", "jsonb", |all| array(all, |a| Json(&*a.request.approvers_from))),
+    request("condition", "text", |all| array(all, |a| a.request.condition.as_deref())),
+    request("series_hash", "bytea", |all| array(all, |a| a.request.series.as_ref().map(bytes))),
+    request("budget_excess", "jsonb", |all| array(all, |a| a.request.excess.as_ref().map(Json))),
+    request("first_request_time", "timestamptz", |all| {
+        array(all, |a| a.request.first_request_time)
+    }),
+    status("state", "text", InEvents::Copied, |all| array(all, |a| a.status.state.as_str()))
+        .inserted(),
+    status("version", "integer", InEvents::Copied, |all| {
+        array(all, |a| a.status.version.cast_signed())
+    })
+    .inserted(),
+    status("verdicts", "jsonb", InEvents::Copied, |all| array(all, |a| Json(&a.status.verdicts))),
+    status("additional_reasons", "jsonb", InEvents::Current, |all| {
+        array(all, |a| Json(&a.status.additional_reasons))
+    }),
+    status("expire_time", "timestamptz", InEvents::Copied, |all| {
+        array(all, |a| a.status.expire_time)
+    })
+    .inserted(),
+    status("decide_time", "timestamptz", InEvents::Copied, |all| {
+        array(all, |a| a.status.decide_time)
+    }),
+    status("consume_time", "timestamptz", InEvents::Copied, |all| {
+        array(all, |a| Some(a.status.consumption.as_ref()?.time))
+    }),
+    status("consumed_by", "text", InEvents::Copied, |all| {
+        array(all, |a| Some(a.status.consumption.as_ref()?.by.as_str()))
+    }),
+    status("consumed_key", "text", InEvents::Missing, |all| {
+        array(all, |a| Some(a.status.consumption.as_ref()?.key.as_ref()?.as_str()))
+    }),
+    status("cooldown_end", "timestamptz", InEvents::Copied, |all| {
+        array(all, |a| a.status.cooldown_end)
+    }),
+    status("result", "text", InEvents::Copied, |all| {
+        array(all, |a| a.status.result.map(OperationResult::as_str))
+    }),
+    status("close_time", "timestamptz", InEvents::IfClosed("event_time"), |all| {
+        array(all, |a| Some(a.status.closing.as_ref()?.time))
+    }),
+    status("closed_by", "text", InEvents::IfClosed("actor"), |all| {
+        array(all, |a| Some(a.status.closing.as_ref()?.by.as_ref()?.as_str()))
+    }),
+    status("close_reason", "text", InEvents::IfClosed("note"), |all| {
+        array(all, |a| Some(a.status.closing.as_ref()?.reason.as_ref()?.as_str()))
+    }),
+    status("cancellation", "jsonb", InEvents::Copied, |all| {
+        array(all, |a| a.cancellation().map(Json))
+    }),
+    status("escalated_to", "text", InEvents::Missing, |all| {
+        array(all, |a| a.status.escalated_to.as_ref().map(WorkspaceId::as_str))
+    })
+    .inserted(),
+    status("escalate_time", "timestamptz", InEvents::Missing, |all| {
+        array(all, |a| a.status.escalate_time)
+    })
+    .inserted(),
+    status("stale_time", "timestamptz", InEvents::Copied, |all| {
+        array(all, |a| a.status.stale_time)
+    })
+    .inserted(),
+    // Only `erase` writes it.
+    Column {
+        is_inserted: false,
+        ..request("erase_time", "timestamptz", |all| array(all, |a| a.erase_time))
+    },
+];
+
+struct Column {
+    name: &'static str,
+    sql_type: &'static str,
+    /// Otherwise a new approval has the default, and `grants.sql` allows no other value.
+    is_inserted: bool,
+    is_updated: bool,
+    in_events: InEvents,
+    values: Values,
 }
 
-/// The immutable columns.
-macro_rules! request {
-    ($table:literal) => {
-        $crate::approvals::columns::list!($table:
-            id namespace workspace_id action context request_hash denial_hash display_digest requested_by
-            on_behalf_of requester_alias reason approvals_required approved_ttl_ms deny_cooldown_ms
-            escalate_after_ms self_approval policy_digest recent_denials create_time approvers_from
-            condition series_hash budget_excess first_request_time)
-    };
+/// Where an event gets the value of a column from.
+#[derive(Clone, Copy, PartialEq)]
+enum InEvents {
+    /// From the approval as it is now.
+    Current,
+    /// From its own column of the same name. See `log/append.rs` and `evidence/leaves.rs`.
+    Copied,
+    /// From this column of its own, if the approval was closed without a denial or a use.
+    IfClosed(&'static str),
+    /// Events show null.
+    Missing,
 }
 
-/// The columns that events change.
-macro_rules! status {
-    ($table:literal) => {
-        $crate::approvals::columns::list!($table:
-            state version verdicts additional_reasons expire_time decide_time consume_time consumed_by
-            consumed_key cooldown_end result close_time closed_by close_reason cancellation
-            escalated_to escalate_time stale_time)
-    };
+/// Builds a column's parameter for `unnest`, with one element for each approval.
+type Values = for<'a> fn(&'a [&'a Approval]) -> Array<'a>;
+
+type Array<'a> = Box<dyn ToSql + Send + Sync + 'a>;
+
+/// A column that no event changes.
+const fn request(name: &'static str, sql_type: &'static str, values: Values) -> Column {
+    Column {
+        name,
+        sql_type,
+        is_inserted: true,
+        is_updated: false,
+        in_events: InEvents::Current,
+        values,
+    }
 }
 
-/// The status after an event, from the columns of `events AS e`. Events hold neither the
-/// idempotency key nor the escalations. The additional reasons are the current ones, from
-/// `approvals AS a`.
+/// A column that events change.
+const fn status(
+    name: &'static str,
+    sql_type: &'static str,
+    in_events: InEvents,
+    values: Values,
+) -> Column {
+    Column { name, sql_type, is_inserted: false, is_updated: true, in_events, values }
+}
+
+impl Column {
+    const fn inserted(self) -> Self {
+        Self { is_inserted: true, ..self }
+    }
+}
+
+fn array<'a, T: ToSql + Send + Sync + 'a>(
+    approvals: &'a [&'a Approval],
+    value: fn(&'a Approval) -> T,
+) -> Array<'a> {
+    Box::new(column(approvals, |approval| value(approval)))
+}
+
+fn bytes(hash: &RequestHash) -> &[u8] {
+    hash.as_bytes()
+}
+
+fn inserted() -> impl Iterator<Item = &'static Column> {
+    COLUMNS.iter().filter(|column| column.is_inserted)
+}
+
+fn updated() -> impl Iterator<Item = &'static Column> {
+    COLUMNS.iter().filter(|column| column.is_updated)
+}
+
+fn names(prefix: &str, columns: impl Iterator<Item = &'static Column>) -> String {
+    Vec::from_iter(columns.map(|column| format!("{prefix}{}", column.name))).join(", ")
+}
+
+/// Such as `$4::text[], $5::integer[]`, if `first` is 4.
+fn placeholders(first: usize, columns: impl Iterator<Item = &'static Column>) -> String {
+    let each =
+        columns.zip(first..).map(|(column, number)| format!("${number}::{}[]", column.sql_type));
+    Vec::from_iter(each).join(", ")
+}
+
+/// All columns of `approvals AS a`.
+pub(crate) fn all() -> String {
+    names("a.", COLUMNS.iter())
+}
+
+/// The columns of `approvals AS a` that [`after_event`] needs.
+pub(crate) fn beside_event() -> String {
+    names("a.", COLUMNS.iter().filter(|column| column.in_events == InEvents::Current))
+}
+
+/// The columns that `events AS e` has copied from its approval.
+pub(crate) fn copied_to_event() -> String {
+    names("e.", COLUMNS.iter().filter(|column| column.in_events == InEvents::Copied))
+}
+
+/// All columns as they were after an event, from `events AS e` and `approvals AS a`, followed by
+/// [`series_status`].
 ///
-/// The last run follows. It is also the current one, but a later run is left out if the event does
-/// not show the request as stale: an approver who saw both would not have been warned. Last is
-/// the time of erasure, which applies to all events.
-macro_rules! status_after_event {
-    () => {
-        concat!("e.state, e.version, e.verdicts, a.additional_reasons, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
-    NULL::text AS consumed_key, e.cooldown_end, e.result,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.event_time END AS close_time,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.actor END AS closed_by,
-    CASE WHEN e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') THEN e.note END AS close_reason,
-    e.cancellation,
-    NULL::text AS escalated_to, NULL::timestamptz AS escalate_time, e.stale_time, ",
-            $crate::approvals::columns::last_run_column!(
-                "e.state",
-                " AND (e.stale_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time)"
-            ), ", a.erase_time")
-    };
+/// The last run is the current one, but a later run is left out if the event does not show the
+/// request as stale: an approver who saw both would not have been warned.
+pub(crate) fn after_event() -> String {
+    const IS_CLOSED: &str = "e.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')";
+    const SHOWS_RUN: &str =
+        "e.stale_time IS NOT NULL OR (s.last_run ->> 'time')::timestamptz < e.event_time";
+    let mut list = column(COLUMNS, |Column { name, sql_type, in_events, .. }| match in_events {
+        InEvents::Current => format!("a.{name}"),
+        InEvents::Copied => format!("e.{name}"),
+        InEvents::IfClosed(own) => format!("CASE WHEN {IS_CLOSED} THEN e.{own} END AS {name}"),
+        InEvents::Missing => format!("NULL::{sql_type} AS {name}"),
+    });
+    list.push(series_status("e.state", SHOWS_RUN));
+    list.join(", ")
 }
 
-/// The last run in the series of `approvals AS a`, if the approval is open. It is read in the same
-/// statement as the approval, so that the two agree on whether it is stale.
+/// The last run in the series of `approvals AS a`, if the approval is open and `shows_run` holds.
+/// It is read in the same statement as the approval, so that the two agree on whether it is stale.
 ///
 /// The time of a restore after that run follows, if the approval is pending.
-macro_rules! last_run_column {
-    ($state:literal, $condition:literal) => {
-        concat!(
-            "CASE WHEN a.series_hash IS NOT NULL AND ", $state, " IN ('PENDING', 'APPROVED') THEN (
-        SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash",
-            $condition, ") END AS last_run,
-    CASE WHEN a.series_hash IS NOT NULL AND ", $state, " = 'PENDING' THEN (
+pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
+    format!(
+        "CASE WHEN a.series_hash IS NOT NULL AND {state} IN ('PENDING', 'APPROVED') THEN (
+        SELECT s.last_run FROM approval_authority.series AS s
+        WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash AND ({shows_run})) END AS last_run,
+    CASE WHEN a.series_hash IS NOT NULL AND {state} = 'PENDING' THEN (
         SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > coalesce((
             SELECT (s.last_run ->> 'time')::timestamptz FROM approval_authority.series AS s
             WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash
         ), '-infinity')) END AS restore_time"
-        )
-    };
-}
-
-/// The columns of `approvals AS a` that complete an event.
-macro_rules! beside_event {
-    () => {
-        concat!($crate::approvals::columns::request!("a."), ", a.additional_reasons, a.erase_time")
-    };
+    )
 }
 
 /// The length of the large text columns of `approvals AS a`. PostgreSQL knows it without reading
@@ -118,196 +288,33 @@ macro_rules! erased {
     };
 }
 
-pub(crate) use beside_event;
 pub(crate) use erased;
-pub(crate) use last_run_column;
-pub(crate) use list;
-pub(crate) use request;
-pub(crate) use status;
-pub(crate) use status_after_event;
 pub(crate) use text_bytes;
 
-/// The columns of a new approval. The others have their defaults, and the service may not write
-/// them here.
-macro_rules! new {
-    () => {
-        concat!(
-            request!(""),
-            ", state, version, expire_time, escalated_to, escalate_time, stale_time"
-        )
-    };
-}
+pub(crate) static INSERT: LazyLock<String> = LazyLock::new(|| {
+    let columns = names("", inserted());
+    let arrays = placeholders(1, inserted());
+    format!(
+        "-- insert_approvals()
+INSERT INTO approval_authority.approvals ({columns})
+SELECT {columns} FROM unnest({arrays}) AS n ({columns})"
+    )
+});
 
-pub(crate) const INSERT: &str = concat!(
-    "-- insert_approvals()
-INSERT INTO approval_authority.approvals (",
-    new!(),
-    ")
-SELECT ",
-    new!(),
-    "
-FROM unnest($1::uuid[], $2::text[], $3::text[], $4::text[], $5::text[], $6::bytea[], $7::bytea[], $8::text[], $9::text[], $10::text[],
-    $11::text[], $12::text[], $13::integer[], $14::bigint[], $15::bigint[], $16::jsonb[], $17::boolean[], $18::text[],
-    $19::integer[], $20::timestamptz[], $21::jsonb[], $22::text[], $23::bytea[], $24::jsonb[], $25::timestamptz[],
-    $26::text[], $27::integer[], $28::timestamptz[], $29::text[], $30::timestamptz[], $31::timestamptz[]
-) AS n (",
-    new!(),
-    ")"
-);
-
-pub(crate) const UPDATE: &str = concat!(
-    "-- update_approvals(): all of them from the version that was read, or it fails with a division by zero
+pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
+    let columns = names("", updated());
+    let values = names("n.", updated());
+    let arrays = placeholders(4, updated());
+    format!(
+        "-- update_approvals(): all of them from the version that was read, or it fails with a division by zero
 WITH updated AS (
-    UPDATE approval_authority.approvals AS a SET (",
-    status!(""),
-    ") = ROW (",
-    status!("n."),
-    ")
-    FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::text[], $5::integer[], $6::jsonb[], $7::jsonb[], $8::timestamptz[],
-        $9::timestamptz[], $10::timestamptz[], $11::text[], $12::text[], $13::timestamptz[], $14::text[], $15::timestamptz[],
-        $16::text[], $17::text[], $18::jsonb[], $19::text[], $20::timestamptz[], $21::timestamptz[]
-    ) AS n (namespace, id, version_read, ",
-    status!(""),
-    ")
+    UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
+    FROM unnest($1::text[], $2::uuid[], $3::integer[], {arrays}) AS n (namespace, id, version_read, {columns})
     WHERE a.namespace = n.namespace AND a.id = n.id AND a.version = n.version_read RETURNING a.id
 )
 SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"
-);
-
-fn read_request(columns: &mut Columns<'_>) -> Result<Request, StoreError> {
-    Ok(Request {
-        id: columns.next()?,
-        namespace: columns.name(Namespace::parse)?,
-        operation: operation(columns)?,
-        requester_alias: columns.optional_name(Alias::parse)?,
-        reason: columns.name(Text::parse)?,
-        approvals_required: columns.count()?,
-        approved_ttl: SignedDuration::from_millis(columns.next()?),
-        deny_cooldown: SignedDuration::from_millis(columns.next()?),
-        escalate_after: columns
-            .next::<Json<Vec<i64>>>()?
-            .0
-            .into_iter()
-            .map(SignedDuration::from_millis)
-            .collect(),
-        self_approval: columns.next()?,
-        policy_digest: columns.next::<&str>()?.into(),
-        recent_denials: columns.count()?,
-        create_time: columns.next()?,
-        approvers_from: columns.next::<Json<Vec<Principal>>>()?.0.into(),
-        condition: columns.next::<Option<&str>>()?.map(Arc::from),
-        series: columns.next::<Option<&[u8]>>()?.map(hash).transpose()?,
-        excess: columns.next::<Option<Json<_>>>()?.map(|Json(excess)| excess),
-        first_request_time: columns.next()?,
-    })
-}
-
-fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
-    RequestHash::from_bytes(bytes).map_err(StoreError::corrupt)
-}
-
-fn operation(columns: &mut Columns<'_>) -> Result<Operation, StoreError> {
-    let workspace_id = columns.name(WorkspaceId::parse)?;
-    let action = columns.name(Action::parse)?;
-    let context = Context::from_canonical(columns.next()?);
-    let request_hash = hash(columns.next()?)?;
-    let denial_hash = columns.next::<Option<&[u8]>>()?.map(hash).transpose()?;
-    if denial_hash == Some(request_hash) {
-        return Err(StoreError::corrupt("denial_hash repeats request_hash"));
-    }
-    Ok(Operation {
-        workspace_id,
-        action,
-        context,
-        request_hash,
-        denial_hash: denial_hash.unwrap_or(request_hash),
-        // It needed an approval.
-        is_fully_declared: false,
-        is_ambiguous: false,
-        other_workspaces: Vec::new(),
-        may_ignore_case: false,
-        other_denial_hashes: Vec::new(),
-        display_digest: columns.next::<Option<&str>>()?.map(Arc::from),
-        requested_by: columns.name(Principal::parse)?,
-        on_behalf_of: match columns.next()? {
-            "" => None,
-            name => Some(OnBehalfOf::stored(name)),
-        },
-    })
-}
-
-fn read_status(columns: &mut Columns<'_>) -> Result<ApprovalStatus, StoreError> {
-    let state = columns.name(str::parse::<State>)?;
-    let version = columns.count()?;
-    let Json(verdicts): Json<Vec<Verdict>> = columns.next()?;
-    let Json(additional_reasons): Json<Vec<Text>> = columns.next()?;
-    let expire_time = columns.next()?;
-    let decide_time = columns.next()?;
-    let consume_time: Option<Timestamp> = columns.next()?;
-    let consumed_by = columns.optional_name(Principal::parse)?;
-    let consumed_key = columns.optional_name(IdempotencyKey::parse)?;
-    let consumption = match (consume_time, consumed_by) {
-        (Some(time), Some(by)) => Some(Consumption { time, by, key: consumed_key }),
-        (None, None) if consumed_key.is_none() => None,
-        _ => return Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
-    };
-    let cooldown_end = columns.next()?;
-    let result = columns.optional_name(str::parse::<OperationResult>)?;
-    let close_time: Option<Timestamp> = columns.next()?;
-    let by = columns.optional_name(Principal::parse)?;
-    let reason = columns.optional_name(Text::parse)?;
-    let cancellation = columns.next::<Option<Json<_>>>()?.map(|Json(cause)| cause);
-    if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
-        return Err(StoreError::corrupt(
-            "closed_by, close_reason or cancellation without close_time",
-        ));
-    }
-    Ok(ApprovalStatus {
-        state,
-        version,
-        verdicts,
-        additional_reasons,
-        expire_time,
-        decide_time,
-        consumption,
-        cooldown_end,
-        result,
-        closing: close_time.map(|time| Box::new(Closing { time, by, reason, cancellation })),
-        escalated_to: columns.optional_name(WorkspaceId::parse)?,
-        escalate_time: columns.next()?,
-        stale_time: columns.next()?,
-    })
-}
-
-/// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
-pub(crate) fn approval(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
-    let request = Arc::new(read_request(columns)?);
-    Ok(Approval {
-        request,
-        status: read_status(columns)?,
-        last_run: None,
-        restore_time: None,
-        previous_denial: None,
-        erase_time: None,
-        follow_up: None,
-    })
-}
-
-/// Reads both parts of an approval, and then the last run of its series, a later restore, and its
-/// time of erasure.
-pub(crate) fn approval_with_last_run(columns: &mut Columns<'_>) -> Result<Approval, StoreError> {
-    let approval = approval(columns)?;
-    Ok(Approval {
-        last_run: last_run(columns)?,
-        restore_time: columns.next()?,
-        erase_time: columns.next()?,
-        ..approval
-    })
-}
-
-pub(crate) fn last_run(columns: &mut Columns<'_>) -> Result<Option<Arc<Run>>, StoreError> {
-    Ok(columns.next::<Option<Json<Run>>>()?.map(|Json(run)| Arc::new(run)))
-}
+    )
+});
 
 /// Runs `INSERT`.
 pub(crate) async fn insert(
@@ -318,46 +325,8 @@ pub(crate) async fn insert(
     if new.is_empty() {
         return Ok(());
     }
-    let requests: Vec<&Request> = new.iter().map(|approval| &*approval.request).collect();
-    let statuses: Vec<&ApprovalStatus> = new.iter().map(|approval| &approval.status).collect();
-    let parameters: [&(dyn ToSql + Sync); 31] = [
-        &column(&requests, |r| r.id),
-        &column(&requests, |r| r.namespace.as_str()),
-        &column(&requests, |r| r.operation.workspace_id.as_str()),
-        &column(&requests, |r| r.operation.action.as_str()),
-        &column(&requests, |r| r.operation.context.as_str()),
-        &column(&requests, |r| r.operation.request_hash.as_bytes().as_slice()),
-        &column(&requests, |r| {
-            r.operation.own_denial_hash().map(|hash| hash.as_bytes().as_slice())
-        }),
-        &column(&requests, |r| r.operation.display_digest.as_deref()),
-        &column(&requests, |r| r.operation.requested_by.as_str()),
-        &column(&requests, |r| r.operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str)),
-        &column(&requests, |r| r.requester_alias.as_ref().map(Alias::as_str)),
-        &column(&requests, |r| r.reason.as_str()),
-        &column(&requests, |r| r.approvals_required.cast_signed()),
-        &column(&requests, |r| milliseconds(r.approved_ttl)),
-        &column(&requests, |r| milliseconds(r.deny_cooldown)),
-        &column(&requests, |r| {
-            Json(r.escalate_after.iter().copied().map(milliseconds).collect::<Vec<i64>>())
-        }),
-        &column(&requests, |r| r.self_approval),
-        &column(&requests, |r| &*r.policy_digest),
-        &column(&requests, |r| r.recent_denials.cast_signed()),
-        &column(&requests, |r| r.create_time),
-        &column(&requests, |r| Json(&*r.approvers_from)),
-        &column(&requests, |r| r.condition.as_deref()),
-        &column(&requests, |r| r.series.as_ref().map(|hash| hash.as_bytes().as_slice())),
-        &column(&requests, |r| r.excess.as_ref().map(Json)),
-        &column(&requests, |r| r.first_request_time),
-        &column(&statuses, |s| s.state.as_str()),
-        &column(&statuses, |s| s.version.cast_signed()),
-        &column(&statuses, |s| s.expire_time),
-        &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
-        &column(&statuses, |s| s.escalate_time),
-        &column(&statuses, |s| s.stale_time),
-    ];
-    connection.execute(statement, &parameters).await?;
+    let arrays: Vec<Array<'_>> = inserted().map(|column| (column.values)(new)).collect();
+    connection.execute(statement, &parameters(&arrays)).await?;
     Ok(())
 }
 
@@ -371,35 +340,19 @@ pub(crate) async fn update(
     if changed.is_empty() {
         return Ok(());
     }
-    let statuses: Vec<&ApprovalStatus> =
-        changed.iter().map(|(_, approval)| &approval.status).collect();
-    let consumptions = column(&statuses, |s| s.consumption.as_ref());
-    let closings = column(&statuses, |s| s.closing.as_deref());
-    let parameters: [&(dyn ToSql + Sync); 21] = [
-        &column(changed, |(_, approval)| approval.request.namespace.as_str()),
-        &column(changed, |(_, approval)| approval.id()),
-        &column(changed, |(version_read, _)| version_read.cast_signed()),
-        &column(&statuses, |s| s.state.as_str()),
-        &column(&statuses, |s| s.version.cast_signed()),
-        &column(&statuses, |s| Json(&s.verdicts)),
-        &column(&statuses, |s| Json(&s.additional_reasons)),
-        &column(&statuses, |s| s.expire_time),
-        &column(&statuses, |s| s.decide_time),
-        &column(&consumptions, |c| c.map(|c| c.time)),
-        &column(&consumptions, |c| c.map(|c| c.by.as_str())),
-        &column(&consumptions, |c| c.and_then(|c| c.key.as_ref()).map(IdempotencyKey::as_str)),
-        &column(&statuses, |s| s.cooldown_end),
-        &column(&statuses, |s| s.result.map(OperationResult::as_str)),
-        &column(&closings, |c| c.map(|c| c.time)),
-        &column(&closings, |c| c.and_then(|c| c.by.as_ref()).map(Principal::as_str)),
-        &column(&closings, |c| c.and_then(|c| c.reason.as_ref()).map(Text::as_str)),
-        &column(&closings, |c| c.and_then(|c| c.cancellation).map(Json)),
-        &column(&statuses, |s| s.escalated_to.as_ref().map(WorkspaceId::as_str)),
-        &column(&statuses, |s| s.escalate_time),
-        &column(&statuses, |s| s.stale_time),
+    let approvals = column(changed, |(_, approval)| *approval);
+    let mut arrays = vec![
+        array(&approvals, |approval| approval.request.namespace.as_str()),
+        array(&approvals, Approval::id),
+        Box::new(column(changed, |(version_read, _)| version_read.cast_signed())),
     ];
-    connection.execute(statement, &parameters).await?;
+    arrays.extend(updated().map(|column| (column.values)(&approvals)));
+    connection.execute(statement, &parameters(&arrays)).await?;
     Ok(())
+}
+
+fn parameters<'a>(arrays: &'a [Array<'_>]) -> Vec<&'a (dyn ToSql + Sync)> {
+    column(arrays, |array| &**array as _)
 }
 
 #[cfg(test)]
@@ -410,26 +363,11 @@ mod tests {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
             cancellation display_digest";
-        for column in concat!(request!(""), ", ", status!("")).split(", ") {
+        for column in super::COLUMNS.iter().map(|column| column.name) {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);
             let is_erased = concat!(" ", erased!()).contains(&format!(" {column} = "));
             assert_ne!(is_kept, is_erased, "{column}");
-        }
-    }
-
-    /// Otherwise an old event would show a new column with its current value, or with none.
-    #[test]
-    fn each_column_is_copied_into_events_or_left_out_on_purpose() {
-        let not_copied = "additional_reasons consumed_key close_time closed_by close_reason \
-            cancellation escalated_to escalate_time";
-        for column in status!("").split(", ") {
-            assert!(
-                status_after_event!().contains(&format!("e.{column}"))
-                    || not_copied.split(' ').any(|name| name == column),
-                "copy {column} in log/append.rs and evidence/leaves.rs of this crate, and in \
-                 crates/core/src/evidence/leaf.rs"
-            );
         }
     }
 }

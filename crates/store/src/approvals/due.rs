@@ -47,7 +47,7 @@ WHERE o.namespace = q.namespace AND o.approval_id = q.id";
 /// oldest.
 const COUNT_PENDING: &str =
     "-- count_pending(): how many approvals are pending, and since when the oldest is
-SELECT count(*), min(p.create_time) FROM approval_authority.logs AS l
+SELECT count(*) AS count, min(p.create_time) AS oldest_time FROM approval_authority.logs AS l
 CROSS JOIN LATERAL (
     SELECT a.create_time FROM approval_authority.open_approvals AS o
     CROSS JOIN LATERAL (
@@ -68,12 +68,7 @@ impl Store {
         if rows.len() as i64 == few {
             rows = lease.rows(DUE_BY_NAMESPACE, &[&LIMIT_PER_NAMESPACE, &limit, &now]).await?;
         }
-        rows.iter()
-            .map(|row| {
-                let mut columns = Columns::of(row);
-                Ok((columns.name(Namespace::parse)?, columns.next()?))
-            })
-            .collect()
+        rows.iter().map(super::key).collect()
     }
 
     /// The number of pending approvals, up to about a thousand, and the age of the oldest.
@@ -81,9 +76,9 @@ impl Store {
         let now = self.clock().await?;
         let lease = self.reading_connection().await?;
         let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&MAX_PENDING_COUNT])).await?;
-        let mut columns = Columns::of(&row);
-        let count: i64 = columns.next()?;
-        let since: Option<Timestamp> = columns.next()?;
+        let columns = Columns::of(&row);
+        let count: i64 = columns.get("count")?;
+        let since: Option<Timestamp> = columns.get("oldest_time")?;
         let oldest = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since));
         Ok((count, Duration::try_from(oldest).unwrap_or_default()))
     }

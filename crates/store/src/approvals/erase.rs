@@ -28,7 +28,7 @@ const COUNT_ERASURE: &str = "-- count_erasure(): so that servers drop their cach
 UPDATE approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1";
 
 const LOCK: &str = "-- lock_to_erase(): whether the approval still decides something, and whether it was erased
-SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false), a.erase_time IS NOT NULL
+SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force, a.erase_time IS NOT NULL AS is_erased
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
 /// The names, reasons and signatures of some verdicts are erased. Decisions and times stay.
@@ -75,7 +75,7 @@ UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
 WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
 
 const LOCK_USE: &str = "-- lock_use_to_erase(): and whether it was erased
-SELECT u.request_hash = decode(repeat('00', 32), 'hex')
+SELECT u.request_hash = decode(repeat('00', 32), 'hex') AS is_erased
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2 FOR UPDATE";
 
 /// A run does not name its use, so it is found by its hash. All parts see the use as it was.
@@ -107,7 +107,8 @@ impl Store {
         tx.rows(COUNT_ERASURE, &[&name]).await?;
         wakeup::notify(&tx, &[name]).await?;
         let locked = tx.rows(LOCK, &[&name, &id]).await?;
-        let refusal = match locked.first().map(|row| (row.get(0), row.get(1))) {
+        let refusal = match locked.first().map(|row| (row.get("is_in_force"), row.get("is_erased")))
+        {
             None => return erase_use(tx, name, id).await,
             Some((true, _)) => Some(NotErased::InForce),
             Some((false, true)) => Some(NotErased::Already),
@@ -117,13 +118,13 @@ impl Store {
             tx.rollback().await?;
             return Ok(Err(refusal));
         }
-        let approvals = tx.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
+        let approvals = tx.rows(&APPROVALS, &[&name, &id, &1_i64]).await?;
         let approval = approvals.first().map(leaves::approval).transpose()?;
         let mut revisions: Vec<i64> = Vec::new();
         let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
         for row in &tx.rows(EVENTS, &[&name, &id, &id]).await? {
             let mut event = leaves::event(row, approval.as_ref())?;
-            revisions.push(Columns::of(row).next()?);
+            revisions.push(Columns::of(row).get("revision")?);
             hashes.push(match event.leaf_hash {
                 Some(leaf_hash) => {
                     Some(private_hash(event.texts().map_err(StoreError::corrupt)?, leaf_hash)?)
@@ -146,7 +147,7 @@ async fn erase_use(
     id: Uuid,
 ) -> Result<Result<(), NotErased>, StoreError> {
     let locked = tx.rows(LOCK_USE, &[&namespace, &id]).await?;
-    let refusal = match locked.first().map(|row| row.get(0)) {
+    let refusal = match locked.first().map(|row| row.get("is_erased")) {
         None => Some(NotErased::Missing),
         Some(true) => Some(NotErased::Already),
         Some(false) => None,

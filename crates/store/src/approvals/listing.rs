@@ -7,7 +7,7 @@ use std::{
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
-    Approval, ApprovalKey, State, budget::BudgetUseEvent, case_fold::fold, period::Period,
+    ApprovalKey, ApprovalView, State, budget::BudgetUseEvent, case_fold::fold, period::Period,
 };
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -32,6 +32,13 @@ pub struct Filter {
     pub person: Option<OnBehalfOf>,
     pub period: Period,
     pub budget_uses: BudgetUses,
+}
+
+impl Filter {
+    /// Selects the approvals that are pending, or approved and unused.
+    pub fn open_in(workspaces: Selection) -> Self {
+        Self { workspaces, states: vec![State::Pending, State::Approved], ..Self::default() }
+    }
 }
 
 /// Whether a list has budget uses. They have no state, so [`Filter::states`] does not apply.
@@ -68,7 +75,7 @@ impl Selection {
 pub struct Page {
     /// The approvals, newest first. There can be more even if the page is short or empty: see
     /// `rest`.
-    pub approvals: Vec<Approval>,
+    pub approvals: Vec<ApprovalView>,
     /// The budget uses in the same range of ids, newest first.
     pub uses: Vec<BudgetUseEvent>,
     /// The list continues with ids below this one. `None` on the last page.

@@ -1,17 +1,16 @@
 //! Finds and locks approvals. `columns` writes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::LazyLock,
+};
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::{Approval, ApprovalKey, Decision, Event, EventKind};
+use approval_core::approval::{Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind};
 use serde_json::{Value, json};
-use tokio_postgres::{
-    Row, Statement,
-    types::{Json, ToSql},
-};
+use tokio_postgres::{Row, Statement, types::ToSql};
 use uuid::Uuid;
 
-use self::columns::{approval_with_last_run, last_run_column, request, status};
 use super::{
     Connection, Lease, Store, StoreError,
     client::rows::{Columns, parts},
@@ -19,6 +18,7 @@ use super::{
 use crate::lock_mode::LockMode;
 
 pub(super) mod columns;
+pub(super) mod decode;
 pub mod due;
 pub mod erase;
 pub mod listing;
@@ -57,59 +57,49 @@ pub(crate) async fn lock_ids(
 
 /// Both parts of each approval, locking its row. It returns the latest row version, even after
 /// waiting for a lock. The last run is not read, because it can change until the log is locked.
-macro_rules! lock {
-    ($label:literal, $how:literal) => {
-        concat!(
-            $label,
-            "
-SELECT ",
-            request!("a."),
-            ", ",
-            status!("a."),
-            ", NULL::jsonb AS last_run, NULL::timestamptz AS restore_time, a.erase_time, NULL::jsonb AS follow_up
-FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+fn lock_statement(label: &str, locking: &str) -> String {
+    let approval = columns::all();
+    format!(
+        "{label}
+SELECT {approval} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
-    SELECT ",
-            request!("a."),
-            ", ",
-            status!("a."),
-            ", a.erase_time
-    FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id ",
-            $how,
-            "
+    SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id {locking}
 ) AS a"
-        )
-    };
+    )
 }
 
-pub(super) const LOCK: &str = lock!(
-    "-- lock_approvals(): in one order everywhere, so that no two wait for each other",
-    "FOR UPDATE"
-);
+pub(super) static LOCK: LazyLock<String> = LazyLock::new(|| {
+    lock_statement(
+        "-- lock_approvals(): in one order everywhere, so that no two wait for each other",
+        "FOR UPDATE",
+    )
+});
 
-pub(super) const TRY_LOCK: &str =
-    lock!("-- try_lock_approvals(): those that nobody else has locked", "FOR UPDATE SKIP LOCKED");
+pub(super) static TRY_LOCK: LazyLock<String> = LazyLock::new(|| {
+    lock_statement(
+        "-- try_lock_approvals(): those that nobody else has locked",
+        "FOR UPDATE SKIP LOCKED",
+    )
+});
 
-const READ: &str = concat!(
-    "-- read_approvals()
-SELECT ",
-    request!("a."),
-    ", ",
-    status!("a."),
-    ", ",
-    last_run_column!("a.state", ""),
-    ", a.erase_time, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+static READ: LazyLock<String> = LazyLock::new(|| {
+    let series_status = columns::series_status("a.state", "true");
+    let approval = columns::all();
+    format!(
+        "-- read_approvals()
+SELECT {approval}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
     SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
         THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
     FROM approval_authority.events AS e WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
 ) END AS follow_up
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id"
-);
+    )
+});
 
 const APPROVED_BY: &str =
     "-- approved_by(): a chunk of the open approvals, and which of them have certain verdicts
-SELECT o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) FROM (
+SELECT o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
 ) AS o
@@ -124,7 +114,7 @@ impl Store {
         &self,
         namespace: &Namespace,
         id: Uuid,
-    ) -> Result<Option<Approval>, StoreError> {
+    ) -> Result<Option<ApprovalView>, StoreError> {
         let lease = self.lookup_connection().await?;
         Ok(find(&lease, &[(namespace.clone(), id)]).await?.into_values().next())
     }
@@ -155,9 +145,9 @@ impl Store {
                     [&namespace.as_str(), &last, &CHUNK_SIZE, &verdicts, &states];
                 let rows = lease.rows(APPROVED_BY, &parameters).await?;
                 for row in &rows {
-                    let mut columns = Columns::of(row);
-                    last = columns.next()?;
-                    if columns.next()? {
+                    let columns = Columns::of(row);
+                    last = columns.get("approval_id")?;
+                    if columns.get("is_match")? {
                         approved.push((namespace.clone(), last));
                     }
                 }
@@ -170,19 +160,30 @@ impl Store {
 
 /// Reads a namespace and an id.
 pub(super) fn key(row: &Row) -> Result<ApprovalKey, StoreError> {
-    let mut columns = Columns::of(row);
-    Ok((columns.name(Namespace::parse)?, columns.next()?))
+    let columns = Columns::of(row);
+    Ok((columns.parse("namespace", Namespace::parse)?, columns.get("approval_id")?))
 }
 
 /// Some approvals as they are now.
 pub(super) async fn find(
     on: &Lease,
     keys: &[ApprovalKey],
-) -> Result<BTreeMap<ApprovalKey, Approval>, StoreError> {
-    on.with_timeout(async { read(on, &on.prepare_cached(READ).await?, keys).await }).await
+) -> Result<BTreeMap<ApprovalKey, ApprovalView>, StoreError> {
+    let mut found = BTreeMap::new();
+    if keys.is_empty() {
+        return Ok(found);
+    }
+    let (namespaces, ids) = parts(keys);
+    for row in &on.rows(&READ, &[&namespaces, &ids]).await? {
+        let columns = Columns::of(row);
+        let mut view = decode::view(&columns)?;
+        view.annotations.follow_up = columns.optional_json("follow_up")?;
+        found.insert(view.key(), view);
+    }
+    Ok(found)
 }
 
-/// Runs `READ`, `LOCK` or `TRY_LOCK`.
+/// Runs `LOCK` or `TRY_LOCK`.
 pub(super) async fn read(
     connection: &Connection,
     statement: &Statement,
@@ -195,10 +196,8 @@ pub(super) async fn read(
     let rows = connection.query(statement, &[&namespaces, &ids]).await?;
     rows.iter()
         .map(|row| {
-            let mut columns = Columns::of(row);
-            let approval = approval_with_last_run(&mut columns)?;
-            let follow_up = columns.next::<Option<Json<_>>>()?.map(|Json(follow_up)| follow_up);
-            Ok((approval.key(), Approval { follow_up, ..approval }))
+            let approval = decode::approval(&Columns::of(row))?;
+            Ok((approval.key(), approval))
         })
         .collect()
 }

@@ -198,15 +198,15 @@ pub(super) async fn newest_that_ran(
 }
 
 pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
-    let mut columns = Columns::of(row);
+    let columns = Columns::of(row);
     Ok(ListedApproval {
-        id: columns.next()?,
-        workspace: columns.name(WorkspaceId::parse)?,
-        action: columns.name(Action::parse)?,
-        state: columns.optional_name(str::parse::<State>)?,
-        request_time: columns.next()?,
-        run_time: columns.next()?,
-        text_bytes: columns.next()?,
-        names: columns.next()?,
+        id: columns.get("id")?,
+        workspace: columns.parse("workspace_id", WorkspaceId::parse)?,
+        action: columns.parse("action", Action::parse)?,
+        state: columns.parse_optional("state", str::parse::<State>)?,
+        request_time: columns.get("create_time")?,
+        run_time: columns.get("consume_time")?,
+        text_bytes: columns.get("text_bytes")?,
+        names: columns.get("names")?,
     })
 }

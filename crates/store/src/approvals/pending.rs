@@ -1,16 +1,13 @@
 //! All pending approvals, for streams that begin with them.
 
-use std::collections::HashSet;
+use std::{collections::HashSet, sync::LazyLock};
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::Approval;
+use approval_core::approval::ApprovalView;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-use super::{
-    columns::{approval_with_last_run, beside_event, request, status, status_after_event},
-    listing::Selection,
-};
+use super::{columns, decode, listing::Selection};
 use crate::{
     Lease, Store, StoreError,
     client::rows::Columns,
@@ -25,10 +22,10 @@ const CHUNK_SIZE: i64 = 1_000;
 /// Events record which ancestors an approval was escalated to. The first event is always addressed
 /// to its own workspace.
 const PENDING: &str = "-- pending_approvals(): a chunk of the open ones, oldest first; where they are, and before whom they were brought
-SELECT a.id, a.state = 'PENDING', a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
+SELECT a.id, a.state = 'PENDING' AS is_pending, a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
     SELECT e.workspace_id FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.approval_id = a.id
-    ORDER BY e.namespace, e.approval_id, e.version) ELSE '{}' END
+    ORDER BY e.namespace, e.approval_id, e.version) ELSE '{}' END AS addressed_to
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
@@ -41,29 +38,26 @@ CROSS JOIN LATERAL (
 ORDER BY a.id";
 
 /// An approval's state at a revision is its state after its last event up to that revision.
-const AS_OF: &str = concat!(
-    "-- approvals_as_of(): some approvals as they were at a revision
-SELECT ",
-    request!("a."),
-    ", ",
-    status!("e."),
-    ", e.last_run, e.restore_time, e.erase_time
+static AS_OF: LazyLock<String> = LazyLock::new(|| {
+    let approval_after_event = columns::after_event();
+    let beside_event = columns::beside_event();
+    let copied = columns::copied_to_event();
+    format!(
+        "-- approvals_as_of(): some approvals as they were at a revision
+SELECT {approval_after_event}
 FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
 CROSS JOIN LATERAL (
-    SELECT ",
-    beside_event!(),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
+    SELECT {beside_event} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
 ) AS a
 CROSS JOIN LATERAL (
-    SELECT ",
-    status_after_event!(),
-    "
+    SELECT e.event_time, e.actor, e.note, {copied}
     FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.approval_id = q.id AND e.revision <= $3
     ORDER BY e.namespace, e.approval_id, e.version DESC LIMIT 1
 ) AS e
 ORDER BY q.ordinal"
-);
+    )
+});
 
 impl Store {
     /// The ids of pending approvals that are in `visible` workspaces or requested by a principal,
@@ -86,12 +80,12 @@ impl Store {
                 [&namespace.as_str(), &last, &CHUNK_SIZE, &addressed.is_some()];
             let rows = tx.rows(PENDING, &parameters).await?;
             for row in &rows {
-                let mut columns = Columns::of(row);
-                last = columns.next()?;
-                let is_pending: bool = columns.next()?;
-                let workspace: &str = columns.next()?;
-                let requester: &str = columns.next()?;
-                let before: Vec<&str> = columns.next()?;
+                let columns = Columns::of(row);
+                last = columns.get("id")?;
+                let is_pending: bool = columns.get("is_pending")?;
+                let workspace: &str = columns.get("workspace_id")?;
+                let requester: &str = columns.get("requested_by")?;
+                let before: Vec<&str> = columns.get("addressed_to")?;
                 let is_visible = visible.as_ref().is_none_or(|these| these.contains(workspace))
                     || requested_by.is_some_and(|principal| principal.as_str() == requester);
                 let is_addressed = addressed.as_ref().is_none_or(|these| {
@@ -115,10 +109,10 @@ impl Store {
         namespace: &Namespace,
         ids: &[Uuid],
         revision: i64,
-    ) -> Result<Vec<Approval>, StoreError> {
+    ) -> Result<Vec<ApprovalView>, StoreError> {
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(AS_OF, &[&namespace.as_str(), &ids, &revision]).await?;
-        rows.iter().map(|row| approval_with_last_run(&mut Columns::of(row))).collect()
+        let rows = lease.rows(&AS_OF, &[&namespace.as_str(), &ids, &revision]).await?;
+        rows.iter().map(|row| decode::view(&Columns::of(row))).collect()
     }
 }
 

@@ -18,11 +18,11 @@ SELECT q.ordinal, r.run_time, r.result, (
             WHERE a.request_hash = q.request_hash AND a.namespace = $1
                 AND a.consume_time > (SELECT approval_authority.clock() - interval '24 hours')
             ORDER BY a.consume_time DESC LIMIT 100
-        ) AS recent), (
+        ) AS recent) AS recent_count, (
         SELECT max(c.close_time) FROM (
             SELECT a.close_time FROM approval_authority.approvals AS a
             WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.cancellation = '{\"cause\": \"RESTORE\"}'
-        ) AS c WHERE c.close_time > coalesce(r.run_time, '-infinity'))
+        ) AS c WHERE c.close_time > coalesce(r.run_time, '-infinity')) AS restore_time
 FROM unnest($2::bytea[]) WITH ORDINALITY AS q (request_hash, ordinal)
 LEFT JOIN LATERAL (
     (SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
@@ -59,13 +59,14 @@ impl Store {
         let hashes = column(operations, |hash| &hash.as_bytes()[..]);
         let lease = self.reading_connection().await?;
         for row in &lease.rows(EARLIER_RUNS, &[&namespace.as_str(), &hashes]).await? {
-            let mut columns = Columns::of(row);
-            let operation = operations[ordinal_to_index(columns.next()?, operations.len())?];
+            let columns = Columns::of(row);
+            let operation =
+                operations[ordinal_to_index(columns.get("ordinal")?, operations.len())?];
             let runs = EarlierRuns {
-                last_time: columns.next()?,
-                last_result: columns.optional_name(str::parse)?,
-                recent_count: columns.count()?,
-                restore_time: columns.next()?,
+                last_time: columns.get("run_time")?,
+                last_result: columns.parse_optional("result", str::parse)?,
+                recent_count: columns.count("recent_count")?,
+                restore_time: columns.get("restore_time")?,
             };
             if runs.last_time.or(runs.restore_time).is_some() {
                 found.insert(operation, runs);

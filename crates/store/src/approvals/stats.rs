@@ -13,7 +13,7 @@ use std::{
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{OperationResult, State},
-    stats::{Record, Stats, Status},
+    stats::{Stats, StatsRecord, Status},
 };
 use jiff::Timestamp;
 use tokio_postgres::Row;
@@ -35,7 +35,7 @@ const MAX_ROWS: usize = 1_000_000;
 const CHUNK: &str = "-- records_to_count(): approvals and budget uses, newest first
 SELECT r.id, r.workspace_id, r.time, coalesce(r.action, (
         SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = r.revision
-    )), r.state, r.decide_time, r.result
+    )) AS action, r.state, r.decide_time, r.result
 FROM ((
         SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision, a.state, a.decide_time, a.result
         FROM approval_authority.approvals AS a
@@ -109,21 +109,21 @@ struct CountedRow<'a> {
     workspace: &'a str,
     time: Timestamp,
     /// `None` for a budget use without its event, which lists leave out too.
-    record: Option<Record<'a>>,
+    record: Option<StatsRecord<'a>>,
 }
 
 impl<'a> CountedRow<'a> {
     fn read(row: &'a Row) -> Result<Self, StoreError> {
-        let mut columns = Columns::of(row);
-        let id = columns.next()?;
-        let workspace = columns.next()?;
-        let time = columns.next()?;
-        let action: Option<&str> = columns.next()?;
-        let status = match columns.optional_name(str::parse::<State>)? {
+        let columns = Columns::of(row);
+        let id = columns.get("id")?;
+        let workspace = columns.get("workspace_id")?;
+        let time = columns.get("time")?;
+        let action: Option<&str> = columns.get("action")?;
+        let status = match columns.parse_optional("state", str::parse::<State>)? {
             Some(state) => Some(Status {
                 state,
-                decide_time: columns.next()?,
-                result: columns.optional_name(str::parse::<OperationResult>)?,
+                decide_time: columns.get("decide_time")?,
+                result: columns.parse_optional("result", str::parse::<OperationResult>)?,
             }),
             None => None,
         };
@@ -131,7 +131,7 @@ impl<'a> CountedRow<'a> {
             id,
             workspace,
             time,
-            record: action.map(|action| Record { action, time, status }),
+            record: action.map(|action| StatsRecord { action, time, status }),
         })
     }
 }

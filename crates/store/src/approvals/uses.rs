@@ -24,9 +24,9 @@ macro_rules! listed_uses {
         concat!(
             $label,
             "
-SELECT u.id, e.workspace_id, e.budget_use ->> 'action', NULL::text, e.event_time, e.event_time,
-    octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0),
-    CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END
+SELECT u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state, e.event_time AS create_time, e.event_time AS consume_time,
+    octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes,
+    CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names
 FROM (",
             $uses,
             ") AS u
@@ -119,13 +119,13 @@ pub(super) async fn find(
 }
 
 fn budget_use_event(row: &Row) -> Result<BudgetUseEvent, StoreError> {
-    let mut columns = Columns::of(row);
+    let columns = Columns::of(row);
     Ok(BudgetUseEvent {
-        workspace_id: columns.name(WorkspaceId::parse)?,
-        actor: columns.name(Principal::parse)?,
-        on_behalf_of: columns.next::<Option<&str>>()?.map(OnBehalfOf::stored),
-        reason: columns.optional_name(Text::parse)?.unwrap_or_else(Text::empty),
-        time: columns.next()?,
-        used: columns.next::<Json<_>>()?.0,
+        workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
+        actor: columns.parse("actor", Principal::parse)?,
+        on_behalf_of: columns.get::<Option<&str>>("requester")?.map(OnBehalfOf::stored),
+        reason: columns.parse_optional("note", Text::parse)?.unwrap_or_else(Text::empty),
+        time: columns.get("event_time")?,
+        used: columns.get::<Json<_>>("budget_use")?.0,
     })
 }

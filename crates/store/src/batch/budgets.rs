@@ -19,9 +19,9 @@ use crate::{
 /// The difference between the running totals of the first and the last use in the window. Uses from
 /// the future also count, because after a failover, the clock can be behind.
 const USAGES: &str = "-- usages(): of some budgets, within their windows
-SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text,
-    coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer, oldest.use_time,
-    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time AND NOT r.budgets_released)
+SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
+    coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer AS calls, oldest.use_time,
+    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time AND NOT r.budgets_released) AS restore_time
 FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
 CROSS JOIN LATERAL (SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time) AS w
 LEFT JOIN LATERAL (
@@ -139,10 +139,15 @@ async fn usages(
         &column(accounts, |(.., budget)| milliseconds(budget.window)),
         &now,
     ];
-    let usage = |mut columns: Columns<'_>| {
-        let sum = columns.name(str::parse)?;
-        let calls = columns.count()?;
-        Ok(Usage { sum, calls, since: columns.next()?, restore_time: columns.next()? })
+    let usage = |columns: Columns<'_>| {
+        let sum = columns.parse("sum", str::parse)?;
+        let calls = columns.count("calls")?;
+        Ok(Usage {
+            sum,
+            calls,
+            since: columns.get("use_time")?,
+            restore_time: columns.get("restore_time")?,
+        })
     };
     on.rows(USAGES, &parameters).await?.iter().map(Columns::of).map(usage).collect()
 }

@@ -1,7 +1,10 @@
 //! The inputs of a call to the gate: the open approval, the denial and the consumed approval that
 //! match it, and the counts for a new request.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::LazyLock,
+};
 
 use approval_api::names::WorkspaceId;
 use approval_core::approval::{
@@ -16,7 +19,7 @@ use uuid::Uuid;
 
 use crate::{
     Connection, Lease, Store, StoreError,
-    approvals::columns::{approval, request, status},
+    approvals::{columns, decode::approval},
     client::rows::{Columns, ordinal_to_index},
     stops,
 };
@@ -26,15 +29,13 @@ use crate::{
 ///
 /// The key's use of a budget is looked up even if the operation has no budget, because a reload may
 /// have removed it since.
-pub(super) const LOOKUP: &str = concat!(
-    "-- look_up(): the approvals that bear on each of some calls to the gate
-SELECT q.ordinal, f.part, approval_authority.clock(), current_setting('synchronous_standby_names') <> '',
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over),
-    f.time, f.is_same_operation, ",
-    request!("a."),
-    ", ",
-    status!("a."),
-    "
+pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
+    let approval = columns::all();
+    format!(
+        "-- look_up(): the approvals that bear on each of some calls to the gate
+SELECT q.ordinal, f.part, approval_authority.clock() AS now, current_setting('synchronous_standby_names') <> '' AS has_standby,
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over) AS has_stops,
+    f.time, f.is_same_operation, {approval}
 FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
     WITH ORDINALITY AS q (namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, ordinal)
 CROSS JOIN LATERAL (
@@ -64,14 +65,11 @@ CROSS JOIN LATERAL (
     WHERE w.namespace = q.namespace AND w.id = q.workspace_id AND (w.is_deleted OR w.revive_time IS NOT NULL)
 ) AS f
 LEFT JOIN LATERAL (
-    SELECT ",
-    request!("a."),
-    ", ",
-    status!("a."),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
+    SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
 ) AS a ON true
 WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
-);
+    )
+});
 
 /// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
 /// calls for the same pair share it. It stops at a thousand denials.
@@ -81,7 +79,7 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 pub(super) const REQUEST_COUNTS: &str = "-- request_counts(): what bears on new requests
 SELECT q.ordinal, (
         SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
-    ), (
+    ) AS parent_id, (
         SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
             SELECT count(*) FROM (
                 SELECT p.state FROM approval_authority.open_approvals AS o
@@ -99,28 +97,23 @@ SELECT q.ordinal, (
                     AND CASE WHEN q.listed IS NULL THEN o.action = q.action ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
                 LIMIT q.few) AS counted
         ) AS open
-    ), (
+    ) AS pending, (
         SELECT count(*) FROM (
             SELECT d.approval_id FROM approval_authority.denials AS d
             WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id AND d.action = q.action
                 AND d.deny_time > i.now - interval '24 hours' LIMIT 1000) AS counted
-    )
+    ) AS recent_denials
 FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[]) WITH ORDINALITY
     AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
 
-const DENIAL: &str = concat!(
-    "-- denial_of_twin(): the one that cancelled it
-SELECT ",
-    request!("a."),
-    ", ",
-    status!("a."),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
-);
-
-/// The indexes of `f.time` and of the approval's first column in `LOOKUP`.
-const TIME_COLUMN: usize = 5;
-const APPROVAL_COLUMN: usize = 7;
+static DENIAL: LazyLock<String> = LazyLock::new(|| {
+    let approval = columns::all();
+    format!(
+        "-- denial_of_duplicate(): the one that cancelled it
+SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
+    )
+});
 
 impl Store {
     /// Looks up the inputs of some calls, without locks. Also returns the time of the lookup, if
@@ -135,7 +128,7 @@ impl Store {
         let lease = self.connection().await?;
         let rows = lease
             .with_timeout(async {
-                let statement = lease.prepare_cached(LOOKUP).await?;
+                let statement = lease.prepare_cached(&LOOKUP).await?;
                 look_up(&lease, &statement, calls).await
             })
             .await?;
@@ -143,8 +136,8 @@ impl Store {
         let mut is_stopped = false;
         for row in &rows {
             let index = call_index(row, calls.len())?;
-            found[index].1 = Some(Columns::after(row, 2).next()?);
-            is_stopped |= Columns::after(row, 4).next::<bool>()?;
+            found[index].1 = Some(Columns::of(row).get("now")?);
+            is_stopped |= Columns::of(row).get::<bool>("has_stops")?;
             fill(&mut found[index].0, row)?;
         }
         if is_stopped {
@@ -153,7 +146,7 @@ impl Store {
             }
         }
         let has_standby = match rows.first() {
-            Some(row) => Columns::after(row, 3).next()?,
+            Some(row) => Columns::of(row).get("has_standby")?,
             None => false,
         };
         let mut joins = calls
@@ -192,8 +185,8 @@ pub(super) async fn look_up(
     Ok(connection.query(statement, &parameters).await?)
 }
 
-/// Adds the denials and blocks of their other spellings to the inputs of calls with a budget.
-pub(super) async fn add_other_spellings(
+/// Adds the denials and blocks of their path variants to the inputs of calls with a budget.
+pub(super) async fn add_path_variants(
     tx: &Lease,
     calls: &[&Require],
     inputs: &mut [RequireInputs],
@@ -201,7 +194,7 @@ pub(super) async fn add_other_spellings(
     let mut indexes = Vec::new();
     let mut others = Vec::new();
     for (index, &call) in calls.iter().enumerate().filter(|(_, c)| !c.terms.charges.is_empty()) {
-        for &denial_hash in &call.operation.other_denial_hashes {
+        for &denial_hash in call.other_denial_hashes() {
             let mut other = call.clone();
             other.operation.denial_hash = denial_hash;
             indexes.push(index);
@@ -212,7 +205,7 @@ pub(super) async fn add_other_spellings(
         return Ok(());
     }
     let others: Vec<&Require> = others.iter().collect();
-    let rows = async { look_up(tx, &tx.prepare_cached(LOOKUP).await?, &others).await };
+    let rows = async { look_up(tx, &tx.prepare_cached(&LOOKUP).await?, &others).await };
     for row in &tx.with_timeout(rows).await? {
         let mut found = RequireInputs::default();
         fill(&mut found, row)?;
@@ -232,9 +225,8 @@ pub(super) async fn add_denials_of_named(
     for inputs in inputs {
         let Some(named) = &inputs.named else { continue };
         let Some(id) = named.cancellation().and_then(CancelCause::denial_id) else { continue };
-        let rows = tx.rows(DENIAL, &[&named.request.namespace.as_str(), &id]).await?;
-        inputs.denial_of_named =
-            rows.first().map(|row| approval(&mut Columns::of(row))).transpose()?;
+        let rows = tx.rows(&DENIAL, &[&named.request.namespace.as_str(), &id]).await?;
+        inputs.denial_of_named = rows.first().map(|row| approval(&Columns::of(row))).transpose()?;
     }
     Ok(())
 }
@@ -284,12 +276,12 @@ pub(super) async fn request_counts(
     let rows = connection.query(statement, &parameters).await?;
     let mut counts = vec![None; kinds.len()];
     for row in &rows {
-        let mut columns = Columns::of(row);
-        let index = ordinal_to_index(columns.next()?, kinds.len())?;
+        let columns = Columns::of(row);
+        let index = ordinal_to_index(columns.get("ordinal")?, kinds.len())?;
         counts[index] = Some(RequestCounts {
-            parent: columns.optional_name(WorkspaceId::parse)?,
-            pending: count(columns.next()?)?,
-            recent_denials: count(columns.next()?)?,
+            parent: columns.parse_optional("parent_id", WorkspaceId::parse)?,
+            pending: count(columns.get("pending")?)?,
+            recent_denials: count(columns.get("recent_denials")?)?,
         });
     }
     let counts = indexes.into_iter().map(|index| counts[index].clone());
@@ -332,24 +324,24 @@ pub(crate) fn inputs(
 }
 
 fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
-    let part: &str = Columns::after(row, 1).next()?;
-    let found = || approval(&mut Columns::after(row, APPROVAL_COLUMN)).map(Some);
-    let mut columns = Columns::after(row, TIME_COLUMN);
+    let columns = Columns::of(row);
+    let part: &str = columns.get("part")?;
+    let found = || approval(&columns).map(Some);
     match part {
         "open" => inputs.open = found()?,
         "denial" => inputs.denial = found()?,
         "key" => inputs.consumed_with_key = found()?,
         "named" => inputs.named = found()?,
         "use" => {
-            let time = columns.next()?;
-            let is_same_operation = columns.next()?;
+            let time = columns.get("time")?;
+            let is_same_operation = columns.get("is_same_operation")?;
             inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
         }
-        "block" => inputs.block_start = Some(columns.next()?),
+        "block" => inputs.block_start = Some(columns.get("time")?),
         "deleted" | "revived" => {
             inputs.is_workspace_deleted = part == "deleted";
             // The epoch stands for never, and precedes every attempt.
-            inputs.revive_time = Some(columns.next()?);
+            inputs.revive_time = Some(columns.get("time")?);
         }
         other => return Err(StoreError::corrupt(format!("part {other}"))),
     }
@@ -357,7 +349,7 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
 }
 
 fn call_index(row: &Row, calls: usize) -> Result<usize, StoreError> {
-    ordinal_to_index(Columns::of(row).next()?, calls)
+    ordinal_to_index(Columns::of(row).get("ordinal")?, calls)
 }
 
 fn count(count: i64) -> Result<u32, StoreError> {

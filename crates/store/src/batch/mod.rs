@@ -74,7 +74,7 @@ impl Subjects<'_> {
         for call in self.calls.iter().filter(|call| call.reads_other_approvals()) {
             if is_locked(&call.namespace) {
                 relations.insert(Relation::same_operation(&call.namespace, &call.operation));
-                let others = call.operation.other_denial_hashes.iter();
+                let others = call.other_denial_hashes().iter();
                 relations.extend(others.map(|hash| Relation::denied_with(&call.namespace, *hash)));
                 let series = call.terms.series.as_ref().map(|membership| membership.series);
                 relations.extend(series.map(|hash| Relation::in_series(&call.namespace, hash)));
@@ -96,7 +96,7 @@ impl Subjects<'_> {
         Ok(keys.into_iter().zip(workspaces::paths_in_order(tx, &ids).await?).collect())
     }
 
-    /// The approvals that a withdrawal or a twin's denial may close.
+    /// The approvals that a withdrawal or a duplicate's denial may close.
     fn closing<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
         let may_close = |key| !self.denied.is_empty() || self.withdrawn.contains(key);
         locked.iter().filter(|(key, _)| may_close(key)).map(|(_, approval)| approval).collect()
@@ -171,7 +171,7 @@ impl Store {
             if !related.is_empty() {
                 // Waiting now could deadlock, because a transaction that has locked one of these is
                 // waiting for the log.
-                let [try_lock] = prepare(&tx, [approvals::TRY_LOCK]).await?;
+                let [try_lock] = prepare(&tx, [&approvals::TRY_LOCK]).await?;
                 approvals.extend(tx.with_timeout(approvals::read(&tx, &try_lock, &related)).await?);
             }
             let has_related = related.iter().all(|key| approvals.contains_key(key));
@@ -198,7 +198,7 @@ impl Store {
                 removed_passkeys::among(&tx, subjects.passkeys(&snapshot.approvals)).await?;
             add_paths(&tx, &subjects.calls, inputs).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
-            lookup::add_other_spellings(&tx, &subjects.calls, inputs).await?;
+            lookup::add_path_variants(&tx, &subjects.calls, inputs).await?;
             lookup::add_denials_of_named(&tx, inputs).await?;
             stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
             return Ok((tx, found));
@@ -216,12 +216,12 @@ impl Store {
         let tx = self.new_transaction().await?;
         let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
         let (lock_approvals, lock_logs) = match lock_mode {
-            LockMode::Wait => (approvals::LOCK, log::LOCK),
-            LockMode::SkipLocked => (approvals::TRY_LOCK, log::TRY_LOCK),
+            LockMode::Wait => (&approvals::LOCK, log::LOCK),
+            LockMode::SkipLocked => (&approvals::TRY_LOCK, log::TRY_LOCK),
         };
         let [lock_approvals, lock_logs, heads] =
             prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
-        let [lookup, counts] = prepare(&tx, [lookup::LOOKUP, lookup::REQUEST_COUNTS]).await?;
+        let [lookup, counts] = prepare(&tx, [&lookup::LOOKUP, lookup::REQUEST_COUNTS]).await?;
         let new = subjects.calls.iter().enumerate();
         let new = new.filter(|(index, _)| !subjects.consuming.contains(index));
         let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
@@ -246,10 +246,8 @@ impl Store {
             return Err(StoreError::NoLog);
         }
         heads.retain(|namespace, _| locked_logs.contains(namespace));
-        let stops = match is_stopped {
-            true => stops::of_calls(&tx, &subjects.calls).await?,
-            false => Vec::new(),
-        };
+        let stops =
+            if is_stopped { stops::of_calls(&tx, &subjects.calls).await? } else { Vec::new() };
         let calls = subjects.calls.len();
         let consuming = &subjects.consuming;
         let inputs = lookup::inputs(&looked_up, stops, counts, calls, consuming)?;
@@ -305,7 +303,7 @@ pub(crate) async fn prepare_writes(
     rescheduled: &[ApprovalKey],
 ) -> Result<impl Future<Output = Result<(), tokio_postgres::Error>>, StoreError> {
     let [append, update, insert, reschedule] =
-        prepare(tx, [APPEND, columns::UPDATE, columns::INSERT, due::RESCHEDULE]).await?;
+        prepare(tx, [APPEND, &columns::UPDATE, &columns::INSERT, due::RESCHEDULE]).await?;
     let [end_blocks, start_blocks, write_series] =
         prepare(tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
     let rows =

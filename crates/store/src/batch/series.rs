@@ -18,7 +18,7 @@ use crate::{
 };
 
 const READ: &str = "-- read_series(): a row for each operation
-SELECT (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash),
+SELECT (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash) AS last_run,
     f.request_time, f.request_hash, f.preceding_run, f.update_time
 FROM unnest($1::text[], $2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
 LEFT JOIN LATERAL (
@@ -66,13 +66,13 @@ pub(crate) async fn read(
     ];
     for ((key, operation), row) in operations.iter().zip(&tx.rows(READ, &parameters).await?) {
         let series = all.entry(key.clone()).or_default();
-        let mut columns = Columns::of(row);
-        series.last_run = crate::approvals::columns::last_run(&mut columns)?;
-        if let Some(time) = columns.next()? {
-            let request_hash =
-                RequestHash::from_bytes(columns.next()?).map_err(StoreError::corrupt)?;
-            let preceding_run = columns.next()?;
-            let update_time = columns.next()?;
+        let columns = Columns::of(row);
+        series.last_run = crate::approvals::decode::last_run(&columns)?;
+        if let Some(time) = columns.get("request_time")? {
+            let request_hash = RequestHash::from_bytes(columns.get("request_hash")?)
+                .map_err(StoreError::corrupt)?;
+            let preceding_run = columns.get("preceding_run")?;
+            let update_time = columns.get("update_time")?;
             series.first_requests.insert(
                 *operation,
                 FirstRequest { time, request_hash, preceding_run, update_time },

@@ -44,7 +44,7 @@ impl Store {
         }
         // Another server may have given its own statement the same name.
         let mark = Uuid::new_v4().to_string();
-        let marked = client.prepare(&format!("SELECT '{mark}'::text")).await;
+        let marked = client.prepare(&format!("SELECT '{mark}'::text AS mark")).await;
         if !is_pooled(self, &client).await? {
             return Ok(SessionMode::Dedicated);
         }
@@ -52,7 +52,7 @@ impl Store {
             Ok(marked) => client.query_one(marked, &[]).await,
             Err(_) => return Ok(SessionMode::WithoutStatements),
         };
-        let found = row.and_then(|row| row.try_get::<_, String>(0));
+        let found = row.and_then(|row| row.try_get::<_, String>("mark"));
         if !found.is_ok_and(|found| found == mark) {
             return Ok(SessionMode::WithoutStatements);
         }
@@ -80,7 +80,7 @@ impl Store {
 
 /// Whether a client's session changes while others are in a transaction.
 async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
-    const SESSION: &str = "SELECT pg_backend_pid()";
+    const SESSION: &str = "SELECT pg_backend_pid() AS value";
     let session = query_string(client, SESSION).await?;
     let mut others = Vec::new();
     for _ in 0..COMPETING_TRANSACTIONS {
@@ -98,19 +98,19 @@ async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
 fn missing_settings() -> String {
     let needed = SETTINGS.map(|(name, value)| format!("('{name}', '{value}')")).join(", ");
     format!(
-        "SELECT string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ')
+        "SELECT string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ') AS value
         FROM (VALUES {needed}) AS n (name, value)
         JOIN pg_catalog.pg_settings AS s ON s.name = n.name AND s.reset_val <> n.value"
     )
 }
 
-/// The first column of the first row. Without a prepared statement.
+/// The column `value` of the first row. Without a prepared statement.
 async fn query_string(client: &Client, query: &str) -> Result<Option<String>, StoreError> {
     let messages = timeout(PROBE_TIMEOUT, client.simple_query(query)).await;
     let messages =
         messages.map_err(|_| StoreError::Unavailable("the pooler has no session".to_owned()))??;
     Ok(messages.iter().find_map(|message| match message {
-        SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),
+        SimpleQueryMessage::Row(row) => row.get("value").map(str::to_owned),
         _ => None,
     }))
 }

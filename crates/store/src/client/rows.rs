@@ -1,10 +1,14 @@
 //! Helpers for reading rows and building parameters.
 
-use std::{fmt::Display, time::Duration};
+use std::{cell::Cell, fmt::Display, time::Duration};
 
 use approval_core::approval::ApprovalKey;
 use jiff::SignedDuration;
-use tokio_postgres::{Row, types::FromSql};
+use serde::Deserialize;
+use tokio_postgres::{
+    Column, Row,
+    types::{FromSql, Json},
+};
 use uuid::Uuid;
 
 use crate::StoreError;
@@ -14,51 +18,74 @@ pub(crate) fn sql_limit(limit: usize) -> i64 {
     i64::try_from(limit).unwrap_or(i64::MAX)
 }
 
-/// The columns of a row, from left to right.
+/// Reads the columns of a row by name. A missing column or an unexpected value is a
+/// [`StoreError::Internal`].
+///
+/// [`Row::try_get`] searches from the first column each time, which is quadratic for a wide row.
+/// This searches from the last match, so reading in the statement's order takes one comparison per
+/// column. Any other order gives the same values.
 pub(crate) struct Columns<'a> {
     row: &'a Row,
-    at: usize,
+    search_start: Cell<usize>,
 }
 
 impl<'a> Columns<'a> {
-    /// Begins with the first column.
     pub(crate) fn of(row: &'a Row) -> Self {
-        Self { row, at: 0 }
+        // Statements are constant, so any test that runs one finds this mistake.
+        debug_assert_eq!(duplicate_name(row), None, "two columns have the same name");
+        Self { row, search_start: Cell::new(0) }
     }
 
-    /// Begins after some columns.
-    pub(crate) fn after(row: &'a Row, read: usize) -> Self {
-        Self { row, at: read }
+    pub(crate) fn get<T: FromSql<'a>>(&self, name: &str) -> Result<T, StoreError> {
+        let value = self.row.try_get(self.index(name)?);
+        value.map_err(|_| StoreError::corrupt(format!("cannot read the column {name}")))
     }
 
-    pub(crate) fn next<T: FromSql<'a>>(&mut self) -> Result<T, StoreError> {
-        let value = self.row.try_get(self.at).map_err(StoreError::corrupt)?;
-        self.at += 1;
-        Ok(value)
-    }
-
-    /// The next column as a name.
-    pub(crate) fn name<T, E: Display>(
-        &mut self,
+    pub(crate) fn parse<T, E: Display>(
+        &self,
+        name: &str,
         parse: impl FnOnce(&'a str) -> Result<T, E>,
     ) -> Result<T, StoreError> {
-        parse(self.next()?).map_err(StoreError::corrupt)
+        parse(self.get(name)?).map_err(StoreError::corrupt)
     }
 
-    /// The next column as a name, or `None` if it is null.
-    pub(crate) fn optional_name<T, E: Display>(
-        &mut self,
+    pub(crate) fn parse_optional<T, E: Display>(
+        &self,
+        name: &str,
         parse: impl FnOnce(&'a str) -> Result<T, E>,
     ) -> Result<Option<T>, StoreError> {
-        let text: Option<&str> = self.next()?;
+        let text: Option<&str> = self.get(name)?;
         text.map(parse).transpose().map_err(StoreError::corrupt)
     }
 
-    /// The next column as a number that is not negative.
-    pub(crate) fn count(&mut self) -> Result<u32, StoreError> {
-        let count: i32 = self.next()?;
-        u32::try_from(count).map_err(StoreError::corrupt)
+    pub(crate) fn optional_json<T: Deserialize<'a>>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, StoreError> {
+        Ok(self.get::<Option<Json<T>>>(name)?.map(|Json(value)| value))
     }
+
+    /// An `integer` that must not be negative.
+    pub(crate) fn count(&self, name: &str) -> Result<u32, StoreError> {
+        u32::try_from(self.get::<i32>(name)?).map_err(StoreError::corrupt)
+    }
+
+    fn index(&self, name: &str) -> Result<usize, StoreError> {
+        let columns = self.row.columns();
+        let start = self.search_start.get();
+        let index = (start..columns.len())
+            .chain(0..start)
+            .find(|&index| columns[index].name() == name)
+            .ok_or_else(|| StoreError::Internal(format!("a statement has no column {name}")))?;
+        self.search_start.set(index + 1);
+        Ok(index)
+    }
+}
+
+fn duplicate_name(row: &Row) -> Option<&str> {
+    let mut names = column(row.columns(), Column::name);
+    names.sort_unstable();
+    names.windows(2).find(|pair| pair[0] == pair[1]).map(|pair| pair[0])
 }
 
 /// The namespaces and ids of some approvals, as two parameters.

@@ -1,9 +1,11 @@
 //! Reads events in the form in which their leaves encode them, borrowing from the rows.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::LazyLock};
 
 use approval_core::{
-    approval::{Approval, Decision, EventKind, OperationResult, State, signature::Signature},
+    approval::{
+        Approval, CancelCause, Decision, EventKind, OperationResult, State, signature::Signature,
+    },
     evidence::{
         audit::{StoredEvent, StoredPlainEvent},
         leaf::{
@@ -19,11 +21,15 @@ use tokio_postgres::{
 };
 use uuid::Uuid;
 
-use crate::{StoreError, approvals::columns, client::rows::Columns};
+use crate::{
+    StoreError,
+    approvals::{columns, decode},
+    client::rows::Columns,
+};
 
 /// The events of the approvals in a range of ids.
 pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
-SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text), e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
@@ -35,7 +41,7 @@ macro_rules! plain_columns {
         "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
     e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
-        e.stale_time, e.cancellation)"
+        e.stale_time, e.cancellation) AS approval_value_count"
     };
 }
 
@@ -58,16 +64,15 @@ FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
 );
 
 /// Approvals from a given id onwards.
-pub(crate) const APPROVALS: &str = concat!(
-    "-- approvals_to_check(): by id
-SELECT ",
-    columns::request!("a."),
-    ", ",
-    columns::status!("a."),
-    "
+pub(crate) static APPROVALS: LazyLock<String> = LazyLock::new(|| {
+    let approval = columns::all();
+    format!(
+        "-- approvals_to_check(): by id
+SELECT {approval}
 FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id >= $2 ORDER BY a.namespace, a.id LIMIT $3"
-);
+    )
+});
 
 /// A time as microseconds since 1970.
 pub(crate) struct Microseconds(pub(crate) i64);
@@ -81,30 +86,33 @@ impl<'a> FromSql<'a> for Microseconds {
     accepts!(TIMESTAMPTZ);
 }
 
-fn time(columns: &mut Columns<'_>) -> Result<i64, StoreError> {
-    columns.next().map(|Microseconds(time)| time)
+fn time(columns: &Columns<'_>, name: &str) -> Result<i64, StoreError> {
+    columns.get(name).map(|Microseconds(time)| time)
 }
 
-fn optional_time(columns: &mut Columns<'_>) -> Result<Option<i64>, StoreError> {
-    columns.next::<Option<Microseconds>>().map(|time| time.map(|Microseconds(time)| time))
+fn optional_time(columns: &Columns<'_>, name: &str) -> Result<Option<i64>, StoreError> {
+    columns.get::<Option<Microseconds>>(name).map(|time| time.map(|Microseconds(time)| time))
 }
 
-fn text<'a>(columns: &mut Columns<'a>) -> Result<Cow<'a, str>, StoreError> {
-    columns.next().map(Cow::Borrowed)
+fn text<'a>(columns: &Columns<'a>, name: &str) -> Result<Cow<'a, str>, StoreError> {
+    columns.get(name).map(Cow::Borrowed)
 }
 
-fn optional_text<'a>(columns: &mut Columns<'a>) -> Result<Option<Cow<'a, str>>, StoreError> {
-    columns.next::<Option<&str>>().map(|text| text.map(Cow::Borrowed))
+fn optional_text<'a>(
+    columns: &Columns<'a>,
+    name: &str,
+) -> Result<Option<Cow<'a, str>>, StoreError> {
+    columns.get::<Option<&str>>(name).map(|text| text.map(Cow::Borrowed))
 }
 
 /// Reads a 32-byte hash.
-fn hash(columns: &mut Columns<'_>) -> Result<Option<Hash>, StoreError> {
-    let hash: Option<&[u8]> = columns.next()?;
+fn hash(columns: &Columns<'_>, name: &str) -> Result<Option<Hash>, StoreError> {
+    let hash: Option<&[u8]> = columns.get(name)?;
     hash.map(Hash::try_from).transpose().map_err(StoreError::corrupt)
 }
 
-fn count(columns: &mut Columns<'_>) -> Result<u32, StoreError> {
-    columns.next::<i32>().map(i32::cast_unsigned)
+fn count(columns: &Columns<'_>, name: &str) -> Result<u32, StoreError> {
+    columns.get::<i32>(name).map(i32::cast_unsigned)
 }
 
 /// A verdict as stored in the database.
@@ -142,14 +150,14 @@ impl<'a> From<JsonVerdict<'a>> for StoredVerdict<'a> {
     }
 }
 
-fn verdicts<'a>(columns: &mut Columns<'a>) -> Result<Vec<StoredVerdict<'a>>, StoreError> {
-    let Json(verdicts): Json<Vec<JsonVerdict<'_>>> = columns.next()?;
+fn verdicts<'a>(columns: &Columns<'a>) -> Result<Vec<StoredVerdict<'a>>, StoreError> {
+    let Json(verdicts): Json<Vec<JsonVerdict<'_>>> = columns.get("verdicts")?;
     Ok(verdicts.into_iter().map(StoredVerdict::from).collect())
 }
 
 /// Reads a row of `APPROVALS`.
 pub(crate) fn approval(row: &Row) -> Result<Approval, StoreError> {
-    columns::approval(&mut Columns::of(row))
+    decode::approval(&Columns::of(row))
 }
 
 /// Reads a row of `EVENTS`. Its approval has the request and the idempotency key.
@@ -157,30 +165,39 @@ pub(crate) fn event<'a>(
     row: &'a Row,
     approval: Option<&'a Approval>,
 ) -> Result<StoredEvent<'a>, StoreError> {
-    let columns = &mut Columns::of(row);
-    let revision = columns.next::<i64>()?.cast_unsigned();
-    let approval_id = columns.next()?;
-    let salt = hash(columns)?;
-    let private_hash = hash(columns)?;
-    let leaf_hash = hash(columns)?;
-    if columns.next::<Option<&str>>()?.is_some() {
+    let columns = &Columns::of(row);
+    let revision = columns.get::<i64>("revision")?.cast_unsigned();
+    let approval_id = columns.get("approval_id")?;
+    let salt = hash(columns, "salt")?;
+    let private_hash = hash(columns, "private_hash")?;
+    let leaf_hash = hash(columns, "leaf_hash")?;
+    if columns.get::<Option<&str>>("foreign_value")?.is_some() {
         return Err(StoreError::corrupt("the parent of a workspace in the event of an approval"));
     }
-    let r#type = columns.name(str::parse::<EventKind>)?;
-    let workspace_id = text(columns)?;
-    let version = count(columns)?;
-    let state = columns.name(str::parse::<State>)?;
+    let r#type = columns.parse("type", str::parse::<EventKind>)?;
+    let workspace_id = text(columns, "workspace_id")?;
+    let version = count(columns, "version")?;
+    let state = columns.parse("state", str::parse::<State>)?;
     let verdicts = verdicts(columns)?;
-    let expire_time = time(columns)?;
-    let decide_time = optional_time(columns)?;
-    let consume_time = optional_time(columns)?;
-    let consumed_by = optional_text(columns)?;
-    let cooldown_end = optional_time(columns)?;
-    let result = columns.optional_name(str::parse::<OperationResult>)?;
-    let actor = optional_text(columns)?;
-    let note = optional_text(columns)?;
-    let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
-    let event_time = time(columns)?;
+    let expire_time = time(columns, "expire_time")?;
+    let decide_time = optional_time(columns, "decide_time")?;
+    let consume_time = optional_time(columns, "consume_time")?;
+    let consumed_by = optional_text(columns, "consumed_by")?;
+    let cooldown_end = optional_time(columns, "cooldown_end")?;
+    let result = columns.parse_optional("result", str::parse::<OperationResult>)?;
+    let actor = optional_text(columns, "actor")?;
+    let note = optional_text(columns, "note")?;
+    let passkeys: Option<Json<Vec<Uuid>>> = columns.get("passkeys")?;
+    let event_time = time(columns, "event_time")?;
+    let stale_time = optional_time(columns, "stale_time")?;
+    let cancellation = decode::cancellation(columns)?;
+    if cancellation == Some(CancelCause::Unknown) {
+        return Err(if r#type == EventKind::Cancelled {
+            StoreError::NeedsNewerVersion { revision }
+        } else {
+            StoreError::corrupt("a cancellation cause in an event that cancels nothing")
+        });
+    }
     let first = approval.filter(|_| r#type == EventKind::Requested);
     let leaf = Leaf {
         format: LeafFormat,
@@ -195,9 +212,9 @@ pub(crate) fn event<'a>(
         consume_time,
         cooldown_end,
         result,
-        stale_time: optional_time(columns)?,
-        cancellation: columns.next::<Option<Json<_>>>()?.map(|Json(cause)| cause),
-        batch_id: columns.next()?,
+        stale_time,
+        cancellation,
+        batch_id: columns.get("batch_id")?,
         request: first.map(|approval| LeafTerms::from(&*approval.request)),
         private: Hex::default(),
     };
@@ -219,28 +236,28 @@ pub(crate) fn event<'a>(
 
 /// Reads a row of `PLAIN_EVENTS` or `USE_EVENT`.
 pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
-    let columns = &mut Columns::of(row);
-    let revision = columns.next::<i64>()?.cast_unsigned();
+    let columns = &Columns::of(row);
+    let revision = columns.get::<i64>("revision")?.cast_unsigned();
     let leaf = PlainLeaf {
         format: LeafFormat,
-        r#type: columns.next()?,
-        workspace_id: columns.next()?,
-        parent_id: columns.next()?,
-        moved_from: columns.next()?,
-        stop_id: columns.next()?,
-        requester: columns.next()?,
-        budget_use: columns.next::<Option<Json<_>>>()?.map(|Json(used)| used),
-        stop_aliases: columns.next::<Option<Json<_>>>()?.map(|Json(aliases)| aliases),
-        note: columns.next()?,
-        passkeys: columns.next::<Option<Json<_>>>()?.map(|Json(ids)| ids),
-        event_time: columns.next()?,
-        actor: columns.next()?,
-        batch_id: columns.next()?,
+        r#type: columns.get("type")?,
+        workspace_id: columns.get("workspace_id")?,
+        parent_id: columns.get("parent_id")?,
+        moved_from: columns.get("moved_from")?,
+        stop_id: columns.get("stop_id")?,
+        requester: columns.get("requester")?,
+        budget_use: columns.optional_json("budget_use")?,
+        stop_aliases: columns.optional_json("stop_aliases")?,
+        note: columns.get("note")?,
+        passkeys: columns.optional_json("passkeys")?,
+        event_time: columns.get("event_time")?,
+        actor: columns.get("actor")?,
+        batch_id: columns.get("batch_id")?,
     };
-    let salt = hash(columns)?;
-    let private_hash = hash(columns)?;
-    let leaf_hash = hash(columns)?;
-    match columns.next::<i32>()? {
+    let salt = hash(columns, "salt")?;
+    let private_hash = hash(columns, "private_hash")?;
+    let leaf_hash = hash(columns, "leaf_hash")?;
+    match columns.get::<i32>("approval_value_count")? {
         0 => Ok(StoredPlainEvent { revision, leaf, salt, private_hash, leaf_hash }),
         _ => Err(StoreError::corrupt("columns of an approval in the event of a workspace")),
     }

@@ -39,13 +39,13 @@ const SNAPSHOT: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL enable_sort = off";
 
 const SHARE: &str = "-- share_snapshot(): so that other connections see the same state
-SELECT pg_catalog.pg_export_snapshot()";
+SELECT pg_catalog.pg_export_snapshot() AS snapshot";
 
 const ENDS: &str = "-- ends(): the last revision that retention has deleted, the newest one, the time, and that of the oldest event
-SELECT l.floor_revision, coalesce(e.revision, l.floor_revision), approval_authority.clock(), (
+SELECT l.floor_revision, coalesce(e.revision, l.floor_revision) AS head, approval_authority.clock() AS now, (
         SELECT o.event_time FROM approval_authority.events AS o
         WHERE o.namespace = l.namespace AND o.revision > l.floor_revision ORDER BY o.namespace, o.revision LIMIT 1
-    )
+    ) AS oldest_time
 FROM approval_authority.logs AS l
 LEFT JOIN LATERAL (
     SELECT e.revision FROM approval_authority.events AS e
@@ -76,16 +76,16 @@ impl Store {
         leaves.truncate(signed);
         let roots = hashes(&client, tree, 1).await?;
         let ends = client.query_one(ENDS, &[&name]).await?;
-        let floor: i64 = ends.try_get(0)?;
-        let newest: i64 = ends.try_get(1)?;
-        let Microseconds(time) = ends.try_get(2)?;
+        let floor: i64 = ends.try_get("floor_revision")?;
+        let newest: i64 = ends.try_get("head")?;
+        let Microseconds(time) = ends.try_get("now")?;
         let oldest_time =
-            ends.try_get::<_, Option<Microseconds>>(3)?.map(|Microseconds(time)| time);
+            ends.try_get::<_, Option<Microseconds>>("oldest_time")?.map(|Microseconds(time)| time);
         let floor = floor.cast_unsigned();
         let newest = newest.cast_unsigned();
         let log = Arc::new(Log { leaves, roots, floor, newest, oldest_time, time });
         let requirements = Arc::new(requirements);
-        let snapshot: String = client.query_one(SHARE, &[]).await?.try_get(0)?;
+        let snapshot: String = client.query_one(SHARE, &[]).await?.try_get("snapshot")?;
         let next = Arc::new(Mutex::new(Some(Uuid::nil())));
         let readers = (0..AUDIT_CONNECTIONS).map(async |_| {
             let reader = AuditReader {
@@ -126,7 +126,8 @@ impl Store {
     ) -> Result<bool, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SNAPSHOT).await?;
-        let floor: i64 = client.query_one(ENDS, &[&tree.namespace.as_str()]).await?.try_get(0)?;
+        let floor: i64 =
+            client.query_one(ENDS, &[&tree.namespace.as_str()]).await?.try_get("floor_revision")?;
         let leaves = hashes(&client, tree, 0).await?;
         let own_leaves = hashes(&client, &Tree { epoch, ..tree.clone() }, 0).await?;
         Ok(checkpoint.is_extended_by(&leaves, &own_leaves, floor.cast_unsigned()))
@@ -146,7 +147,7 @@ impl Store {
             .ok_or_else(|| StoreError::corrupt("a checkpoint is malformed"))?;
         let lease = self.reading_connection().await?;
         let name = tree.namespace.as_str();
-        let approvals = lease.rows(APPROVALS, &[&name, &id, &1_i64]).await?;
+        let approvals = lease.rows(&APPROVALS, &[&name, &id, &1_i64]).await?;
         let events = lease.rows(EVENTS, &[&name, &id, &id]).await?;
         let uses = lease.rows(USE_EVENT, &[&name, &id]).await?;
         drop(lease);
@@ -214,7 +215,7 @@ async fn hashes(client: &Client, tree: &Tree, level: i32) -> Result<Vec<Hash>, S
     let tiles = client.query(LEVEL, &[&tree.namespace.as_str(), &tree.epoch, &level]).await?;
     let mut hashes = Vec::new();
     for tile in &tiles {
-        hashes.extend(tile.try_get::<_, &[u8]>(0)?.as_chunks::<32>().0);
+        hashes.extend(tile.try_get::<_, &[u8]>("hashes")?.as_chunks::<32>().0);
     }
     Ok(hashes)
 }
@@ -240,10 +241,11 @@ impl AuditReader {
         let name = self.namespace.as_str();
         let mut next = self.next.lock().await;
         let Some(first) = *next else { return Ok(None) };
-        let approvals = self.client.query(APPROVALS, &[&name, &first, &CHUNK_SIZE]).await?;
+        let approvals =
+            self.client.query(APPROVALS.as_str(), &[&name, &first, &CHUNK_SIZE]).await?;
         let is_last = (approvals.len() as i64) < CHUNK_SIZE;
         let last = match approvals.last() {
-            Some(row) if !is_last => row.try_get(0)?,
+            Some(row) if !is_last => row.try_get("id")?,
             Some(_) | None => Uuid::max(),
         };
         *next = (!is_last).then(|| Uuid::from_u128(last.as_u128() + 1));
@@ -265,7 +267,7 @@ impl Chunk {
     fn check(&self, audit: &mut Audit) -> Result<(), StoreError> {
         let mut events = self.events.iter().peekable();
         for row in &self.approvals {
-            let id: Uuid = row.try_get(0)?;
+            let id: Uuid = row.try_get("id")?;
             let approval = leaves::approval(row);
 
             let mut history = Vec::new();
@@ -273,6 +275,7 @@ impl Chunk {
                 match leaves::event(row, approval.as_ref().ok()) {
                     Ok(event) if event.leaf.approval_id == id => history.push(event),
                     Ok(event) => audit.check(None, &mut [event]),
+                    Err(newer @ StoreError::NeedsNewerVersion { .. }) => return Err(newer),
                     Err(failure) => audit.unreadable(revision_of(row), &failure.to_string()),
                 }
             }
@@ -291,12 +294,10 @@ impl Chunk {
     }
 }
 
-/// The first column of `EVENTS`.
 fn revision_of(event: &Row) -> Option<u64> {
-    event.try_get(0).ok().map(i64::cast_unsigned)
+    event.try_get("revision").ok().map(i64::cast_unsigned)
 }
 
-/// The second column of `EVENTS`.
 fn approval_of(event: &Row) -> Uuid {
-    event.get(1)
+    event.get("approval_id")
 }

@@ -16,12 +16,12 @@ SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.s
 FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
 const DENIALS: &str = "-- denials_to_check()
-SELECT d.approval_id, encode(d.denial_hash, 'hex'), d.workspace_id, d.action, d.deny_time, d.cooldown_end
+SELECT d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash, d.workspace_id, d.action, d.deny_time, d.cooldown_end
 FROM approval_authority.denials AS d WHERE d.namespace = $1";
 
 const USES: &str = "-- uses_to_check(): in the order of their running totals
 SELECT u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, u.use_time, u.end_time, u.key,
-    encode(u.request_hash, 'hex'), u.on_behalf_of, u.total_amount::text, u.total_calls
+    encode(u.request_hash, 'hex') AS request_hash, u.on_behalf_of, u.total_amount::text, u.total_calls
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1
 ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision";
 
@@ -47,45 +47,51 @@ pub(super) async fn check(
     Ok(())
 }
 
-fn stop(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+fn stop(columns: Columns<'_>) -> Result<TableRow, StoreError> {
     Ok(TableRow::Stop(StopRow {
-        id: columns.next()?,
-        workspace_id: columns.next()?,
-        requester: columns.next()?,
-        aliases: columns.next()?,
-        reason: columns.next()?,
-        stopped_by: columns.next()?,
-        stop_time: columns.next()?,
-        resume_time: columns.next()?,
-        is_swept: columns.next()?,
-        is_over: columns.next()?,
+        id: columns.get("id")?,
+        workspace_id: columns.get("workspace_id")?,
+        requester: columns.get("requester")?,
+        aliases: columns.get("aliases")?,
+        reason: columns.get("reason")?,
+        stopped_by: columns.get("stopped_by")?,
+        stop_time: columns.get("stop_time")?,
+        resume_time: columns.get("resume_time")?,
+        is_swept: columns.get("is_swept")?,
+        is_over: columns.get("is_over")?,
     }))
 }
 
-fn denial(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+fn denial(columns: Columns<'_>) -> Result<TableRow, StoreError> {
     Ok(TableRow::Denial(DenialRow {
-        approval_id: columns.next()?,
-        denial_hash: columns.next()?,
-        workspace_id: columns.next()?,
-        action: columns.next()?,
-        deny_time: columns.next()?,
-        cooldown_end: columns.next()?,
+        approval_id: columns.get("approval_id")?,
+        denial_hash: columns.get("denial_hash")?,
+        workspace_id: columns.get("workspace_id")?,
+        action: columns.get("action")?,
+        deny_time: columns.get("deny_time")?,
+        cooldown_end: columns.get("cooldown_end")?,
     }))
 }
 
-fn budget_use(mut columns: Columns<'_>) -> Result<TableRow, StoreError> {
+fn budget_use(columns: Columns<'_>) -> Result<TableRow, StoreError> {
     let row = UseRow {
-        revision: columns.next::<i64>()?.cast_unsigned(),
-        id: columns.next()?,
-        workspace_id: columns.next()?,
-        principal: columns.next()?,
-        budget: columns.next()?,
-        amount: columns.name(str::parse)?,
-        use_time: columns.next()?,
-        end_time: columns.next()?,
-        key: columns.next()?,
-        request_hash: columns.next()?,
-        on_behalf_of: columns.next()?,
+        revision: columns.get::<i64>("revision")?.cast_unsigned(),
+        id: columns.get("id")?,
+        workspace_id: columns.get("workspace_id")?,
+        principal: columns.get("principal")?,
+        budget: columns.get("budget")?,
+        amount: columns.parse("amount", str::parse)?,
+        use_time: columns.get("use_time")?,
+        end_time: columns.get("end_time")?,
+        key: columns.get("key")?,
+        request_hash: columns.get("request_hash")?,
+        on_behalf_of: columns.get("on_behalf_of")?,
     };
-    Ok(TableRow::Use(row, Totals { total_amount: columns.next()?, total_calls: columns.next()? }))
+    Ok(TableRow::Use(
+        row,
+        Totals {
+            total_amount: columns.get("total_amount")?,
+            total_calls: columns.get("total_calls")?,
+        },
+    ))
 }

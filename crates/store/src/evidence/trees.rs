@@ -51,8 +51,8 @@ pub struct TreeRoot {
 }
 
 const TREES: &str = "-- trees(): how far each log has come, and its tree
-SELECT l.namespace, l.epoch, coalesce(t.size, 0), t.checkpoint,
-    coalesce(e.revision, l.floor_revision)
+SELECT l.namespace, l.epoch, coalesce(t.size, 0) AS size, t.checkpoint,
+    coalesce(e.revision, l.floor_revision) AS head
 FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = n.namespace
 LEFT JOIN approval_authority.trees AS t ON t.namespace = l.namespace AND t.epoch = l.epoch
@@ -127,9 +127,9 @@ impl Store {
             tx.rollback().await?;
             return Ok(None);
         };
-        let mut columns = Columns::of(row);
-        let size: i64 = columns.next()?;
-        let floor: i64 = columns.next()?;
+        let columns = Columns::of(row);
+        let size: i64 = columns.get("size")?;
+        let floor: i64 = columns.get("floor_revision")?;
         // The leaves below the floor are deleted.
         let signed = match signed.filter(|signed| signed.size >= floor) {
             None if floor == 0 => {
@@ -203,15 +203,15 @@ fn truncated_log(name: &str) -> StoreError {
 }
 
 fn tree(row: &tokio_postgres::Row) -> Result<Tree, StoreError> {
-    let mut columns = Columns::of(row);
-    let namespace = columns.name(Namespace::parse)?;
-    let epoch = columns.next()?;
-    let size = columns.next()?;
-    let signed = columns.next::<Option<String>>()?.map(|note| {
+    let columns = Columns::of(row);
+    let namespace = columns.parse("namespace", Namespace::parse)?;
+    let epoch = columns.get("epoch")?;
+    let size = columns.get("size")?;
+    let signed = columns.get::<Option<String>>("checkpoint")?.map(|note| {
         let size = Checkpoint::of_note(&note).map_or(0, |checkpoint| checkpoint.size.cast_signed());
         (size, note)
     });
-    Ok(Tree { namespace, epoch, size, signed, newest: columns.next()? })
+    Ok(Tree { namespace, epoch, size, signed, newest: columns.get("head")? })
 }
 
 /// The hashes of the leaves after a revision. An event without a leaf, or one that retention has
@@ -229,9 +229,9 @@ async fn leaves(
     }
     let rows = tx.rows(LEAVES, &[&name, &after, &CHUNK_SIZE]).await?;
     let next = rows.iter().zip(after + 1..).map(|(row, expected)| {
-        let mut columns = Columns::of(row);
-        let revision: i64 = columns.next()?;
-        let leaf: Option<&[u8]> = columns.next()?;
+        let columns = Columns::of(row);
+        let revision: i64 = columns.get("revision")?;
+        let leaf: Option<&[u8]> = columns.get("leaf_hash")?;
         if revision != expected {
             return Err(StoreError::corrupt(format!(
                 "revision {expected} is missing in the log {name}"
@@ -263,10 +263,10 @@ async fn tiles(on: &Lease, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Til
     let rows =
         on.rows(TILES, &[&tree.namespace.as_str(), &tree.epoch, &levels, &positions]).await?;
     let tiles = rows.iter().map(|row| {
-        let mut columns = Columns::of(row);
-        let level: i32 = columns.next()?;
-        let position: i64 = columns.next()?;
-        let (hashes, _) = columns.next::<&[u8]>()?.as_chunks::<32>();
+        let columns = Columns::of(row);
+        let level: i32 = columns.get("level")?;
+        let position: i64 = columns.get("position")?;
+        let (hashes, _) = columns.get::<&[u8]>("hashes")?.as_chunks::<32>();
         Ok(((level.cast_unsigned(), position.cast_unsigned()), hashes.to_vec()))
     });
     Ok(Tiles(tiles.collect::<Result<_, StoreError>>()?))

@@ -76,10 +76,11 @@ impl<'a> NewEvents<'a> {
             Ok(*head)
         });
         let revisions = revisions.collect::<Result<_, StoreError>>()?;
-        let seals = match tx.writes_leaves {
-            true => Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
-                .map_err(|error| StoreError::Internal(error.to_string()))?,
-            false => Vec::new(),
+        let seals = if tx.writes_leaves {
+            Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
+                .map_err(|error| StoreError::Internal(error.to_string()))?
+        } else {
+            Vec::new()
         };
         Ok(Self { batch_id, entries, revisions, seals })
     }
@@ -207,7 +208,7 @@ impl Store {
         let tx = self.begin().await?;
         tx.with_timeout(log::lock(&tx, namespace)).await?;
         let rows = tx.rows(log::EVENT_AT, &[&namespace.as_str(), revision]).await?;
-        let written_by = rows.first().map(|row| Columns::of(row).next()).transpose()?;
+        let written_by = rows.first().map(|row| Columns::of(row).get("batch_id")).transpose()?;
         tx.commit().await?;
         Ok(written_by == Some(events.batch_id))
     }

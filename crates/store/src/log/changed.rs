@@ -28,7 +28,7 @@ const LOG_COUNT_TTL: Duration = Duration::from_mins(1);
 const MAX_CHANGED_LOGS: usize = 10_000;
 
 const COUNT_LOGS: &str = "-- count_logs()
-SELECT count(*)::integer FROM approval_authority.logs AS l";
+SELECT count(*)::integer AS count FROM approval_authority.logs AS l";
 
 /// The logs that one job still has to process.
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl Store {
             Some(_) | None => {
                 let lease = self.reading_connection().await?;
                 let row = lease.with_timeout(lease.query_one(COUNT_LOGS, &[])).await?;
-                let logs = Columns::of(&row).count()?;
+                let logs = Columns::of(&row).count("count")?;
                 *self.log_count.lock().unwrap_or_else(PoisonError::into_inner) =
                     Some((logs, Instant::now()));
                 logs

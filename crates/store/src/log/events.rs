@@ -2,13 +2,14 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, LazyLock},
 };
 
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
-        Entry, Event, EventKind, budget::BudgetUseEvent, stop::StopEvent, workspace::WorkspaceEvent,
+        Annotations, Entry, Event, EventKind, budget::BudgetUseEvent, stop::StopEvent,
+        workspace::WorkspaceEvent,
     },
     error::Error,
 };
@@ -19,7 +20,7 @@ use uuid::Uuid;
 use super::{Log, Position};
 use crate::{
     Lease, Store, StoreError,
-    approvals::columns::{self, approval_with_last_run},
+    approvals::{columns, decode},
     client::rows::{Columns, column, ordinal_to_index},
     log,
     workspaces::paths_in_order,
@@ -34,6 +35,8 @@ pub struct LoggedEvent {
     /// The tag of the previous event.
     pub follows: i64,
     pub entry: Entry,
+    /// Empty unless the event is about an approval.
+    pub annotations: Annotations,
     /// The workspace it is addressed to and its ancestors, as the tree is now.
     pub path: Arc<[WorkspaceId]>,
     /// The workspace of its approval, and its ancestors. The tree may have changed since the
@@ -92,30 +95,28 @@ fn origin(entry: &Entry) -> &WorkspaceId {
 
 /// Begins at the position itself, to check that its event is still the same. Events about
 /// workspaces have no approval.
-const EVENTS_AFTER: &str = concat!(
-    "-- events_after(): a page of each of some logs
-SELECT q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, ",
-    columns::request!("a."),
-    ", ",
-    columns::status_after_event!(),
-    "
+static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
+    let approval_after_event = columns::after_event();
+    let beside_event = columns::beside_event();
+    let copied = columns::copied_to_event();
+    format!(
+        "-- events_after(): a page of each of some logs
+SELECT q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to, e.parent_id, e.moved_from, e.actor, e.note,
+    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, {approval_after_event}
 FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
 CROSS JOIN LATERAL (
     SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
         e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.approval_id,
-        e.state, e.version, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
-        e.cooldown_end, e.result, e.cancellation, e.stale_time
+        {copied}
     FROM approval_authority.events AS e
     WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size OFFSET 0
 ) AS e
 LEFT JOIN LATERAL (
-    SELECT ",
-    columns::beside_event!(),
-    " FROM approval_authority.approvals AS a
+    SELECT {beside_event} FROM approval_authority.approvals AS a
     WHERE a.namespace = q.namespace AND a.id = e.approval_id AND e.revision > q.revision OFFSET 0
 ) AS a ON true"
-);
+    )
+});
 
 /// At most `limit` events after a position.
 pub(super) struct PageQuery<'a> {
@@ -180,7 +181,8 @@ impl Store {
         let tx = self.begin_snapshot().await?;
         let log = log::read(&tx, namespace).await?;
         let at = tx.rows(log::EVENT_AT, &[&namespace.as_str(), &revision]).await?;
-        let tag = at.first().map(|row| Columns::of(row).next().map(log::tag)).transpose()?;
+        let tag =
+            at.first().map(|row| Columns::of(row).get("batch_id").map(log::tag)).transpose()?;
         let lease = tx.end().await?;
         if let Err(refusal) = validate(&log, tag) {
             self.confirm(lease).await?;
@@ -203,13 +205,13 @@ pub(super) async fn read_pages(
         &column(queries, |query| query.after.revision),
         &column(queries, |query| query.limit),
     ];
-    let rows = lease.rows(EVENTS_AFTER, &parameters).await?;
+    let rows = lease.rows(&EVENTS_AFTER, &parameters).await?;
     // Sorted here, because PostgreSQL would copy every row to sort it.
     let mut rows_by_query = column(queries, |_| BTreeMap::new());
     for row in &rows {
-        let mut columns = Columns::of(row);
-        let index = ordinal_to_index(columns.next()?, queries.len())?;
-        rows_by_query[index].insert(columns.next()?, columns);
+        let columns = Columns::of(row);
+        let index = ordinal_to_index(columns.get("ordinal")?, queries.len())?;
+        rows_by_query[index].insert(columns.get("revision")?, columns);
     }
     let mut pages = Vec::new();
     for (query, rows) in queries.iter().zip(rows_by_query) {
@@ -227,8 +229,8 @@ pub(super) async fn read_pages(
 fn decode_page(after: Position, rows_by_revision: BTreeMap<i64, Columns<'_>>) -> Page {
     let mut events = Vec::with_capacity(rows_by_revision.len());
     let mut last = after;
-    for (revision, mut columns) in rows_by_revision {
-        let position = Position { revision, tag: log::tag(columns.next()?) };
+    for (revision, columns) in rows_by_revision {
+        let position = Position { revision, tag: log::tag(columns.get("batch_id")?) };
         if position == after {
             continue;
         }
@@ -267,24 +269,25 @@ async fn add_paths(
 }
 
 fn logged_event(
-    mut columns: Columns<'_>,
+    columns: Columns<'_>,
     Position { revision, tag }: Position,
     follows: i64,
 ) -> Result<LoggedEvent, StoreError> {
-    let event_type: &str = columns.next()?;
-    let workspace_id = columns.name(WorkspaceId::parse)?;
-    let parent_id = columns.optional_name(WorkspaceId::parse)?;
-    let moved_from = columns.optional_name(WorkspaceId::parse)?;
-    let actor = columns.optional_name(Principal::parse)?;
-    let note = columns.optional_name(Text::parse)?;
-    let time: Timestamp = columns.next()?;
-    let stop_id: Option<Uuid> = columns.next()?;
-    let requester: Option<&str> = columns.next()?;
-    let budget_use: Option<Json<_>> = columns.next()?;
-    let aliases: Option<Json<_>> = columns.next()?;
-    let passkeys: Option<Json<Vec<Uuid>>> = columns.next()?;
+    let event_type: &str = columns.get("type")?;
+    let workspace_id = columns.parse("addressed_to", WorkspaceId::parse)?;
+    let parent_id = columns.parse_optional("parent_id", WorkspaceId::parse)?;
+    let moved_from = columns.parse_optional("moved_from", WorkspaceId::parse)?;
+    let actor = columns.parse_optional("actor", Principal::parse)?;
+    let note = columns.parse_optional("note", Text::parse)?;
+    let time: Timestamp = columns.get("event_time")?;
+    let stop_id: Option<Uuid> = columns.get("stop_id")?;
+    let requester: Option<&str> = columns.get("requester")?;
+    let budget_use: Option<Json<_>> = columns.get("budget_use")?;
+    let aliases: Option<Json<_>> = columns.get("stop_aliases")?;
+    let passkeys: Option<Json<Vec<Uuid>>> = columns.get("passkeys")?;
     let passkeys = passkeys.map(|Json(ids)| ids).unwrap_or_default();
-    let move_paths: Option<Json<_>> = columns.next()?;
+    let move_paths: Option<Json<_>> = columns.get("move_paths")?;
+    let mut annotations = Annotations::default();
     let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::resumes(event_type)) {
         (_, Some(resumes)) => {
             let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
@@ -333,11 +336,12 @@ fn logged_event(
         }
         (None, None) => {
             let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
-            let approval = approval_with_last_run(&mut columns)?;
+            let approval = decode::approval(&columns)?;
+            annotations = decode::annotations(&columns)?;
             Entry::Approval(Event { kind, workspace_id, approval, actor, note, passkeys, time })
         }
     };
     let path = [entry.workspace_id().clone()].into();
     let origin = [origin(&entry).clone()].into();
-    Ok(LoggedEvent { revision, tag, follows, entry, path, origin })
+    Ok(LoggedEvent { revision, tag, follows, entry, annotations, path, origin })
 }

@@ -55,16 +55,16 @@ pub struct Position {
 /// Locks some logs until the transaction ends, in the order of the parameter. So only one
 /// transaction at a time appends to a log.
 pub(super) const LOCK: &str = "-- lock_logs(): each as soon as it is free
-SELECT l.namespace, current_setting('fsync'), current_setting('synchronous_commit'),
-    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)
+SELECT l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
 ) AS l";
 
 pub(super) const TRY_LOCK: &str = "-- try_lock_logs(): those that nobody else has locked
-SELECT l.namespace, current_setting('fsync'), current_setting('synchronous_commit'),
-    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)
+SELECT l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
@@ -76,8 +76,8 @@ pub(super) const HEADS_AND_TIME: &str =
 SELECT l.namespace, coalesce((
         SELECT t.revision FROM approval_authority.events AS t
         WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
-    ), l.floor_revision), approval_authority.clock(),
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over)
+    ), l.floor_revision) AS head, approval_authority.clock() AS now,
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over) AS has_stops
 FROM unnest($1::text[]) AS q (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = q.namespace";
 
@@ -148,10 +148,10 @@ pub(super) async fn lock_all(
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     let locked = tx.query(statement, &[&namespaces]).await?;
     let check = |row| {
-        let mut columns = Columns::of(row);
-        let namespace = columns.name(Namespace::parse)?;
-        check_durability(columns.next()?, columns.next()?)?;
-        if columns.next()? && !tx.writes_new_history {
+        let columns = Columns::of(row);
+        let namespace = columns.parse("namespace", Namespace::parse)?;
+        check_durability(columns.get("fsync")?, columns.get("synchronous_commit")?)?;
+        if columns.get("has_unfinished_history")? && !tx.writes_new_history {
             let why = "`migrate --new-history` is in progress, or was interrupted";
             return Err(StoreError::Unavailable(why.to_owned()));
         }
@@ -195,10 +195,10 @@ pub(super) async fn heads_and_time(
     let mut now = Timestamp::MIN;
     let mut is_stopped = false;
     for row in &tx.query(statement, &[&namespaces]).await? {
-        let mut columns = Columns::of(row);
-        heads.insert(columns.name(Namespace::parse)?, columns.next()?);
-        now = columns.next()?;
-        is_stopped |= columns.next::<bool>()?;
+        let columns = Columns::of(row);
+        heads.insert(columns.parse("namespace", Namespace::parse)?, columns.get("head")?);
+        now = columns.get("now")?;
+        is_stopped |= columns.get::<bool>("has_stops")?;
     }
     Ok((heads, now, is_stopped))
 }
@@ -221,8 +221,8 @@ pub(super) async fn read(on: &Lease, namespace: &Namespace) -> Result<Log, Store
 async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreError> {
     let mut logs = vec![Log::NONE; namespaces.len()];
     for row in &on.rows(LOGS, &[&namespaces]).await? {
-        let mut columns = Columns::of(row);
-        let index = ordinal_to_index(columns.next()?, namespaces.len())?;
+        let columns = Columns::of(row);
+        let index = ordinal_to_index(columns.get("ordinal")?, namespaces.len())?;
         logs[index] = from_columns(columns)?;
     }
     Ok(logs)
@@ -245,8 +245,8 @@ CROSS JOIN LATERAL (
 ) AS a
 ORDER BY l.namespace";
 
-const OPEN: &str = "-- open_approvals(): some that are pending, or approved and unused
-SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = $1 LIMIT $2";
+const OPEN: &str = "-- any_open_approval(): pending, or approved and unused
+SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = $1 LIMIT 1";
 
 const NEW_EPOCH: &str = "-- new_epoch(): cursors of the history so far are refused from now on
 UPDATE approval_authority.logs SET epoch = $2 WHERE namespace = $1";
@@ -256,25 +256,14 @@ impl Store {
     pub async fn namespaces_with_pending(&self) -> Result<Vec<Namespace>, StoreError> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(WITH_PENDING, &[]).await?;
-        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
+        rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
     /// All namespaces that have a log.
     pub async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(NAMESPACES, &[]).await?;
-        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
-    }
-
-    /// At most `limit` open approvals.
-    pub async fn open_approvals(
-        &self,
-        namespace: &Namespace,
-        limit: i64,
-    ) -> Result<Vec<Uuid>, StoreError> {
-        let lease = self.reading_connection().await?;
-        let rows = lease.rows(OPEN, &[&namespace.as_str(), &limit]).await?;
-        rows.iter().map(|row| Columns::of(row).next()).collect()
+        rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
     /// Gives a log a new epoch, unless an approval is open.
@@ -282,7 +271,7 @@ impl Store {
         let tx = self.begin().await?;
         let name = namespace.as_str();
         tx.with_timeout(lock(&tx, namespace)).await?;
-        let is_closed = tx.rows(OPEN, &[&name, &1_i64]).await?.is_empty();
+        let is_closed = tx.rows(OPEN, &[&name]).await?.is_empty();
         if is_closed {
             tx.with_timeout(tx.execute(NEW_EPOCH, &[&name, &Uuid::new_v4()])).await?;
             tx.commit().await?;
@@ -321,13 +310,13 @@ impl Store {
     }
 }
 
-fn from_columns(mut columns: Columns<'_>) -> Result<Log, StoreError> {
-    let epoch = columns.next()?;
-    let floor = columns.next()?;
-    let floor_tag = columns.next()?;
-    let floor_time = columns.next()?;
-    let head: Option<i64> = columns.next()?;
-    let head_batch: Option<Uuid> = columns.next()?;
+fn from_columns(columns: Columns<'_>) -> Result<Log, StoreError> {
+    let epoch = columns.get("epoch")?;
+    let floor = columns.get("floor_revision")?;
+    let floor_tag = columns.get("floor_tag")?;
+    let floor_time = columns.get("floor_time")?;
+    let head: Option<i64> = columns.get("revision")?;
+    let head_batch: Option<Uuid> = columns.get("batch_id")?;
     Ok(Log {
         epoch,
         floor,
@@ -335,7 +324,7 @@ fn from_columns(mut columns: Columns<'_>) -> Result<Log, StoreError> {
         floor_time,
         head: head.unwrap_or(floor),
         head_tag: head_batch.map_or(floor_tag, tag),
-        erasures: columns.next()?,
+        erasures: columns.get("erasures")?,
     })
 }
 

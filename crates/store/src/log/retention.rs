@@ -16,7 +16,7 @@ use crate::{
 const CHUNK_SIZE: i32 = 1000;
 
 const CLOCK: &str = "-- clock()
-SELECT approval_authority.clock()";
+SELECT approval_authority.clock() AS now";
 
 const WITH_OLD_EVENTS: &str =
     "-- logs_with_old_events(): namespaces whose oldest event is from before a time
@@ -29,10 +29,10 @@ WHERE e.event_time < $1";
 
 /// The service can delete events and approvals through this function only.
 const PRUNE_LOG: &str = "-- prune_log(): the oldest events, and the approvals that end there
-SELECT approval_authority.prune_log($1, $2, $3)";
+SELECT approval_authority.prune_log($1, $2, $3) AS deleted";
 
 const PRUNE_WORKSPACES: &str = "-- prune_workspaces(): tombstones that nothing refers to
-SELECT approval_authority.prune_workspaces($1)";
+SELECT approval_authority.prune_workspaces($1) AS deleted";
 
 impl Store {
     /// Removes a chunk of the tombstones that no event, child or stop refers to, and returns their
@@ -40,7 +40,7 @@ impl Store {
     pub async fn prune_workspaces(&self) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
         let row = tx.with_timeout(tx.query_one(PRUNE_WORKSPACES, &[&CHUNK_SIZE])).await?;
-        end_pruning(tx, Columns::of(&row).next()?).await
+        end_pruning(tx, Columns::of(&row).get("deleted")?).await
     }
 
     /// Namespaces whose logs hold events older than `age`.
@@ -48,7 +48,7 @@ impl Store {
         let before = self.clock().await?.checked_sub(age).unwrap_or(Timestamp::MIN);
         let lease = self.reading_connection().await?;
         let rows = lease.rows(WITH_OLD_EVENTS, &[&before]).await?;
-        rows.iter().map(|row| Columns::of(row).name(Namespace::parse)).collect()
+        rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
     /// Deletes a chunk of events older than `age` from the beginning of a log, and the approvals
@@ -63,14 +63,14 @@ impl Store {
         let name = namespace.as_str();
         let age = milliseconds(age);
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
-        end_pruning(tx, Columns::of(&row).next()?).await
+        end_pruning(tx, Columns::of(&row).get("deleted")?).await
     }
 
     /// The database's time.
     pub async fn clock(&self) -> Result<Timestamp, StoreError> {
         let lease = self.reading_connection().await?;
         let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
-        Columns::of(&row).next()
+        Columns::of(&row).get("now")
     }
 }
 

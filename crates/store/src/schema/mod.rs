@@ -35,23 +35,23 @@ const OWN_VERSION: &str = concat!(
 const MAX_RETRIES: usize = 5;
 
 const CHECK_SERVER: &str = "-- check_server(): whether the server keeps what it acknowledges
-SELECT current_setting('fsync'), current_setting('synchronous_commit'),
-    current_setting('server_version_num')::integer, pg_is_in_recovery()";
+SELECT current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+    current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby";
 
 const HAS_SCHEMA: &str = "-- has_schema(): whoever may use it
-SELECT count(*) > 0 FROM pg_catalog.pg_class AS c
+SELECT count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
 JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 
 const IS_EMPTY: &str = "-- is_empty(): neither our schema nor anybody's tables
 SELECT NOT EXISTS (SELECT n.oid FROM pg_catalog.pg_namespace AS n WHERE n.nspname = 'approval_authority')
-    AND NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t)";
+    AND NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
 
 const COMPATIBILITY: &str = "-- compatibility(): what each migration asks of servers
 SELECT c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
 
 const APPLIED: &str = "-- applied(): migrations that the database has, named as their files are
-SELECT h.version, format('V%s__%s', h.version, h.name), h.checksum FROM approval_authority.schema_history AS h";
+SELECT h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum FROM approval_authority.schema_history AS h";
 
 /// The oldest PostgreSQL that is supported, in the format of `server_version_num`.
 const MIN_POSTGRES_VERSION: i32 = 150_000;
@@ -93,12 +93,12 @@ pub enum MigrationState {
 /// new connection, because a failover may switch to another server.
 pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreError> {
     let row = connection.query_one(CHECK_SERVER, &[]).await?;
-    let version: i32 = row.get(2);
-    let is_standby: bool = row.get(3);
+    let version: i32 = row.get("version");
+    let is_standby: bool = row.get("is_standby");
     if version < MIN_POSTGRES_VERSION {
         return refuse(format!("PostgreSQL 15 or newer is needed; this is {version}"));
     }
-    check_durability(row.get(0), row.get(1))?;
+    check_durability(row.get("fsync"), row.get("synchronous_commit"))?;
     if is_standby {
         return refuse("the server is a standby".to_owned());
     }
@@ -125,10 +125,10 @@ impl Store {
     pub async fn schema_status(&self) -> Result<SchemaStatus, StoreError> {
         let needed = last_migration();
         let lease = self.connection().await?;
-        if !lease.with_timeout(lease.query_one(HAS_SCHEMA, &[])).await?.try_get(0)? {
+        if !lease.with_timeout(lease.query_one(HAS_SCHEMA, &[])).await?.try_get("has_schema")? {
             return Ok(SchemaStatus::TooOld(needed));
         }
-        if let LogPrivileges::Insufficient(name) = role::rights(&lease).await? {
+        if let LogPrivileges::Insufficient(name) = role::privileges(&lease).await? {
             return Ok(SchemaStatus::NotGranted(name));
         }
         let rows = lease.with_timeout(lease.query(COMPATIBILITY, &[])).await?;
@@ -137,15 +137,16 @@ impl Store {
         }
         let mut newest = 0;
         for row in &rows {
-            newest = newest.max(row.try_get(0)?);
+            newest = newest.max(row.try_get("migration")?);
         }
         if newest < needed {
             return Ok(SchemaStatus::TooOld(needed));
         }
         let unfinished = lease.with_timeout(lease.query_one(new_history::UNFINISHED, &[])).await?;
-        Ok(match unfinished.try_get(0)? {
-            true => SchemaStatus::HistoryUnfinished,
-            false => SchemaStatus::Compatible,
+        Ok(if unfinished.try_get("is_unfinished")? {
+            SchemaStatus::HistoryUnfinished
+        } else {
+            SchemaStatus::Compatible
         })
     }
 
@@ -184,7 +185,7 @@ impl Store {
 
     /// Whether the database has neither the schema nor any other table.
     pub async fn is_empty(&self) -> Result<bool, StoreError> {
-        Ok(self.unpooled().await?.query_one(IS_EMPTY, &[]).await?.try_get(0)?)
+        Ok(self.unpooled().await?.query_one(IS_EMPTY, &[]).await?.try_get("is_empty")?)
     }
 
     /// All known migrations with their states, then unknown ones.
@@ -220,7 +221,7 @@ impl Store {
 }
 
 async fn has_schema(client: &tokio_postgres::Client) -> Result<bool, StoreError> {
-    Ok(client.query_one(HAS_SCHEMA, &[]).await?.try_get(0)?)
+    Ok(client.query_one(HAS_SCHEMA, &[]).await?.try_get("has_schema")?)
 }
 
 async fn migrations(client: &tokio_postgres::Client) -> Result<Vec<MigrationStatus>, StoreError> {
@@ -228,7 +229,7 @@ async fn migrations(client: &tokio_postgres::Client) -> Result<Vec<MigrationStat
         if has_schema(client).await? { client.query(APPLIED, &[]).await? } else { Vec::new() };
     let mut applied: BTreeMap<i32, (String, String)> = BTreeMap::new();
     for row in rows {
-        applied.insert(row.try_get(0)?, (row.try_get(1)?, row.try_get(2)?));
+        applied.insert(row.try_get("version")?, (row.try_get("name")?, row.try_get("checksum")?));
     }
     let status = |name: String, state| MigrationStatus { name, state };
     let mut all = Vec::new();
@@ -268,7 +269,7 @@ fn migration_error(error: refinery::Error) -> StoreError {
 fn newer_server(rows: &[Row]) -> Result<Option<String>, StoreError> {
     let own = version(OWN_VERSION)?;
     for row in rows {
-        let oldest_server: &str = row.try_get(1)?;
+        let oldest_server: &str = row.try_get("oldest_server")?;
         if version(oldest_server)? > own {
             return Ok(Some(oldest_server.to_owned()));
         }

@@ -24,7 +24,7 @@ pub(crate) fn hold_server_lock() -> String {
 const SET_LOCK_TIMEOUT: &str = "SET lock_timeout = '3s'";
 
 const HOLDERS: &str = "-- holders_of_the_server_lock(): for the operator to stop
-SELECT format('%s as %s, pid %s', a.application_name, a.usename, a.pid)
+SELECT format('%s as %s, pid %s', a.application_name, a.usename, a.pid) AS holder
 FROM pg_catalog.pg_locks AS l
 JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = current_database()
 JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
@@ -57,14 +57,14 @@ const RELEASE_BUDGETS: &str = "-- release_budgets(): they no longer count as use
 UPDATE approval_authority.restores SET budgets_released = true";
 
 const RESTORED_REVISIONS: &str = "-- restored_revisions(): of one log, the oldest restore first
-SELECT coalesce((r.revisions ->> $1::text)::bigint, 0) FROM approval_authority.restores AS r ORDER BY r.restore_time";
+SELECT coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
 const LAST_RESTORED_EVENT_TIME: &str = "-- last_restored_event_time()
-SELECT max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint))
+SELECT max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint)) AS event_time
 FROM jsonb_each_text((SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1)) AS l";
 
 pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
-SELECT count(*) > 0 FROM approval_authority.new_history AS h";
+SELECT count(*) > 0 AS is_unfinished FROM approval_authority.new_history AS h";
 
 /// A database that no server uses, while its namespaces are given new histories.
 pub struct NewHistory {
@@ -85,7 +85,7 @@ impl Store {
             Err(StoreError::Busy(_)) => {
                 let holders = client.query(HOLDERS, &[&SERVER_LOCK_KEY]).await?;
                 let holders: Result<Vec<&str>, _> =
-                    holders.iter().map(|row| row.try_get(0)).collect();
+                    holders.iter().map(|row| row.try_get("holder")).collect();
                 let holders = holders?.join("; ");
                 return Err(StoreError::Busy(format!(
                     "stop the servers first; still connected: {holders}"
@@ -101,7 +101,7 @@ impl Store {
 
     /// Whether `migrate --new-history` is under way or was interrupted. For the schema's owner.
     pub async fn has_unfinished_history(&self) -> Result<bool, StoreError> {
-        Ok(self.unpooled().await?.query_one(UNFINISHED, &[]).await?.try_get(0)?)
+        Ok(self.unpooled().await?.query_one(UNFINISHED, &[]).await?.try_get("is_unfinished")?)
     }
 
     /// Lets budgets allow operations again although a restore is within their window. For the
@@ -114,12 +114,17 @@ impl Store {
     /// It is 0 if the backup was older than the log.
     pub async fn restored_revisions(&self, namespace: &str) -> Result<Vec<i64>, StoreError> {
         let rows = self.reading_connection().await?.rows(RESTORED_REVISIONS, &[&namespace]).await?;
-        rows.iter().map(|row| Ok(row.try_get(0)?)).collect()
+        rows.iter().map(|row| Ok(row.try_get("revision")?)).collect()
     }
 
     /// The time of the newest event in the backup that was restored last, if it has any.
     pub async fn last_restored_event_time(&self) -> Result<Option<Timestamp>, StoreError> {
-        Ok(self.unpooled().await?.query_one(LAST_RESTORED_EVENT_TIME, &[]).await?.try_get(0)?)
+        Ok(self
+            .unpooled()
+            .await?
+            .query_one(LAST_RESTORED_EVENT_TIME, &[])
+            .await?
+            .try_get("event_time")?)
     }
 
     async fn change_mark(&self, statement: &str) -> Result<(), StoreError> {

@@ -11,13 +11,13 @@ pub const ROLE: &str = "approval_authority_service";
 const GRANTS: &str = include_str!("../../../../migrations/grants.sql");
 
 const ROLE_EXISTS: &str = "-- role_exists()
-SELECT count(*) > 0 FROM pg_catalog.pg_roles AS r WHERE r.rolname = 'approval_authority_service'";
+SELECT count(*) > 0 AS has_role FROM pg_catalog.pg_roles AS r WHERE r.rolname = 'approval_authority_service'";
 
 const CREATE_ROLE: &str = "CREATE ROLE approval_authority_service NOLOGIN";
 
-const RIGHTS: &str = "-- rights(): whether this login can append events, and whether it can change them
-SELECT current_user::text, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(e.oid, 'INSERT'),
-    has_any_column_privilege(e.oid, 'UPDATE') OR has_table_privilege(e.oid, 'DELETE, TRUNCATE, TRIGGER')
+const PRIVILEGES: &str = "-- privileges(): whether this login can append events, and whether it can change them
+SELECT current_user::text AS login, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(e.oid, 'INSERT') AS may_append,
+    has_any_column_privilege(e.oid, 'UPDATE') OR has_table_privilege(e.oid, 'DELETE, TRUNCATE, TRIGGER') AS may_rewrite
 FROM pg_catalog.pg_namespace AS n
 JOIN pg_catalog.pg_class AS e ON e.relnamespace = n.oid AND e.relname = 'events'
 WHERE n.nspname = 'approval_authority'";
@@ -36,7 +36,7 @@ pub enum LogPrivileges {
 /// Creates the role if it is missing. Roles belong to the whole cluster: when two databases are
 /// migrated at once, one of the two fails here and tries again.
 pub(super) async fn ensure(client: &Client) -> Result<(), StoreError> {
-    if client.query_one(ROLE_EXISTS, &[]).await?.try_get(0)? {
+    if client.query_one(ROLE_EXISTS, &[]).await?.try_get("has_role")? {
         return Ok(());
     }
     match client.batch_execute(CREATE_ROLE).await.map_err(StoreError::from) {
@@ -64,7 +64,7 @@ pub async fn create_service_login(owner: &StoreConfig) -> anyhow::Result<String>
     let client = store.unpooled().await?;
     let create = format!("CREATE ROLE {name} LOGIN PASSWORD '{password}' IN ROLE {ROLE}");
     client.batch_execute(&create).await.map_err(StoreError::from)?;
-    if let Err(failure) = service.rights().await {
+    if let Err(failure) = service.privileges().await {
         client.batch_execute(&format!("DROP ROLE {name}")).await.map_err(StoreError::from)?;
         return Err(
             anyhow::Error::new(failure).context("a new login cannot connect with a password")
@@ -80,10 +80,10 @@ pub(super) async fn grant(client: &Client) -> Result<(), StoreError> {
 }
 
 /// The privileges of a session in a schema that exists.
-pub(crate) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
-    let row = lease.with_timeout(lease.query_one(RIGHTS, &[])).await?;
-    let name = row.try_get(0)?;
-    Ok(match (row.try_get(1)?, row.try_get(2)?) {
+pub(crate) async fn privileges(lease: &Lease) -> Result<LogPrivileges, StoreError> {
+    let row = lease.with_timeout(lease.query_one(PRIVILEGES, &[])).await?;
+    let name = row.try_get("login")?;
+    Ok(match (row.try_get("may_append")?, row.try_get("may_rewrite")?) {
         (false, _) => LogPrivileges::Insufficient(name),
         (true, true) => LogPrivileges::Rewrite(name),
         (true, false) => LogPrivileges::Append,
@@ -92,7 +92,7 @@ pub(crate) async fn rights(lease: &Lease) -> Result<LogPrivileges, StoreError> {
 
 impl Store {
     /// The privileges of this store's login in a schema that exists.
-    pub async fn rights(&self) -> Result<LogPrivileges, StoreError> {
-        rights(&self.connection().await?).await
+    pub async fn privileges(&self) -> Result<LogPrivileges, StoreError> {
+        privileges(&self.connection().await?).await
     }
 }

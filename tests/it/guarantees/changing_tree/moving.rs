@@ -1,5 +1,5 @@
 use super::*;
-use crate::notify::{Endpoint, receiver::Receiver};
+use crate::operations::notify::{Endpoint, receiver::Receiver};
 
 const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
 
@@ -120,7 +120,7 @@ async fn webhook_of_a_subtree_catches_up_after_a_deletion_and_a_move() {
     let url = format!("http://{}/events", receiver.address);
     let endpoint = Endpoint::new("team", "webhook", &url, "events = ['*']\nworkspaces = ['tree']");
     let sender = endpoint.server(&scene.database.url).await;
-    crate::notify::programs::until_followed(&scene.database, "team").await;
+    crate::operations::notify::programs::until_followed(&scene.database, "team").await;
     sender.stop().await;
 
     scene.approved("w1", DELETE).await;

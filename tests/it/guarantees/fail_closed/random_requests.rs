@@ -137,7 +137,7 @@ async fn every_request_body_gets_a_status() {
     let approval_id = id(&backend.require("w0", "delete_workspace").await);
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut channel = endpoint.connect().await.expect("a connection");
-    let mut rng = Rng::drawn("bodies");
+    let mut rng = Rng::from_env();
     let mut seen = BTreeMap::<String, u32>::new();
     for rpc in Rpc::ALL.iter().cycle().take(Config::default().cases as usize * 4) {
         let path = rpc.path();

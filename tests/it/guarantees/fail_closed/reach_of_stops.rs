@@ -1,4 +1,4 @@
-//! The reach of stops, the right to lift them, and the lock that they wait for.
+//! The reach of stops, the permission to lift them, and the lock that they wait for.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,11 +18,11 @@ use tonic::{Code, Status};
 
 use super::stops::{is_stopped, resume, stop, stops, until_state, until_stopped};
 use crate::{
+    api::policy::budgets::refund,
     database::Database,
-    documents::recipe,
     harness::{Caller, TestServer, binding, id, refusal, request},
     issuer::{Key, issuer, key_set},
-    policy::budgets::refund,
+    operations::documents::recipe,
     server::{ServerBuilder, policy_text, tokens_text},
     watch,
 };

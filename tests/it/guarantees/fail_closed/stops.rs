@@ -13,11 +13,12 @@ use approval_client::proto::{
 };
 use approval_core::{
     approval::{
-        gate::{Consumes, Permission, Require},
+        gate::{Consumes, GateOutcome, Require},
         stop::Stop,
     },
     error::Error,
 };
+use approval_engine::executor::Executor;
 use approval_store::postgres::{Cluster, Keep};
 use tonic::{Code, Status};
 use uuid::Uuid;
@@ -199,7 +200,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
     let refused = service.require(named).await;
     assert!(refused.is_err(), "{refused:?}");
     match service.require(call()).await.expect("an answer") {
-        Permission::Pending(approval) => assert_ne!(approval.id(), id),
+        GateOutcome::Pending { approval, .. } => assert_ne!(approval.id(), id),
         other => panic!("{other:?}"),
     }
 }
@@ -323,4 +324,24 @@ async fn ungated_calls_end_without_the_database() {
         }
     };
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
+}
+
+/// Stops, restores and removals share this loop.
+#[tokio::test]
+async fn bulk_cancellation_reaches_every_page_and_spares_other_requesters() {
+    let service = Service::new().await;
+    let requests = (0..250).map(|number| {
+        let mut call = call();
+        call.operation.workspace_id = WorkspaceId::parse(format!("w{number}")).unwrap();
+        call.operation.requested_by = principal(["removed", "backend"][number % 2]);
+        service.require(call)
+    });
+    futures_util::future::try_join_all(requests).await.unwrap();
+
+    assert_eq!(service.executor.cancel_requests_of(&[principal("removed")]).await, Ok(125));
+    let spared = "SELECT count(*) FROM approval_authority.approvals
+        WHERE state = 'PENDING' AND requested_by = 'tokens:backend'";
+    assert_eq!(service.database.count(spared).await, 125);
+    let owner = Executor::new(service.database.owners_store());
+    assert_eq!(owner.begin_history(&Namespace::default_namespace()).await, Ok(125));
 }

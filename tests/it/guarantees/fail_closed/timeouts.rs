@@ -4,10 +4,10 @@ use std::{net::SocketAddr, time::Duration};
 
 use approval_client::proto::{ApprovalState, Outcome};
 use approval_core::{
-    approval::{Decision, gate::Permission},
+    approval::{Decision, gate::GateOutcome},
     error::Error,
 };
-use approval_engine::auth::commit_rights::CommitRights;
+use approval_engine::auth::commit_permissions::CommitPermissions;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
@@ -85,13 +85,13 @@ async fn call_that_times_out_in_the_queue_never_takes_effect() {
 #[tokio::test]
 async fn call_that_times_out_between_its_steps_reports_its_request() {
     let service = Service::new().await;
-    let rights = CommitRights::default();
+    let permissions = CommitPermissions::default();
     let connected = CancellationToken::new();
-    let step = || service.executor.require(call(), rights.clone(), &connected);
-    let Ok(Permission::Pending(held)) = step().await else { panic!("not held") };
+    let step = || service.executor.submit_call(call(), permissions.clone(), &connected);
+    let Ok(GateOutcome::Pending { approval: held, .. }) = step().await else { panic!("not held") };
     service.decide(held.id(), Decision::Approve).await.expect("approved");
-    assert_eq!(rights.call.time_out(), Err(Error::TimedOutAfterRequest));
+    assert_eq!(permissions.call.time_out(), Err(Error::TimedOutAfterRequest));
     assert_eq!(step().await, Err(Error::TimedOutAfterRequest));
     let another = service.require(call()).await;
-    assert!(matches!(another, Ok(Permission::Approved { replayed: false, .. })), "{another:?}");
+    assert!(matches!(another, Ok(GateOutcome::Approved { replayed: false, .. })), "{another:?}");
 }

@@ -15,9 +15,9 @@ use super::outcome::Figures;
 use crate::{
     database::{cluster_dir, installation},
     processes::{processes, signal},
-    proxy::{CommitAction, Proxy},
     rng::Rng,
     server::{Process, ServerBuilder},
+    tcp_proxy::{CommitAction, Proxy},
 };
 
 /// One in so many COMMITs loses its response, or does not arrive.

@@ -106,7 +106,7 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("a_denial_holds_for_its_cooldown", "it is asked again too early", |history| {
         history.terms.deny_cooldown = SignedDuration::from_millis(5_001);
     }),
-    ("a_denial_closes_its_twins", "an approval is consumed after a denial", |history| {
+    ("a_denial_closes_its_duplicates", "an approval is consumed after a denial", |history| {
         history.row("minted").operation = operation("denied", "two", "");
         let consumed = history.event("denied", EventKind::Consumed).revision;
         let place = history.events.iter().position(|event| event.revision == consumed);

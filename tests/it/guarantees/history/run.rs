@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use futures_util::future::join_all;
 use jiff::SignedDuration;
-use uuid::Uuid;
 
 use super::{
     check::violations,
@@ -91,15 +90,14 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "EXPIRED",
 ];
 
-/// Set `HISTORY_SEED` to repeat a run. A seed repeats the choices, not the order in which they take
-/// effect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn random_histories_satisfy_all_invariants() {
+    let mut rng = Rng::from_env();
     let mut missing = REQUIRED_COVERAGE.to_vec();
     // On a busy machine, approvals expire before much happens to them. Then it takes more runs.
     for _ in 0..3 {
-        let Figures { answers, events, lost, .. } = checked_run().await;
+        let Figures { answers, events, lost, .. } = checked_run(rng.fork()).await;
         assert!(lost > 0, "nothing was lost around COMMIT");
         missing.retain(|it| !answers.contains_key(*it) && !events.contains_key(*it));
         if missing.is_empty() {
@@ -109,15 +107,11 @@ async fn random_histories_satisfy_all_invariants() {
     panic!("{missing:?} never happened");
 }
 
-async fn checked_run() -> Figures {
-    let seed = match std::env::var("HISTORY_SEED") {
-        Ok(seed) => seed.parse().expect("a number"),
-        Err(_) => Uuid::new_v4().as_u64_pair().0,
-    };
+async fn checked_run(rng: Rng) -> Figures {
     let began = Instant::now();
-    let (history, found, figures) = run(seed).await;
+    let (history, found, figures) = run(rng).await;
     println!(
-        "seed {seed}: {} calls of {} clients to {REPLICAS} servers in {:?}; {} servers killed, {} stopped, {} \
+        "{} calls of {} clients to {REPLICAS} servers in {:?}; {} servers killed, {} stopped, {} \
          crashes of the database, {} COMMITs or their responses lost\n  answers: {:?}\n  {} events: {:?}",
         history.calls.len(),
         TRAFFIC.clients,
@@ -131,22 +125,20 @@ async fn checked_run() -> Figures {
         figures.events,
     );
     let first: Vec<_> = found.iter().take(5).collect();
-    assert!(first.is_empty(), "seed {seed}: {} violations, such as {first:#?}", found.len());
+    assert!(first.is_empty(), "{} violations, such as {first:#?}", found.len());
     figures
 }
 
-async fn run(seed: u64) -> (History, Vec<String>, Figures) {
-    let mut rng = Rng::new(seed);
+async fn run(mut rng: Rng) -> (History, Vec<String>, Figures) {
     let postgres = Postgres::start().await;
     let url = deploy(&postgres.cluster, DATABASE).await;
     let policy = format!("{POLICY}{BINDINGS}");
-    let replicas =
-        join_all((0..REPLICAS).map(|_| Replica::start(&url, &policy, Rng::new(rng.next()))));
+    let replicas = join_all((0..REPLICAS).map(|_| Replica::start(&url, &policy, rng.fork())));
     let replicas = replicas.await;
     let servers: Vec<_> = replicas.iter().map(Replica::address).collect();
     let traffic = Traffic::start(&servers, &TRAFFIC, &mut rng).await;
     let mut figures = Figures::default();
-    let postgres = inject(&replicas, postgres, Rng::new(rng.next()), &mut figures).await;
+    let postgres = inject(&replicas, postgres, rng.fork(), &mut figures).await;
     figures.lost = replicas.iter().map(Replica::lost).sum();
     let url = postgres.cluster.url(DATABASE);
     let (history, mut found) = traffic.end(replicas, &url, terms()).await;

@@ -72,7 +72,7 @@ impl Traffic {
         let clients = (0..config.clients).map(|number| {
             let client = Client {
                 number,
-                rng: Rng::new(rng.next()),
+                rng: rng.fork(),
                 began,
                 servers: servers.to_vec(),
                 board: board.clone(),
@@ -84,7 +84,7 @@ impl Traffic {
         let clients = clients.collect();
         let (end, ending) = watch::channel(None);
         let subscribers = SUBSCRIBERS.into_iter().cycle().take(config.subscribers).map(|subject| {
-            let rng = Rng::new(rng.next());
+            let rng = rng.fork();
             tokio::spawn(subscriber::follow(servers.to_vec(), subject, rng, ending.clone()))
         });
         Self { began, enough, clients, end, subscribers: subscribers.collect() }

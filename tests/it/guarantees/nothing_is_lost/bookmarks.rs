@@ -86,7 +86,7 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     quiets.wait_for(|quiet| *quiet).await.expect("a bookmark");
     let backend = two.caller("backend").await;
     let mut left: Vec<usize> = (0..STREAMS).collect();
-    let mut rng = Rng::drawn("order of events");
+    let mut rng = Rng::from_env();
     while !left.is_empty() {
         let number = left.swap_remove(rng.index(0..left.len()));
         backend.require(&format!("w{number}"), "secret_write").await;

@@ -21,10 +21,12 @@ use crate::{
     database::{Database, cluster_dir, connect, deploy, installation, service_url},
     guarantees::fail_closed::timeouts::{deletion, fails_by_deadline, verdict},
     harness::{id, outcome_and_state, refusal, request},
-    notify::{Endpoint, programs::until_followed, receiver::Receiver},
+    operations::{
+        notify::{Endpoint, programs::until_followed, receiver::Receiver},
+        telemetry::numbers,
+    },
     processes::{FrozenCluster, processes, signal},
     server::ServerBuilder,
-    telemetry::numbers,
     watch::{after, from, next, revision},
 };
 

@@ -3,7 +3,7 @@
 use approval_api::names::Namespace;
 use approval_client::proto::{Outcome, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart};
 use approval_core::{
-    approval::{Decision, gate::Permission},
+    approval::{Decision, gate::GateOutcome},
     error::Error,
 };
 use approval_store::{Store, log::Position};
@@ -41,7 +41,7 @@ async fn through(service: &Service) {
     let id = service.pending().await;
     service.decide(id, Decision::Approve).await.expect("approved");
     let gate = service.require(call()).await.expect("an answer");
-    assert!(matches!(gate, Permission::Approved { .. }));
+    assert!(matches!(gate, GateOutcome::Approved { .. }));
 }
 
 #[tokio::test]
@@ -76,14 +76,15 @@ async fn a_denial_is_kept_during_its_cooldown() {
     let service = Service::new().await;
     let mut asked = call();
     asked.terms.deny_cooldown = SignedDuration::from_hours(24 * 200);
-    let Ok(Permission::Pending(held)) = service.require(asked.clone()).await else {
+    let Ok(GateOutcome::Pending { approval: held, .. }) = service.require(asked.clone()).await
+    else {
         panic!("held")
     };
     service.decide(held.id(), Decision::Deny).await.expect("denied");
     service.database.move_clock("199 days").await;
     assert_eq!(cut(&service.store).await, 0);
     let again = service.require(asked).await.expect("an answer");
-    assert!(matches!(again, Permission::Denied { .. }), "{again:?}");
+    assert!(matches!(again, GateOutcome::Denied { .. }), "{again:?}");
     service.database.move_clock("201 days").await;
     assert_eq!(cut(&service.store).await, 2);
     assert_eq!(service.database.count(APPROVALS).await, 0);

@@ -14,8 +14,8 @@ use super::{
 use crate::{
     database::Database,
     harness::id,
-    proxy::Proxy,
     server::{Process, ServerBuilder},
+    tcp_proxy::Proxy,
 };
 
 /// A server that gets no notifications, and a stream that keeps its cache filled.

@@ -179,15 +179,15 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let servers = [&one, &two];
     let (done, doing) = watch::channel(0);
     let mut writers = Vec::new();
+    let mut rng = Rng::from_env();
     for writer in 0..WRITERS {
         let server = servers[writer % 2];
         let backend = server.caller("backend").await;
         let alice = server.caller("alice").await;
-        let rng = Rng::drawn(&format!("writer {writer}"));
+        let rng = rng.fork();
         writers.push(tokio::spawn(write(backend, alice, rng, done.clone())));
     }
     let (end, ending) = watch::channel(None);
-    let mut rng = Rng::drawn("snapshots");
     let mut snapshots = Vec::new();
     for number in 0..SNAPSHOTS {
         let way =

@@ -7,7 +7,7 @@ use approval_api::{
     digest::Context,
     names::{Action, Namespace, WorkspaceId},
 };
-use approval_core::approval::gate::{Permission, Require};
+use approval_core::approval::gate::{GateOutcome, Require};
 use approval_engine::feed::{Subscription, Topic};
 use approval_store::log::Position;
 use futures_util::{FutureExt, future::join_all};
@@ -33,7 +33,7 @@ async fn write(service: &Service, revisions: Range<i64>, context_bytes: usize) {
             None,
         );
         let gate = service.require(Require { operation, ..call() }).await;
-        assert!(matches!(gate, Ok(Permission::Pending(_))), "{gate:?}");
+        assert!(matches!(gate, Ok(GateOutcome::Pending { .. })), "{gate:?}");
     });
     join_all(asked).await;
 }

@@ -125,7 +125,7 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     assert!(most - before < limit, "{} KiB more, and {limit} are allowed", most - before);
 
     // Finally some of them read. The others disconnect without blocking anything.
-    let mut rng = Rng::drawn("readers");
+    let mut rng = Rng::from_env();
     for number in 0..8 {
         let at = rng.index(0..unread.len());
         let (history, closed) =

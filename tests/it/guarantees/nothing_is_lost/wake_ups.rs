@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     database::Database,
-    proxy::Proxy,
     server::{Process, ServerBuilder},
+    tcp_proxy::Proxy,
     watch::{from, next},
 };
 

@@ -4,7 +4,7 @@ use approval_api::names::{IdempotencyKey, Namespace, Text};
 use approval_core::approval::{
     Decision,
     budget::{Amount, Budget, Charge},
-    gate::{Allowance, Permission, Require},
+    gate::{Allowance, GateOutcome, Require},
 };
 use futures_util::future::join_all;
 use jiff::SignedDuration;
@@ -12,7 +12,7 @@ use jiff::SignedDuration;
 use crate::service::{Service, call};
 
 /// The test's runtime has one thread, so all calls are queued before the executor takes any.
-async fn together(service: &Service, calls: impl Iterator<Item = Require>) -> Vec<Permission> {
+async fn together(service: &Service, calls: impl Iterator<Item = Require>) -> Vec<GateOutcome> {
     let answers = join_all(calls.map(|call| service.require(call))).await;
     answers.into_iter().map(|answer| answer.expect("an answer")).collect()
 }
@@ -34,8 +34,8 @@ async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
     let mut held = Vec::new();
     for answer in together(&service, calls).await {
         match answer {
-            Permission::Allowed(Allowance::Used(_)) => used += 1,
-            Permission::Pending(approval) => held.push(approval.id()),
+            GateOutcome::Allowed(Allowance::Used(_)) => used += 1,
+            GateOutcome::Pending { approval, .. } => held.push(approval.id()),
             other => panic!("{other:?}"),
         }
     }
@@ -47,7 +47,7 @@ async fn identical_calls_share_a_commit_and_stay_within_their_budget() {
         90
     );
     let stored = service.store.approval(&Namespace::default_namespace(), held[0]).await;
-    let reasons = stored.expect("read").expect("the request").status.additional_reasons;
+    let reasons = stored.expect("read").expect("the request").approval.status.additional_reasons;
     assert_eq!(reasons.len(), 4, "added in the batch that created the request");
 }
 
@@ -58,7 +58,7 @@ async fn simultaneous_retries_of_one_attempt_count_once() {
     service.decide(service.pending().await, Decision::Approve).await.expect("approved");
     let answers = together(&service, (0..20).map(|_| Require { key: key.clone(), ..call() })).await;
     let count = |replay| {
-        let is_counted = |answer: &&Permission| matches!(answer, Permission::Approved { replayed, .. } if *replayed == replay);
+        let is_counted = |answer: &&GateOutcome| matches!(answer, GateOutcome::Approved { replayed, .. } if *replayed == replay);
         answers.iter().filter(is_counted).count()
     };
     assert_eq!((count(false), count(true)), (1, 19));
@@ -66,6 +66,6 @@ async fn simultaneous_retries_of_one_attempt_count_once() {
     let key = IdempotencyKey::parse("another attempt").ok();
     let calls = (0..20).map(|_| Require { key: key.clone(), ..within_budget(90) });
     let answers = together(&service, calls).await;
-    let replayed = Permission::Allowed(Allowance::Replayed);
+    let replayed = GateOutcome::Allowed(Allowance::Replayed);
     assert_eq!(answers.iter().filter(|answer| **answer == replayed).count(), 19);
 }

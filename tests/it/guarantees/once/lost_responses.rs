@@ -10,8 +10,8 @@ use tonic_types::StatusExt;
 use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
-    proxy::{CommitAction, Proxy},
     server::{Process, ServerBuilder, policy_text},
+    tcp_proxy::{CommitAction, Proxy},
 };
 
 /// A server behind a proxy, and another beside it on the same database.

@@ -32,7 +32,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(3);
 async fn failovers_lose_nothing_and_allow_nothing_twice() {
     let minutes = std::env::var("MINUTES").expect("`make failover` sets it");
     let minutes: u64 = minutes.parse().expect("MINUTES is a whole number");
-    let mut rng = Rng::drawn("failovers");
+    let mut rng = Rng::from_env();
     println!("starting three nodes");
     let cluster = Cluster::start().await;
     let until = Instant::now() + Duration::from_secs(60 * minutes);

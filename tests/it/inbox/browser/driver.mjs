@@ -15,7 +15,12 @@ const axe = readFileSync(require.resolve("axe-core/axe.min.js"), "utf8");
 const AsyncFunction = (async () => {}).constructor;
 
 // Nothing but the test's own servers can be reached.
-const args = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost"];
+const args = [
+  "--disable-gpu",
+  "--disable-quic",
+  "--disable-background-networking",
+  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE localhost",
+];
 const browser = await launcher.launch({ executablePath: chromium, args });
 
 // The rules of WCAG 2.2 that a page breaks.
@@ -41,7 +46,12 @@ async function serve(test) {
         const run = new AsyncFunction("page", "context", "violations", JSON.parse(line));
         answer = { result: (await run(page, context, () => violations(page))) ?? null };
       } catch (error) {
-        answer = { error: `${error.stack}\n${page.url()}\n${await page.locator("body").innerText().catch(() => "")}` };
+        answer = {
+          error: `${error.stack}\n${page.url()}\n${await page
+            .locator("body")
+            .innerText()
+            .catch(() => "")}`,
+        };
       }
       test.write(`${JSON.stringify(answer)}\n`);
     }

@@ -6,7 +6,7 @@ use serde_json::json;
 use super::{Fields, Site, answer, new_phone};
 use crate::{
     database::{Database, connect},
-    notify::{Endpoint, receiver::Receiver},
+    operations::notify::{Endpoint, receiver::Receiver},
     server::{policy_text, program},
 };
 

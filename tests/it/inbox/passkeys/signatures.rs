@@ -17,8 +17,8 @@ use tokio::process::Command;
 
 use super::Site;
 use crate::{
+    api::evidence::new_key,
     database::{Database, connect},
-    evidence::new_key,
     inbox::browser::Browser,
     poll,
     program::approvalctl,

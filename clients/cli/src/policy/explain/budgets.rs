@@ -36,9 +36,10 @@ pub(super) fn explain(
     if !charges.is_empty() {
         lines += "\nassuming the budget is unused";
     }
-    match has_room {
-        true => format!("allow: {what}, within a budget{lines}"),
-        false => format!("hold: {what}, {hold}{lines}"),
+    if has_room {
+        format!("allow: {what}, within a budget{lines}")
+    } else {
+        format!("hold: {what}, {hold}{lines}")
     }
 }
 

@@ -5,9 +5,9 @@ use std::{collections::HashMap, fmt::Write, path::PathBuf};
 use anyhow::{Context, Result, anyhow, bail};
 use approval_api::{escape::Sentence, names::Principal};
 use approval_command::files;
+use approval_core::approval::Terms;
 use approval_policy::{
-    Policy, Requirement,
-    file::{self, BUILT_IN},
+    Policy, Requirement, file,
     routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
 };
 use aws_lc_rs::hmac;
@@ -68,10 +68,9 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
         None if arguments.policy.is_some() => Config::default(),
         None => bail!("this directory has no {}: pass --policy or --config", CONFIG_FILES[0]),
     };
-    let policy = match arguments.policy.or(config.policy) {
-        Some(file) => files::read(&file, |text| file::parse_with(text, &files::named_by(&file)))?,
-        None => file::parse(BUILT_IN).map_err(|_| anyhow!("the built-in policy is invalid"))?,
-    };
+    let file = arguments.policy.or(config.policy);
+    let file = file.context("the configuration does not set policy.file: pass --policy")?;
+    let policy = files::read(&file, |text| file::parse_with(text, &files::named_by(&file)))?;
     if let Some(explanation) = arguments.operation.explanation(&policy)? {
         return Ok(explanation);
     }
@@ -149,17 +148,20 @@ fn describe_gated(policy: &Policy, gated: &GatedRequest) -> Result<String> {
     let operation = gated.operation(nobody, operation::example_person(policy));
     let path = [workspace_id.clone()];
     let case_explanation = operation::amounts(policy, &operation)
-        + &operation::case_explanation(policy, &operation, &path, &gated.unnamed);
-    let mut text = match policy.gating(&operation, &gated.reason, Some(&path)) {
-        Ok(Requirement::Approval(terms)) => {
-            budgets::explain(policy, &operation, &terms.charges, &what, "until it is approved")
-        }
-        Ok(Requirement::Exempt | Requirement::Nothing) => {
-            return Ok(format!("allow: {what} needs no approval{case_explanation}"));
-        }
-        Ok(Requirement::Refused(why)) => return Ok(format!("refuse: 403, {}", Sentence(&why))),
-        Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
-    };
+        + &operation::case_explanation(policy, &operation, &path, Some(gated));
+    let mut text =
+        match policy.requirement(&operation, Some(&gated.proxied()), &gated.reason, Some(&path)) {
+            Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
+                return Ok(format!("refuse: 403, {}", Sentence(&why)));
+            }
+            Ok(Requirement::Gated(terms)) => {
+                budgets::explain(policy, &operation, &terms.charges, &what, "until it is approved")
+            }
+            Ok(Requirement::Exempt | Requirement::Unlisted) => {
+                return Ok(format!("allow: {what} needs no approval{case_explanation}"));
+            }
+            Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
+        };
     let context: Value = serde_json::from_str(context.as_str()).unwrap_or_default();
     // Writing to a string cannot fail.
     let _ = write!(text, "\nnamespace: {namespace}\ncontext: {}", Sentence(&context.to_string()));

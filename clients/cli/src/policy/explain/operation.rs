@@ -13,7 +13,10 @@ use approval_core::{
     approval::{Operation, Terms},
     error::Error,
 };
-use approval_policy::{Case, CaseMatch, CaseTerms, Policy, Requirement, routes::REQUEST_FIELD};
+use approval_policy::{
+    Case, CaseMatch, CaseTerms, Policy, Requirement,
+    routes::{GatedRequest, REQUEST_FIELD},
+};
 use serde_json::Value;
 
 use super::budgets;
@@ -67,18 +70,18 @@ fn explain(
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     // Whether there is a reason does not matter here.
     let reason = Text::parse("any").unwrap_or_else(|_| Text::empty());
-    let mut text = match policy.gating(operation, &reason, Some(path)) {
-        Ok(Requirement::Approval(terms)) => {
+    let mut text = match policy.requirement(operation, None, &reason, Some(path)) {
+        Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
+            return format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
+        }
+        Ok(Requirement::Gated(terms)) => {
             let hold =
                 format!("until {}\n{}", people(&terms), approvers(policy, namespace, action, path));
             budgets::explain(policy, operation, &terms.charges, &what, &hold)
         }
         Ok(Requirement::Exempt) => format!("allow: {what} needs no approval"),
-        Ok(Requirement::Nothing) => {
+        Ok(Requirement::Unlisted) => {
             return format!("allow: {what} needs no approval, because the policy does not list it");
-        }
-        Ok(Requirement::Refused(why)) => {
-            return format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
         }
         Err(Error::ActionUnknown) => {
             return format!("refuse: {what}, because the policy does not list the action");
@@ -88,7 +91,7 @@ fn explain(
     if path.len() == 1 && policy.reads_path(action) {
         text.push_str("\nassuming the workspace has no ancestors: list them with --below");
     }
-    text + &amounts(policy, operation) + &case_explanation(policy, operation, path, &[])
+    text + &amounts(policy, operation) + &case_explanation(policy, operation, path, None)
 }
 
 /// A line for each amount of money, so that the policy's author can check its scale.
@@ -97,13 +100,13 @@ pub(super) fn amounts(policy: &Policy, operation: &Operation) -> String {
     amounts.map(|(name, amount)| format!("\n{name} is shown as {amount}")).collect()
 }
 
-/// The case that sets the terms, or why none does. Each sentence is on its own line. `unnamed`
-/// lists the values of a proxied request that its route does not name.
+/// The case that sets the terms, or why none does. Each sentence is on its own line. `gated` is set
+/// for a proxied request.
 pub(super) fn case_explanation(
     policy: &Policy,
     operation: &Operation,
     path: &[WorkspaceId],
-    unnamed: &[String],
+    gated: Option<&GatedRequest>,
 ) -> String {
     let Some(rule) = policy.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty())
     else {
@@ -111,8 +114,9 @@ pub(super) fn case_explanation(
     };
     let mut text = String::new();
     let mut has_budget = false;
+    let proxied = gated.map(GatedRequest::proxied);
     for (number, (case, fit)) in
-        rule.cases.iter().zip(rule.match_cases(operation, Some(path))).enumerate()
+        rule.cases.iter().zip(rule.match_cases(operation, proxied.as_ref(), Some(path))).enumerate()
     {
         let number = number + 1;
         let when = case.when.text();
@@ -134,10 +138,10 @@ pub(super) fn case_explanation(
                         Sentence(&named.join(", "))
                     );
                 }
-                if !rest.is_empty() {
+                if let Some(gated) = gated.filter(|_| !rest.is_empty()) {
                     text += &format!(
                         "\ncase {number} would allow it, but the route neither reads nor ignores {}",
-                        Sentence(&unnamed.join(", "))
+                        Sentence(&gated.unnamed.join(", "))
                     );
                 }
             }

@@ -1,12 +1,15 @@
 //! A call to the gate, the stored state that it depends on, and its answer.
 
-use approval_api::names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId};
+use approval_api::{
+    digest::RequestHash,
+    names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId},
+};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use super::{Allowance, REPLAY_WINDOW};
 use crate::approval::{
-    Approval, Operation, Terms,
+    Approval, Operation, Proxied, Terms,
     budget::{EarlierUse, Usage},
     series::Continuation,
     stop::Stop,
@@ -30,9 +33,10 @@ pub enum Consumes {
 
 impl Consumes {
     pub fn new(named: Option<Uuid>, may_consume: bool) -> Self {
-        match may_consume {
-            true => named.map_or(Self::Any, Self::Only),
-            false => named.map_or(Self::Nothing, Self::NotYet),
+        if may_consume {
+            named.map_or(Self::Any, Self::Only)
+        } else {
+            named.map_or(Self::Nothing, Self::NotYet)
         }
     }
 
@@ -59,6 +63,8 @@ pub struct Require {
     pub namespace: Namespace,
     /// The operation and its requester.
     pub operation: Operation,
+    /// Set if the call comes from a proxy.
+    pub proxied: Option<Proxied>,
     /// The name that the requester's issuer vouches for.
     pub requester_alias: Option<Alias>,
     /// The reason, for approvers to read.
@@ -72,6 +78,30 @@ pub struct Require {
 }
 
 impl Require {
+    /// As in [`Proxied::other_denial_hashes`].
+    pub fn other_denial_hashes(&self) -> &[RequestHash] {
+        self.proxied.as_ref().map_or(&[], |proxied| &proxied.other_denial_hashes)
+    }
+
+    /// As in [`Proxied::may_ignore_case`].
+    pub fn may_ignore_case(&self) -> bool {
+        self.proxied.as_ref().is_some_and(|proxied| proxied.may_ignore_case)
+    }
+
+    /// Whether the backend may take it for an operation with this denial hash.
+    pub(crate) fn may_be(&self, denial_hash: &RequestHash) -> bool {
+        self.operation.denial_hash == *denial_hash
+            || self.other_denial_hashes().contains(denial_hash)
+    }
+
+    /// Whether it contains nothing beyond what its denial hash covers. A proxied request with an
+    /// unnamed `?dry_run=true` shares the hash of the real one, but its run must not count as a run
+    /// of the real one.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.operation.own_denial_hash().is_none()
+            || self.proxied.as_ref().is_some_and(|proxied| proxied.is_fully_declared)
+    }
+
     /// Whether its answer or its effect depends on the open approvals of other callers.
     pub fn reads_other_approvals(&self) -> bool {
         !self.terms.charges.is_empty() || self.terms.series.is_some()
@@ -87,7 +117,7 @@ impl Require {
     }
 }
 
-/// All stored state that affects a call. [`require`](super::require) needs a copy that was read
+/// All stored state that affects a call. [`evaluate`](super::evaluate) needs a copy that was read
 /// under locks; [`join`](super::join) does not.
 #[derive(Clone, Debug, Default)]
 pub struct RequireInputs {
@@ -127,11 +157,11 @@ pub struct RequireInputs {
     /// The [start of the block](crate::approval::budget) that keeps budgets from allowing the
     /// operation. The block may have expired.
     pub block_start: Option<Timestamp>,
-    /// For a call with a budget: the latest such start among [`Operation::other_denial_hashes`].
+    /// For a call with a budget: the latest such start among [`Proxied::other_denial_hashes`].
     pub other_block_start: Option<Timestamp>,
     /// For a call with a budget: the latest end of a denial's cooldown among these hashes.
     pub other_cooldown_end: Option<Timestamp>,
-    /// Whether the principal has an open over-budget request for any spelling of the operation,
+    /// Whether the principal has an open over-budget request for any path variant of the operation,
     /// other than `open`. The batch derives this from its approvals.
     pub has_other_request_over_budget: bool,
     /// The earlier request of the series that a new one would continue. The batch derives this,
@@ -154,7 +184,7 @@ impl RequireInputs {
 
 /// The answer to a call. A caller may execute on `Approved` and `Allowed` only.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Permission {
+pub enum GateOutcome {
     /// The approval was consumed for this attempt.
     Approved {
         approval: Approval,
@@ -164,7 +194,12 @@ pub enum Permission {
     /// A budget allows the operation.
     Allowed(Allowance),
     /// The request waits for a decision.
-    Pending(Approval),
+    Pending {
+        approval: Approval,
+        /// The reason of the [denial without a cooldown](Approval::allows_retry) that the request
+        /// follows. A requester that polls never sees that denial itself.
+        previous_denial: Option<Text>,
+    },
     /// There is an approval, and the call consumes nothing.
     Unused(Approval),
     /// The operation was denied. The cooldown is not over, or the call names the denied approval.

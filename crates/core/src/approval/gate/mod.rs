@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 pub use self::{
     allowance::Allowance,
-    call::{Consumes, Permission, Require, RequireInputs},
+    call::{Consumes, GateOutcome, Require, RequireInputs},
 };
 use super::{
     Approval, ApprovalStatus, CancelCause, Consumption, Event, EventKind, Operation, Request,
@@ -18,7 +18,7 @@ use super::{
     people::{Actor, People},
     series::revoke_stale,
     stop::Stop,
-    transition::{Outcome, after, cancel, change, expire, revoke_uncounted},
+    transition::{Transition, after, cancel, change, expire, revoke_uncounted},
 };
 use crate::{
     approval::deadlines::{escalate, first_step},
@@ -43,21 +43,21 @@ const MAX_REASONS: usize = 5;
 ///
 /// Verdicts are counted again before an approval is consumed: the policy may since have declared
 /// that two principals are one person, or that an approver is distrusted.
-pub fn require(
+pub fn evaluate(
     call: &Require,
     inputs: &RequireInputs,
     people: &People,
     new_id: Uuid,
     now: Timestamp,
-) -> Outcome<Permission> {
+) -> Transition<GateOutcome> {
     if call.terms.path.as_deref().is_some_and(|path| path != inputs.path) {
-        return Outcome::unchanged(Err(Error::RightsChanged));
+        return Transition::unchanged(Err(Error::PermissionsChanged));
     }
     let alias = call.requester_alias.as_ref();
     let is_active = |stop: &&Stop| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
-        return Outcome::unchanged(match (answer, stop, call.terms.refusal.clone()) {
+        return Transition::unchanged(match (answer, stop, call.terms.refusal.clone()) {
             (Err(Error::IdempotencyKeyReused), Some(stop), _) => Err(Error::stopped(stop)),
             (Err(Error::IdempotencyKeyReused), None, Some(reason)) => {
                 Err(Error::Refused { reason })
@@ -72,16 +72,16 @@ pub fn require(
         return outcome;
     }
     if let Some(stop) = stop {
-        return Outcome::unchanged(Err(Error::stopped(stop)));
+        return Transition::unchanged(Err(Error::stopped(stop)));
     }
     if let Some(reason) = call.terms.refusal.clone() {
-        return Outcome::unchanged(Err(Error::Refused { reason }));
+        return Transition::unchanged(Err(Error::Refused { reason }));
     }
     if let Some(denial) = denial(inputs, now) {
-        return Outcome::unchanged(Ok(denial));
+        return Transition::unchanged(Ok(denial));
     }
     if inputs.is_workspace_deleted {
-        return Outcome::unchanged(Err(Error::WorkspaceDeleted));
+        return Transition::unchanged(Err(Error::WorkspaceDeleted));
     }
     let mut events = Vec::new();
     if let Some(open) = &inputs.open {
@@ -99,7 +99,7 @@ pub fn require(
                 State::Approved if open.has_quorum(people) => {
                     return match call.consumes {
                         Consumes::Nothing | Consumes::NotYet(_) => {
-                            Outcome::unchanged(Ok(Permission::Unused(open.clone())))
+                            Transition::unchanged(Ok(GateOutcome::Unused(open.clone())))
                         }
                         Consumes::Any | Consumes::Only(_) => consume(call, open, now),
                     };
@@ -118,17 +118,17 @@ pub fn require(
     if call.consumes.named().is_some() {
         // The approval has just been closed.
         let closed = events.last().map(|event| unusable(&event.approval));
-        return Outcome {
+        return Transition {
             events,
             answer: Err(closed.unwrap_or(Error::NotApproved(State::Expired))),
         };
     }
     if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
-        return Outcome { events, answer: Ok(Permission::Allowed(allowance)) };
+        return Transition { events, answer: Ok(GateOutcome::Allowed(allowance)) };
     }
     if inputs.pending >= call.terms.max_pending {
         let limit = call.terms.max_pending;
-        return Outcome { events, answer: Err(Error::TooManyPending { limit }) };
+        return Transition { events, answer: Err(Error::TooManyPending { limit }) };
     }
     create_request(call, inputs, new_id, now, events)
 }
@@ -143,8 +143,8 @@ pub fn is_affected_by_stop(call: &Require, inputs: &RequireInputs, people: &Peop
 }
 
 /// Answers a call that changes nothing and is not affected by a stop, with the pending request that
-/// it joins or the denial that it finds. `None`: the call needs [`require`], with locks held.
-pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
+/// it joins or the denial that it finds. `None`: the call needs [`evaluate`], with locks held.
+pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<GateOutcome> {
     let has_used_key = inputs.consumed_with_key.is_some() || inputs.allowed_with_key.is_some();
     if has_used_key || call.terms.refusal.is_some() {
         return None;
@@ -161,7 +161,7 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Pe
 }
 
 /// The answer for a pending request, with the reason of the denial that allowed asking again.
-fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
+fn held(pending: Approval, inputs: &RequireInputs) -> GateOutcome {
     let request = &pending.request;
     let previous_denial = inputs
         .denial
@@ -171,7 +171,7 @@ fn held(pending: Approval, inputs: &RequireInputs) -> Permission {
         .and_then(Approval::closing)
         .filter(|denial| request.create_time < after(denial.time, RETRY_WINDOW))
         .and_then(|denial| denial.reason);
-    Permission::Pending(Approval { previous_denial, ..pending })
+    GateOutcome::Pending { approval: pending, previous_denial }
 }
 
 /// Whether a repeated call's reason should be added to the pending request.
@@ -189,9 +189,9 @@ fn join_pending(
     pending: &Approval,
     inputs: &RequireInputs,
     now: Timestamp,
-) -> Outcome<Permission> {
+) -> Transition<GateOutcome> {
     if !adds_reason(call, pending) {
-        return Outcome::unchanged(Ok(held(pending.clone(), inputs)));
+        return Transition::unchanged(Ok(held(pending.clone(), inputs)));
     }
     let requester = &call.operation.requested_by;
     let reason = &call.reason;
@@ -200,7 +200,7 @@ fn join_pending(
     });
     let approval = event.approval.clone();
     let event = Event { note: Some(reason.clone()), ..event };
-    Outcome { events: vec![event], answer: Ok(held(approval, inputs)) }
+    Transition { events: vec![event], answer: Ok(held(approval, inputs)) }
 }
 
 fn applies_to(stop: &Stop, call: &Require, alias: Option<&Alias>, people: &People) -> bool {
@@ -243,14 +243,16 @@ fn answer_for_closed(
     call: &Require,
     inputs: &RequireInputs,
     now: Timestamp,
-) -> Option<Outcome<Permission>> {
+) -> Option<Transition<GateOutcome>> {
     let id = call.consumes.named()?;
     if let Some(open) = inputs.open.as_ref().filter(|open| open.id() == id) {
         let answer = Err(Error::NotApproved(State::Expired));
-        return open.has_expired(now).then(|| Outcome { events: vec![expire(open, now)], answer });
+        return open
+            .has_expired(now)
+            .then(|| Transition { events: vec![expire(open, now)], answer });
     }
     let Some(named) = &inputs.named else {
-        return Some(Outcome::unchanged(Err(Error::ApprovalNotFound)));
+        return Some(Transition::unchanged(Err(Error::ApprovalNotFound)));
     };
     let operation = &named.request.operation;
     // During its cooldown, a denial is returned to anyone who requests the same operation, so any
@@ -269,7 +271,7 @@ fn answer_for_closed(
             None => Err(unusable(named)),
         },
     };
-    Some(Outcome::unchanged(answer))
+    Some(Transition::unchanged(answer))
 }
 
 /// The error for a call that names a closed approval.
@@ -278,8 +280,8 @@ fn unusable(closed: &Approval) -> Error {
 }
 
 /// The answer for a denial, during or after its cooldown.
-fn denied(denial: &Approval, now: Timestamp) -> Permission {
-    in_cooldown(denial, now).unwrap_or_else(|| Permission::Denied {
+fn denied(denial: &Approval, now: Timestamp) -> GateOutcome {
+    in_cooldown(denial, now).unwrap_or_else(|| GateOutcome::Denied {
         approval: denial.clone(),
         retry_after: SignedDuration::ZERO,
     })
@@ -291,12 +293,12 @@ fn answer_for_key(
     inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
-) -> Option<Result<Permission, Error>> {
+) -> Option<Result<GateOutcome, Error>> {
     if let Some(consumed) = &inputs.consumed_with_key {
         return Some(replay(call, consumed, inputs, people, now));
     }
     let replayed = allowance::replay(call, inputs.allowed_with_key?, inputs, people, now);
-    Some(replayed.map(Permission::Allowed))
+    Some(replayed.map(GateOutcome::Allowed))
 }
 
 /// Answers an attempt that has already consumed an approval. A stop invalidates all earlier
@@ -307,7 +309,7 @@ fn replay(
     inputs: &RequireInputs,
     people: &People,
     now: Timestamp,
-) -> Result<Permission, Error> {
+) -> Result<GateOutcome, Error> {
     let names_another = call.consumes.named().is_some_and(|id| id != consumed.id());
     if names_another || !consumed.request.operation.is_same_as(&call.operation) {
         return Err(Error::IdempotencyKeyReused);
@@ -328,27 +330,30 @@ fn replay(
     {
         return Err(Error::IdempotencyKeySpent);
     }
-    Ok(Permission::Approved { approval: consumed.clone(), replayed: true })
+    Ok(GateOutcome::Approved { approval: consumed.clone(), replayed: true })
 }
 
 /// The denial that still applies, if any.
-fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<Permission> {
+fn denial(inputs: &RequireInputs, now: Timestamp) -> Option<GateOutcome> {
     in_cooldown(inputs.denial.as_ref()?, now)
 }
 
-fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<Permission> {
+fn in_cooldown(denial: &Approval, now: Timestamp) -> Option<GateOutcome> {
     let retry_after = denial.status.cooldown_end?.duration_since(now);
-    retry_after.is_positive().then(|| Permission::Denied { approval: denial.clone(), retry_after })
+    retry_after.is_positive().then(|| GateOutcome::Denied { approval: denial.clone(), retry_after })
 }
 
-fn consume(call: &Require, approved: &Approval, now: Timestamp) -> Outcome<Permission> {
+fn consume(call: &Require, approved: &Approval, now: Timestamp) -> Transition<GateOutcome> {
     let by = call.operation.requested_by.clone();
     let event = change(approved, EventKind::Consumed, Some(&by), now, |status| {
         status.state = State::Consumed;
         status.consumption = Some(Consumption { time: now, by: by.clone(), key: call.key.clone() });
     });
     let approval = event.approval.clone();
-    Outcome { events: vec![event], answer: Ok(Permission::Approved { approval, replayed: false }) }
+    Transition {
+        events: vec![event],
+        answer: Ok(GateOutcome::Approved { approval, replayed: false }),
+    }
 }
 
 fn create_request(
@@ -357,7 +362,7 @@ fn create_request(
     new_id: Uuid,
     now: Timestamp,
     mut events: Vec<Event>,
-) -> Outcome<Permission> {
+) -> Transition<GateOutcome> {
     let terms = &call.terms;
     let request = Request {
         id: new_id,
@@ -389,11 +394,7 @@ fn create_request(
             stale_time: inputs.stale_time(),
             ..ApprovalStatus::new(after(now, terms.pending_ttl), escalate_time)
         },
-        last_run: None,
-        restore_time: None,
-        previous_denial: None,
         erase_time: None,
-        follow_up: None,
     };
     let requester = &call.operation.requested_by;
     let requested = change(&initial, EventKind::Requested, Some(requester), now, |_| {});
@@ -404,7 +405,7 @@ fn create_request(
         approval = escalated.approval.clone();
         events.push(escalated);
     }
-    Outcome { events, answer: Ok(held(approval, inputs)) }
+    Transition { events, answer: Ok(held(approval, inputs)) }
 }
 
 #[cfg(test)]

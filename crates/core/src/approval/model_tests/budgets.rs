@@ -112,7 +112,7 @@ impl RefundState {
         let has_room = sum + tenths <= MAX_TENTHS && recent().count() < MAX_CALLS as usize;
         let earlier =
             self.executed.iter().find(|(.., used)| key.is_some() && *used == key).copied();
-        let Outcome { answer, events } = self.world.require(&call);
+        let Transition { answer, events } = self.world.require(&call);
         let stop = self.world.stop.as_ref();
         let is_before_people = self.world.approvals.iter().any(|approval| {
             approval.request.operation == call.operation
@@ -122,7 +122,7 @@ impl RefundState {
         let was_refused =
             self.world.blocks.keys().any(|(_, hash)| *hash == call.operation.denial_hash);
         let invariants = match answer {
-            Ok(Permission::Allowed(Allowance::Replayed)) => vec![
+            Ok(GateOutcome::Allowed(Allowance::Replayed)) => vec![
                 (
                     "only the same attempt is replayed, for a while",
                     earlier
@@ -134,7 +134,7 @@ impl RefundState {
                 ),
                 ("a named approval answers alone", consumes == Consumes::Any),
             ],
-            Ok(Permission::Allowed(_)) => {
+            Ok(GateOutcome::Allowed(_)) => {
                 self.executed.extend((consumes != Consumes::Nothing).then_some((now, tenths, key)));
                 vec![
                     ("the budget holds", has_room),

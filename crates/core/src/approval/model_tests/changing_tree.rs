@@ -62,7 +62,7 @@ impl TreeState {
     }
 
     /// The answer for a call that names an approval, on current terms.
-    fn answer_for(&self, approval: &Approval, with_key: bool) -> Result<Permission, Error> {
+    fn answer_for(&self, approval: &Approval, with_key: bool) -> Result<GateOutcome, Error> {
         let mut call = self.call(approval.request.operation.requested_by.subject());
         call.consumes = Consumes::Only(approval.id());
         call.key = call.key.filter(|_| with_key);
@@ -173,7 +173,7 @@ impl Model for ChangingTree {
             always("a key replays after a deletion, but not after a revival", |_, state| {
                 let approvals = &state.world.approvals;
                 let replays = |approval| {
-                    matches!(state.answer_for(approval, true), Ok(Permission::Approved { .. }))
+                    matches!(state.answer_for(approval, true), Ok(GateOutcome::Approved { .. }))
                 };
                 let must_replay = |approval: &&Approval| {
                     approval
@@ -193,7 +193,7 @@ impl Model for ChangingTree {
                     nodes.values().filter(|node| !node.is_deleted).flat_map(|node| &node.parent_id);
                 parents.map(|parent| &nodes[parent]).all(|parent| !parent.is_deleted)
             }),
-            always("no twin is open during a cooldown", |_, state| {
+            always("no duplicate is open during a cooldown", |_, state| {
                 let World { approvals, now, .. } = &state.world;
                 !approvals.iter().any(|approval| approval.status.cooldown_end > Some(*now))
                     || approvals.iter().all(|approval| !approval.state().is_open())
@@ -203,7 +203,7 @@ impl Model for ChangingTree {
                     None => true,
                     Some(CancelCause::Denial(id)) => {
                         let answer = state.answer_for(named, false);
-                        matches!(answer, Ok(Permission::Denied { approval, .. }) if approval.id() == id)
+                        matches!(answer, Ok(GateOutcome::Denied { approval, .. }) if approval.id() == id)
                     }
                     Some(cause) => state.answer_for(named, false) == Err(Error::Cancelled(cause)),
                 })

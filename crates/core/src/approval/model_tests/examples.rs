@@ -11,6 +11,7 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
         requester_alias: None,
         reason: Text::empty(),
         key: key.map(|key| IdempotencyKey::parse(key).unwrap()),
+        proxied: None,
         consumes: Consumes::Any,
         terms: Terms {
             approvals_required: required,

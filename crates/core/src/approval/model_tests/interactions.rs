@@ -412,7 +412,7 @@ fn retry_after_a_denial_goes_to_approvers_and_never_to_a_budget() {
 }
 
 #[test]
-fn twin_of_a_denied_request_cannot_allow_a_retry() {
+fn duplicate_of_a_denied_request_cannot_allow_a_retry() {
     let both_denied =
         [Commit(Deploy(0, BackendForSam)), Commit(Deny(0)), Commit(DenyAndAllowRetry(1))];
     let system = System::new(1, &[&OVER_BUDGET[..], &both_denied].concat());

@@ -90,12 +90,12 @@ impl Approvals {
         }
     }
 
-    fn ask(&self, current: &mut ModelState, attempt: usize) -> Result<Permission, Error> {
+    fn ask(&self, current: &mut ModelState, attempt: usize) -> Result<GateOutcome, Error> {
         current.world.require(&self.calls[attempt]).answer
     }
 
     /// The answer that an attempt would get now.
-    fn peek_answer(&self, current: &ModelState, attempt: usize) -> Result<Permission, Error> {
+    fn peek_answer(&self, current: &ModelState, attempt: usize) -> Result<GateOutcome, Error> {
         self.ask(&mut current.clone(), attempt)
     }
 }
@@ -179,7 +179,7 @@ impl Model for Approvals {
         let reason = Text::empty();
         match step {
             ApprovalStep::Ask { attempt, lost } => {
-                if let Ok(Permission::Approved { approval, replayed }) =
+                if let Ok(GateOutcome::Approved { approval, replayed }) =
                     self.ask(&mut after, attempt)
                 {
                     let under = approval.id();
@@ -304,7 +304,7 @@ impl Model for Approvals {
                         Err(Error::StoppedAfterUse { .. }) => {
                             current.is_stopped() || current.was_stopped(*id)
                         }
-                        Ok(Permission::Approved { approval, replayed }) => {
+                        Ok(GateOutcome::Approved { approval, replayed }) => {
                             replayed
                                 && approval.id() == *id
                                 && current.can_replay(*id)
@@ -324,7 +324,7 @@ impl Model for Approvals {
                 model.other_calls.iter().all(|call| {
                     let answer = current.world.clone().require(call).answer;
                     matches!(answer, Err(Error::Stopped { .. }))
-                        || matches!(answer, Ok(Permission::Denied { .. })) == in_cooldown
+                        || matches!(answer, Ok(GateOutcome::Denied { .. })) == in_cooldown
                 })
             }),
             always("whoever only asks consumes nothing", |model, current| {
@@ -333,7 +333,7 @@ impl Model for Approvals {
                     let asking = Require { consumes, ..model.other_calls[0].clone() };
                     let outcome = current.world.clone().require(&asking);
                     outcome.events.iter().all(|event| event.kind != EventKind::Consumed)
-                        && !matches!(outcome.answer, Ok(Permission::Approved { .. }))
+                        && !matches!(outcome.answer, Ok(GateOutcome::Approved { .. }))
                 })
             }),
             always(
@@ -343,10 +343,10 @@ impl Model for Approvals {
                     current.world.approvals.iter().all(|named| {
                         let consumes = Consumes::Only(named.id());
                         let call = Require { consumes, ..model.calls[0].clone() };
-                        let Outcome { events, answer } = current.world.clone().require(&call);
+                        let Transition { events, answer } = current.world.clone().require(&call);
                         events.iter().all(|event| event.approval.id() == named.id())
                             && match answer {
-                                Ok(Permission::Approved { approval, .. }) => {
+                                Ok(GateOutcome::Approved { approval, .. }) => {
                                     approval.id() == named.id()
                                 }
                                 _ => true,
@@ -354,7 +354,7 @@ impl Model for Approvals {
                     })
                 },
             ),
-            always("one question at a time", |_, current| {
+            always("one request at a time", |_, current| {
                 current.world.approvals.iter().filter(|a| a.state().is_open()).count() <= 1
             }),
             always("what is pending has fewer verdicts than it needs", |model, current| {

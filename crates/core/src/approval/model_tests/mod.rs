@@ -17,10 +17,10 @@ use self::{
 use crate::{
     approval::{
         Approval, Decision, EventKind, Operation, OperationResult, State, Terms,
-        gate::{Consumes, Permission, Require},
+        gate::{Consumes, GateOutcome, Require},
         people::Actor,
         stop::Stop,
-        transition::{Command, Outcome},
+        transition::{Command, Transition},
     },
     error::Error,
     test_util::example_principal,

@@ -15,11 +15,11 @@ use crate::{
         Approval, CancelCause, Entry, State,
         batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
-        gate::{Permission, Require, RequireInputs},
+        gate::{GateOutcome, Require, RequireInputs},
         people::People,
         series::{Series, SeriesKey},
         stop::Stop,
-        transition::{Command, Outcome},
+        transition::{Command, Transition},
         tree::{Change, Node, Tree},
     },
     error::Error,
@@ -112,16 +112,23 @@ impl World {
         (answers, self.write(changes))
     }
 
-    pub(super) fn require(&mut self, call: &Require) -> Outcome<Permission> {
+    pub(super) fn require(&mut self, call: &Require) -> Transition<GateOutcome> {
         let (mut answers, entries) = self.commit(&[Input::Require(call)]);
         let Some(Answer::Gate(answer)) = answers.pop() else { unreachable!("a call's answer") };
-        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
+        Transition {
+            events: entries.iter().filter_map(Entry::of_approval).cloned().collect(),
+            answer,
+        }
     }
 
-    pub(super) fn apply(&mut self, index: usize, command: &Command) -> Outcome<Approval> {
+    pub(super) fn apply(&mut self, index: usize, command: &Command) -> Transition<Approval> {
         let (mut answers, entries) = self.commit(&[Input::Command(index, command)]);
         let Some(Answer::Command(answer)) = answers.pop() else { unreachable!("its answer") };
-        Outcome { events: entries.iter().filter_map(Entry::of_approval).cloned().collect(), answer }
+        let answer = answer.map(|view| view.approval);
+        Transition {
+            events: entries.iter().filter_map(Entry::of_approval).cloned().collect(),
+            answer,
+        }
     }
 
     /// Changes the tree and cancels approvals, as the store does in one transaction.
@@ -144,7 +151,7 @@ impl World {
         for (_, entry) in &entries {
             match entry {
                 Entry::Approval(event) => {
-                    let new = Approval { last_run: None, ..event.approval.clone() };
+                    let new = event.approval.clone();
                     match self.approvals.iter_mut().find(|row| row.id() == new.id()) {
                         Some(row) => *row = new,
                         None => self.approvals.push(new),

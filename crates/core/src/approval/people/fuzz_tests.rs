@@ -5,7 +5,7 @@ use proptest::{collection::vec, option, prelude::*, sample::select};
 use super::*;
 use crate::approval::people::target::Target;
 
-/// Few parts, so that names often collide in one spelling or another.
+/// Few parts, so that names often collide in one form or another.
 const PARTS: [&str; 24] = [
     "sam",
     "Sam",
@@ -78,10 +78,10 @@ proptest! {
                 || actor.aliases().any(|alias| person.has_name(&fold(alias)))
         });
         let own = actor.aliases().chain([actor.principal.subject()]);
-        let mut names: BTreeSet<String> = own.flat_map(spellings).collect();
-        let namesakes = scan(&people, |person| person.spellings().any(|one| names.contains(&one)));
+        let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
+        let namesakes = scan(&people, |person| person.name_variants().any(|one| names.contains(&one)));
         let related = if listed.is_empty() { &namesakes } else { &listed };
-        names.extend(related.iter().flat_map(|index| people.listed[*index].spellings()));
+        names.extend(related.iter().flat_map(|index| people.listed[*index].name_variants()));
         let resolved = people.resolve(&actor);
         prop_assert_eq!((resolved.listed, resolved.names), (listed, names));
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::{Person, spellings};
+use super::{Person, name_variants};
 use crate::approval::{
     case_fold::{NameSet, fold},
     people::target,
@@ -21,7 +21,8 @@ impl PeopleIndex {
     pub(super) fn new(listed: &[Person]) -> Self {
         let mut by_key: HashMap<String, Vec<usize>> = HashMap::new();
         for (index, person) in listed.iter().enumerate() {
-            let keys = |name| spellings(name).chain([fold(name)]).chain(target::lookup_keys(name));
+            let keys =
+                |name| name_variants(name).chain([fold(name)]).chain(target::lookup_keys(name));
             for key in person.names_and_principals().flat_map(keys).collect::<BTreeSet<_>>() {
                 by_key.entry(key).or_default().push(index);
             }

@@ -69,7 +69,7 @@ struct ResolvedActor<'a> {
     /// The indices in [`People::listed`]. More than one if the principal and an alias belong to
     /// different people.
     listed: Vec<usize>,
-    /// All names of the person, as [`spellings`].
+    /// All names of the person, as [`name_variants`].
     names: BTreeSet<String>,
 }
 
@@ -160,15 +160,15 @@ impl People {
     fn resolve<'a>(&self, actor: &'a Actor) -> ResolvedActor<'a> {
         let listed = self.entries(actor);
         let own = actor.aliases().chain([actor.principal.subject()]);
-        let mut names: BTreeSet<String> = own.flat_map(spellings).collect();
+        let mut names: BTreeSet<String> = own.flat_map(name_variants).collect();
         let related: Vec<&Person> = match &*listed {
             // An unlisted actor can be any listed person with the same name.
             [] => (self.candidates(&names).map(|(_, person)| person))
-                .filter(|person| person.spellings().any(|name| names.contains(&name)))
+                .filter(|person| person.name_variants().any(|name| names.contains(&name)))
                 .collect(),
             listed => listed.iter().map(|index| &self.listed[*index]).collect(),
         };
-        names.extend(related.into_iter().flat_map(Person::spellings));
+        names.extend(related.into_iter().flat_map(Person::name_variants));
         ResolvedActor { principal: &actor.principal, listed, names }
     }
 
@@ -259,13 +259,13 @@ impl Person {
         self.names().chain(self.principals.iter().map(Principal::as_str))
     }
 
-    fn spellings(&self) -> impl Iterator<Item = String> {
-        self.names().flat_map(spellings)
+    fn name_variants(&self) -> impl Iterator<Item = String> {
+        self.names().flat_map(name_variants)
     }
 }
 
 /// A name, folded, with and without its email domain.
-fn spellings(name: &str) -> impl Iterator<Item = String> + use<> {
+fn name_variants(name: &str) -> impl Iterator<Item = String> + use<> {
     let name = fold(name);
     let mailbox = name.rsplit_once('@').map(|(mailbox, _)| mailbox.to_owned());
     mailbox.into_iter().chain([name]).filter(|name| !name.is_empty())

@@ -13,7 +13,7 @@ use super::{
     people::{Actor, People},
     quorum,
 };
-use crate::error::Error;
+use crate::{error::Error, model::series::Run};
 
 mod command;
 
@@ -22,33 +22,35 @@ pub use self::command::Command;
 /// The effect of a command. The events are written even if the command is refused: a verdict on an
 /// expired request is refused, and the expiry is recorded.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome<T> {
+pub struct Transition<T> {
     /// The events, in order.
     pub events: Vec<Event>,
     /// The response to the caller.
     pub answer: Result<T, Error>,
 }
 
-impl<T> Outcome<T> {
+impl<T> Transition<T> {
     pub(super) fn unchanged(answer: Result<T, Error>) -> Self {
         Self { events: Vec::new(), answer }
     }
 }
 
 /// Applies a command to an approval, using the people of the current policy. A verdict records
-/// `path` as [`Verdict::path`], and other commands ignore it.
+/// `path` as [`Verdict::path`], and other commands ignore it. `last_run` is that of the approval's
+/// series: without it, a stale request cannot be approved.
 pub fn apply(
     approval: &Approval,
+    last_run: Option<&Run>,
     command: &Command,
     path: &[WorkspaceId],
     people: &People,
     now: Timestamp,
-) -> Outcome<Approval> {
+) -> Transition<Approval> {
     if approval.has_expired(now) {
         let expired = expire(approval, now);
-        let after = apply(&expired.approval, command, path, people, now);
+        let after = apply(&expired.approval, last_run, command, path, people, now);
         let events = [vec![expired], after.events].concat();
-        return Outcome { events, answer: after.answer };
+        return Transition { events, answer: after.answer };
     }
     let changed = match command {
         Command::Decide {
@@ -56,7 +58,7 @@ pub fn apply(
             decision,
             reason,
             request_hash,
-            last_run,
+            last_run: seen_run,
             groups,
             allow_retry,
             passkeys,
@@ -83,7 +85,7 @@ pub fn apply(
                 passkeys: passkeys.clone(),
                 signature: signature.clone(),
             };
-            decide(approval, verdict, *request_hash, *last_run, *allow_retry, people)
+            decide(approval, last_run, verdict, *request_hash, *seen_run, *allow_retry, people)
         }
         Command::Withdraw { requester, reason } => withdraw(approval, requester, reason, now),
         Command::Revoke { approver, reason } => revoke(approval, approver, reason, now),
@@ -98,12 +100,12 @@ pub fn apply(
         Command::Recount => Ok(recount(approval, people, now)),
     };
     match changed {
-        Ok(None) => Outcome::unchanged(Ok(approval.clone())),
+        Ok(None) => Transition::unchanged(Ok(approval.clone())),
         Ok(Some(event)) => {
             let answer = Ok(event.approval.clone());
-            Outcome { events: vec![event], answer }
+            Transition { events: vec![event], answer }
         }
-        Err(error) => Outcome::unchanged(Err(error)),
+        Err(error) => Transition::unchanged(Err(error)),
     }
 }
 
@@ -111,9 +113,10 @@ pub fn apply(
 /// cannot choose a denial without a cooldown.
 fn decide(
     approval: &Approval,
+    last_run: Option<&Run>,
     verdict: Verdict,
     request_hash: Option<RequestHash>,
-    last_run: Option<Timestamp>,
+    seen_run: Option<Timestamp>,
     allow_retry: bool,
     people: &People,
 ) -> Result<Option<Event>, Error> {
@@ -134,7 +137,7 @@ fn decide(
     let repeated = repeated_verdicts(approval, &verdict, people);
     let is_retry = match decision {
         Decision::Approve => repeated.iter().any(|earlier| earlier.approver == verdict.approver),
-        Decision::Deny if has_denied_twin(approval, &verdict.approver) => !allow_retry,
+        Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
         Decision::Deny => !is_other_denial && !repeated.is_empty(),
     };
     if is_retry {
@@ -147,7 +150,7 @@ fn decide(
         if let Some(earlier) = repeated.first() {
             return Err(Error::AlreadyCounted { approver: earlier.approver.clone() });
         }
-        check_last_run(approval, last_run)?;
+        check_last_run(approval, last_run, seen_run)?;
     }
     let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
     let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
@@ -177,7 +180,7 @@ fn decide(
 
 /// Whether this approver's denial of another request has cancelled this one. That happens when they
 /// deny a group of requests, one after the other.
-fn has_denied_twin(approval: &Approval, approver: &Principal) -> bool {
+fn has_denied_duplicate(approval: &Approval, approver: &Principal) -> bool {
     approval.status.closing.as_ref().is_some_and(|closing| {
         matches!(closing.cancellation, Some(CancelCause::Denial(_)))
             && closing.by.as_ref() == Some(approver)
@@ -189,9 +192,13 @@ fn has_denied_twin(approval: &Approval, approver: &Principal) -> bool {
 ///
 /// It must not be older than the run that made the request stale, because the approver then saw no
 /// warning. Later runs on a budget do not matter.
-fn check_last_run(approval: &Approval, seen: Option<Timestamp>) -> Result<(), Error> {
+fn check_last_run(
+    approval: &Approval,
+    last_run: Option<&Run>,
+    seen: Option<Timestamp>,
+) -> Result<(), Error> {
     let Some(stale_since) = approval.status.stale_time else { return Ok(()) };
-    let is_current = approval.last_run.as_ref().zip(seen).is_some_and(|(last, seen)| {
+    let is_current = last_run.zip(seen).is_some_and(|(last, seen)| {
         stale_since <= seen && last.last_consume_time <= Some(seen) && seen <= last.time
     });
     if is_current { Ok(()) } else { Err(Error::Stale) }
@@ -325,21 +332,25 @@ pub(super) fn cancel(
 
 /// Closes another open approval for an operation that was denied. It revokes an approved one, and
 /// cancels a pending one if the denial has a cooldown. `None` if the approval stays open.
-pub(super) fn close_twin(twin: &Approval, denial: &Event, now: Timestamp) -> Option<Event> {
+pub(super) fn close_duplicate(
+    duplicate: &Approval,
+    denial: &Event,
+    now: Timestamp,
+) -> Option<Event> {
     let denied = &denial.approval;
     let hash = |approval: &Approval| approval.request.operation.denial_hash;
-    if hash(twin) != hash(denied) || twin.id() == denied.id() {
+    if hash(duplicate) != hash(denied) || duplicate.id() == denied.id() {
         return None;
     }
     let by = denial.actor.as_ref();
-    if twin.has_expired(now) {
-        Some(expire(twin, now))
-    } else if twin.state() == State::Approved {
-        Some(revoke_by(twin, by, denial.verdict().map(|verdict| &verdict.reason), now))
+    if duplicate.has_expired(now) {
+        Some(expire(duplicate, now))
+    } else if duplicate.state() == State::Approved {
+        Some(revoke_by(duplicate, by, denial.verdict().map(|verdict| &verdict.reason), now))
     } else if denied.allows_retry() {
         None
     } else {
-        cancel(twin, CancelCause::Denial(denied.id()), by, now)
+        cancel(duplicate, CancelCause::Denial(denied.id()), by, now)
     }
 }
 
@@ -401,9 +412,6 @@ pub(super) fn change(
     alter(&mut after.status);
     if after.state() != State::Pending {
         after.status.escalate_time = None;
-    }
-    if !after.state().is_open() {
-        after.last_run = None;
     }
     Event {
         kind,

@@ -168,13 +168,10 @@ impl Refresher {
                     / 5
             }
             Err(error) => {
-                match publish.borrow().is_empty() {
-                    true => {
-                        self.outage.record_refusal(format!("{error:#}; its tokens are rejected"))
-                    }
-                    false => {
-                        self.outage.record_failure(format!("{error:#}; keeping the cached keys"))
-                    }
+                if publish.borrow().is_empty() {
+                    self.outage.record_refusal(format!("{error:#}; its tokens are rejected"))
+                } else {
+                    self.outage.record_failure(format!("{error:#}; keeping the cached keys"))
                 }
                 self.policy.retry_delay
             }

@@ -249,12 +249,12 @@ impl Issuer {
         Ok(())
     }
 
-    /// The groups, or why there are none. Groups only grant rights, so a token without them is
+    /// The groups, or why there are none. Groups only grant permissions, so a token without them is
     /// still valid.
     fn groups(&self, claims: &JsonObject) -> Result<Vec<Principal>, String> {
         let Some(claim) = &self.groups_claim else { return Ok(Vec::new()) };
         let groups = claims.groups(claim)?;
-        // No policy can name an invalid group, so leaving it out takes no rights away.
+        // No policy can name an invalid group, so leaving it out takes no permissions away.
         Ok(groups.into_iter().filter_map(|group| Principal::new(&self.name, group).ok()).collect())
     }
 }

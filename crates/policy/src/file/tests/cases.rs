@@ -69,7 +69,7 @@ proptest! {
         if let Some(name) = missing {
             context.remove(name);
         }
-        let required = policy.gating(&refund(context), &Text::empty(), None);
+        let required = policy.requirement(&refund(context), None, &Text::empty(), None);
         let (Some(amount), Some(currency), None) = (amount.as_f64(), currency.as_str(), missing) else {
             prop_assert!(matches!(required, Err(Error::Invalid(_))), "{required:?}");
             return Ok(());
@@ -78,11 +78,11 @@ proptest! {
         let expected = expected.filter(|(when, ..)| *when != UNKNOWN);
         match (required.unwrap(), expected.map(|(_, _, required)| *required)) {
             (Requirement::Exempt, Some(0)) => {}
-            (Requirement::Approval(terms), Some(required)) => {
+            (Requirement::Gated(terms), Some(required)) => {
                 prop_assert_eq!(terms.approvals_required, required);
                 prop_assert!(terms.approvers_from.is_empty() && terms.condition.is_some());
             }
-            (Requirement::Approval(terms), None) => {
+            (Requirement::Gated(terms), None) => {
                 prop_assert_eq!((terms.approvals_required, terms.approvers_from.len()), (3, 2));
                 prop_assert_eq!(terms.condition, None);
             }
@@ -97,7 +97,7 @@ fn allow_case_does_not_match_a_context_with_unread_fields() {
     let gating = |case: &str, context: Value| {
         let text = format!("{ACTION}\n[[actions.refund.cases]]\nallow = true\n{case}\n");
         let context = context.as_object().cloned().unwrap();
-        parse(&text).unwrap().gating(&refund(context), &Text::empty(), None).unwrap()
+        parse(&text).unwrap().requirement(&refund(context), None, &Text::empty(), None).unwrap()
     };
     let small = "when = \"context.currency == 'EUR' && context.amount <= 20\"";
     let others = format!("{small}\nextra_fields = [\"order\"]");
@@ -169,8 +169,8 @@ fn a_case_lowers_the_severity() {
     for (amount, severity) in [(20, Severity::Normal), (21, Severity::High)] {
         let context = json!({ "amount": amount, "currency": "EUR" });
         let operation = refund(context.as_object().unwrap().clone());
-        let required = policy.gating(&operation, &Text::empty(), None).unwrap();
-        let Requirement::Approval(terms) = required else { panic!("{required:?}") };
+        let required = policy.requirement(&operation, None, &Text::empty(), None).unwrap();
+        let Requirement::Gated(terms) = required else { panic!("{required:?}") };
         assert_eq!((terms.approvals_required, terms.approvers_from.len()), (3, 2));
         let example = Request::clone(&Approval::example().request);
         let request = Request { operation, condition: terms.condition, ..example };
@@ -183,7 +183,9 @@ fn required_fields_can_be_paths() {
     let policy = parse("[actions.plan]\nrequired_context = [\"plan.summary\"]\n").unwrap();
     let lacks = |context: Value| {
         let context = Context::new(context.as_object().unwrap().clone()).unwrap();
-        policy.gating(&Operation { context, ..of("plan") }, &Text::empty(), None).is_err()
+        policy
+            .requirement(&Operation { context, ..of("plan") }, None, &Text::empty(), None)
+            .is_err()
     };
     assert!(!lacks(json!({"plan": {"summary": "1 to destroy"}})));
     assert!(!lacks(json!({"plan.summary": "1 to destroy"})));

@@ -165,6 +165,14 @@ fn wildcard_cannot_be_combined_with_workspace_names() {
 }
 
 #[test]
+fn allowing_unlisted_actions_needs_an_actions_table() {
+    let allow = "\nunlisted_actions = \"allow\"\n";
+    assert_error(allow, 2, "there is no [actions] table");
+    assert!(parse(&format!("{allow}[actions]\n")).is_ok());
+    assert!(parse(&allow.replace("allow", "gate")).is_ok());
+}
+
+#[test]
 fn gated_unlisted_actions_need_an_approver() {
     let approver = binding(&[
         r#"role = "approver""#,
@@ -353,7 +361,7 @@ fn incomplete_or_contradictory_route_is_rejected() {
         ),
     ] {
         let text = format!("[[backends.api.routes]]\n{}\n", keys.join("\n"));
-        let found = parse(&text).expect_err(&text);
+        let found = parse_routes(&text).expect_err(&text);
         assert!(found.iter().any(|error| error.message.contains(words)), "{text}{found:?}");
         assert_eq!(found.len(), 1, "{found:?}");
     }
@@ -364,7 +372,8 @@ fn every_malformed_template_is_reported() {
     let route =
         |request| format!("[[backends.api.routes]]\nrequest = \"{request}\"\nallow = true\n");
     let text = ["GET /{a}.{b}", "GET /a", "HEAD /b", "GET /{a b}"].map(route).concat();
-    let lines: Vec<usize> = parse(&text).expect_err(&text).iter().map(|error| error.line).collect();
+    let lines: Vec<usize> =
+        parse_routes(&text).expect_err(&text).iter().map(|error| error.line).collect();
     assert_eq!(lines, [2, 8, 11]);
 }
 
@@ -376,8 +385,12 @@ fn route_behind_a_wider_gated_route_is_rejected() {
     };
     let [plain, suffix] =
         ["POST /keys/{workspace_id}", "POST /keys/{workspace_id}:destroy"].map(route);
-    assert_error(&format!("{plain}{suffix}"), 4, "this route is unreachable");
-    assert!(parse(&format!("{suffix}{plain}")).is_ok());
+    assert_error(
+        &format!("{plain}{suffix}[actions.secret_write]\n"),
+        4,
+        "this route is unreachable",
+    );
+    assert!(parse_routes(&format!("{suffix}{plain}")).is_ok());
 }
 
 #[test]
@@ -392,7 +405,8 @@ fn a_route_has_the_reason_that_its_action_requires() {
 #[test]
 fn a_route_that_no_request_reaches_is_refused() {
     let text = "[[backends.api.routes]]\nrequest = \"GET /secrets/{rest...}\"\nallow = true\n\
-                [[backends.api.routes]]\nrequest = \"GET /secrets/{workspace_id}\"\naction = \"secret_write\"\n";
+                [[backends.api.routes]]\nrequest = \"GET /secrets/{workspace_id}\"\naction = \"secret_write\"\n\
+                [actions.secret_write]\n";
     assert_error(text, 4, "an earlier route matches all its requests");
     let tool = "[[backends.api.tools]]\ntool = \"drop\"\nallow = true\n";
     for other in ["drop", "Drop", "drop_*"] {

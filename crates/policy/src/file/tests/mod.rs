@@ -65,6 +65,13 @@ workspaces = ["ws-1", "ws-2"]
 actions = ["deploy"]
 "#;
 
+/// Parses `text`, followed by the actions that the tests' routes and tools name.
+pub(crate) fn parse_routes(text: &str) -> Result<Policy, Vec<FileError>> {
+    parse(&format!(
+        "{text}\n[actions.delete_workspace]\n[actions.deprovision_workspace]\n[actions.secret_write]\n"
+    ))
+}
+
 fn policy(text: &str) -> Policy {
     match parse(text) {
         Ok(policy) => policy,
@@ -90,53 +97,13 @@ fn binding(lines: &[&str]) -> String {
     format!("\n[[bindings]]\n{}\n", lines.join("\n"))
 }
 
-#[test]
-fn the_built_in_policy_gates_four_actions() {
-    let built_in = policy(BUILT_IN);
-    let names: Vec<&str> = built_in.actions().keys().map(Action::as_str).collect();
-    let expected = ["delete_workspace", "deprovision_workspace", "org_token_mint", "secret_write"];
-    assert_eq!(names, expected);
-    assert_eq!(built_in.unlisted_actions(), UnlistedActions::Allow);
-}
-
-#[test]
-fn the_built_in_policy_wants_two_approvers_for_a_token_and_one_for_the_rest() {
-    for (name, rule) in policy(BUILT_IN).actions() {
-        let expected = if name.as_str() == "org_token_mint" { 2 } else { 1 };
-        assert_eq!(rule.approvals_required, expected, "{name}");
-    }
-}
-
-#[test]
-fn the_built_in_policy_describes_its_actions() {
-    for (name, rule) in policy(BUILT_IN).actions() {
-        assert!(!rule.description.is_empty(), "{name}");
-    }
-}
-
-#[test]
-fn the_built_in_policy_binds_nobody() {
-    assert_eq!(policy(BUILT_IN).bindings(), []);
-}
-
-#[test]
-fn the_built_in_file_shows_the_defaults() {
-    assert_eq!(*policy(BUILT_IN).defaults(), Rule::default());
-}
-
 /// A file may be truncated before its first action.
 #[test]
-fn a_file_without_actions_gates_the_built_in_ones_and_refuses_the_others() {
+fn file_without_actions_refuses_every_action() {
     let policy = policy("[defaults]\nmax_pending = 7\n");
-    assert_eq!(policy.unlisted_actions(), UnlistedActions::Refuse);
-    let built_in = super::parse(BUILT_IN).unwrap();
-    assert!(policy.actions().keys().eq(built_in.actions().keys()));
-}
-
-#[test]
-fn actions_that_are_listed_replace_those_built_in() {
-    let own = policy("[actions.deploy]\n");
-    assert_eq!(own.actions().keys().collect::<Vec<_>>(), [&action("deploy")]);
+    assert!(policy.actions().is_empty());
+    let gating = policy.requirement(&of("delete_workspace"), None, &Text::empty(), None);
+    assert_eq!(gating, Err(Error::ActionUnknown));
 }
 
 #[test]
@@ -239,33 +206,32 @@ fn a_binding_without_namespaces_is_for_the_default_one() {
 #[test]
 fn an_unlisted_action_is_treated_as_the_file_says() {
     let unlisted = |word: &str| {
-        let policy = policy(&format!("unlisted_actions = {word:?}\n"));
-        policy.gating(&of("unheard_of"), &Text::empty(), None)
+        let policy = policy(&format!("unlisted_actions = {word:?}\n[actions.secret_write]\n"));
+        policy.requirement(&of("unheard_of"), None, &Text::empty(), None)
     };
-    assert_eq!(unlisted("allow"), Ok(Requirement::Nothing));
+    assert_eq!(unlisted("allow"), Ok(Requirement::Unlisted));
     assert_eq!(unlisted("refuse"), Err(Error::ActionUnknown));
     assert!(
-        matches!(unlisted("gate"), Ok(Requirement::Approval(terms)) if terms.approvals_required == 1)
+        matches!(unlisted("gate"), Ok(Requirement::Gated(terms)) if terms.approvals_required == 1)
     );
 }
 
 #[test]
-fn omitted_built_in_actions_are_refused_although_unlisted_ones_are_allowed() {
+fn unlisted_action_is_allowed_whatever_its_name() {
     let own = policy("unlisted_actions = \"allow\"\n[actions.deploy]\n");
-    let gating = |name: &str| own.gating(&of(name), &Text::empty(), None);
-    assert!(matches!(gating("deploy"), Ok(Requirement::Approval(_))));
-    assert_eq!(gating("unheard_of"), Ok(Requirement::Nothing));
-    for name in policy(BUILT_IN).actions().keys() {
-        assert_eq!(gating(name.as_str()), Err(Error::ActionUnknown), "{name}");
+    let gating = |name: &str| own.requirement(&of(name), None, &Text::empty(), None);
+    assert!(matches!(gating("deploy"), Ok(Requirement::Gated(_))));
+    for name in ["secret_read", "secret_write", "delete_workspace"] {
+        assert_eq!(gating(name), Ok(Requirement::Unlisted), "{name}");
     }
 }
 
 #[test]
 fn listed_action_is_gated_regardless_of_unlisted_actions() {
     for word in ["allow", "gate", "refuse"] {
-        let policy = policy(&format!("unlisted_actions = {word:?}\n"));
-        let gating = policy.gating(&of("secret_write"), &Text::empty(), None);
-        assert!(matches!(gating, Ok(Requirement::Approval(_))), "{word}: {gating:?}");
+        let policy = policy(&format!("unlisted_actions = {word:?}\n[actions.secret_write]\n"));
+        let gating = policy.requirement(&of("secret_write"), None, &Text::empty(), None);
+        assert!(matches!(gating, Ok(Requirement::Gated(_))), "{word}: {gating:?}");
     }
 }
 
@@ -331,14 +297,16 @@ fn digest_is_the_hash_of_the_file_as_canonical_json() {
 
 #[test]
 fn wait_of_a_route_is_part_of_the_digest() {
-    let route = "[[backends.api.routes]]\nrequest = 'DELETE /w/{workspace_id}'\naction = 'delete_workspace'\n";
+    let route = "[actions.drop]\n[[backends.api.routes]]\nrequest = 'DELETE /w/{workspace_id}'\naction = 'drop'\n";
     let waiting = |wait: &str| policy(&format!("{route}wait = '{wait}'\n"));
     assert_ne!(waiting("5s").digest(), waiting("6s").digest());
 }
 
 #[test]
 fn unlisted_actions_setting_is_part_of_the_digest() {
-    let digest = |said| policy(&format!("unlisted_actions = \"{said}\"\n")).digest().to_owned();
+    let digest = |said| {
+        policy(&format!("unlisted_actions = \"{said}\"\n[actions.deploy]\n")).digest().to_owned()
+    };
     assert_ne!(digest("gate"), digest("refuse"));
     assert_ne!(digest("gate"), digest("allow"));
 }
@@ -350,21 +318,6 @@ fn file_with_actions_refuses_unlisted_actions_by_default() {
 }
 
 #[test]
-fn omitted_quorum_keeps_the_built_in_value() {
-    let policy = policy("[actions.org_token_mint]\npending_ttl = \"2h\"\n");
-    let mint = &policy.actions()[&Action::parse("org_token_mint").unwrap()];
-    assert_eq!(mint.approvals_required, 2);
-}
-
-/// Regression test: the built-in quorum of two used to override a default of three.
-#[test]
-fn higher_default_quorum_overrides_the_built_in_one() {
-    for listed in ["", "[actions.org_token_mint]\n[actions.delete_workspace]\n"] {
-        let text =
-            format!("unlisted_actions = \"refuse\"\n[defaults]\napprovals_required = 3\n{listed}");
-        let policy = policy(&text);
-        for rule in policy.actions().values() {
-            assert_eq!(rule.approvals_required, 3, "{text}");
-        }
-    }
+fn name_of_an_action_gives_it_no_title_or_quorum() {
+    assert_eq!(rule("[actions.org_token_mint]\n", "org_token_mint"), Rule::default());
 }

@@ -120,7 +120,7 @@ fn no_route_is_offered_for_a_denied_request_or_a_query_that_chooses_the_operatio
     let held = (group.clone(), once());
     assert!(is_offered(vec![held.clone()], &[][..]));
     assert!(!is_offered(vec![held.clone()], &denied[..]));
-    let retried = (Group { outcome: Outcome::Denied, ..group.clone() }, once());
+    let retried = (Group { outcome: TrafficOutcome::Denied, ..group.clone() }, once());
     assert!(!is_offered(vec![held, retried], &[][..]));
     let names = FieldNames { query: vec!["Action".to_owned()], ..FieldNames::default() };
     assert!(!is_offered(vec![(group, Count { names, ..once() })], &[][..]));

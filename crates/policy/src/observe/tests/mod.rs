@@ -127,11 +127,11 @@ fn observed_backend_takes_the_same_decision_and_waives_it() {
     assert_ne!(observed.digest(), enforced.digest());
     assert_ne!(observed.digest(), enforcing("#delete").digest());
     for (line, outcome) in [
-        ("DELETE /api/repos/a/b", Outcome::WouldHold),
-        ("DELETE //api/repos/a/b", Outcome::WouldRefuse),
-        ("POST /other", Outcome::WouldRefuse),
-        ("tool edit", Outcome::WouldHold),
-        ("tool other", Outcome::WouldRefuse),
+        ("DELETE /api/repos/a/b", TrafficOutcome::WouldHold),
+        ("DELETE //api/repos/a/b", TrafficOutcome::WouldRefuse),
+        ("POST /other", TrafficOutcome::WouldRefuse),
+        ("tool edit", TrafficOutcome::WouldHold),
+        ("tool other", TrafficOutcome::WouldRefuse),
     ] {
         let waived = decide(&observed, line);
         let real = decide(&enforced, line);
@@ -294,8 +294,7 @@ fn pasted_suggestions_allow_the_reads_and_hold_the_writes() {
         "tool Search",
     ];
     let empty = "[defaults]\nrequire_reason = true\n[backends.git]\nmode = \"observe\"\n";
-    let top_level =
-        "[[backends.api.routes]]\nrequest = \"PUT /{workspace_id}\"\naction = \"secret_write\"\n";
+    let top_level = "[actions.secret_write]\n[[backends.api.routes]]\nrequest = \"PUT /{workspace_id}\"\naction = \"secret_write\"\n";
     // Only a backend with `mcp.path` can have both routes and tools.
     let (requests, tools) = lines.split_at(lines.len() - 2);
     let cases = [(POLICY, &lines[..]), (empty, requests), (empty, tools), (top_level, requests)];

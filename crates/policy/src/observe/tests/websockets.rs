@@ -36,7 +36,7 @@ fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
 fn report_names_websockets_until_a_route_passes_them() {
     let observed = policy(POLICY);
     let group = decide_with(&observed, "GET /events/a", &[("upgrade", "websocket")], "").group;
-    assert_eq!(group.outcome, Outcome::WouldRefuse);
+    assert_eq!(group.outcome, TrafficOutcome::WouldRefuse);
     for (policy, expected) in
         [(observed, "websocket = true"), (policy(&(POLICY.to_owned() + SOCKETS)), "now lists")]
     {

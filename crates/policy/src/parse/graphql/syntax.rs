@@ -189,7 +189,7 @@ impl Reader<'_> {
             }
             cst::Value::StringValue(text) => string(String::from(text)),
             cst::Value::EnumValue(_) => string(self.text(node).to_owned()),
-            // JSON spells these in the same way.
+            // JSON writes these in the same way.
             cst::Value::IntValue(_)
             | cst::Value::FloatValue(_)
             | cst::Value::BooleanValue(_)

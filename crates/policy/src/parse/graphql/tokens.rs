@@ -78,10 +78,8 @@ pub(super) fn checked(document: &str) -> Result<String, String> {
 /// Whether a string ends at the same place for a parser that lacks block strings' one escape, or
 /// that takes as many quotes as it can.
 fn has_clear_end(string: &str, rest: Option<&str>) -> bool {
-    let is_unusual = match string.starts_with("\"\"\"") {
-        true => string.contains("\\\""),
-        false => string.contains('\n'),
-    };
+    let is_unusual =
+        if string.starts_with("\"\"\"") { string.contains("\\\"") } else { string.contains('\n') };
     !is_unusual && rest.is_some_and(|rest| !rest.starts_with('"'))
 }
 

@@ -62,9 +62,10 @@ impl Operation {
             for ArgumentList { field: owner, value } in &definition.argument_lists {
                 let is_top_level = field.arguments == Some(value.span.start);
                 let resolved = editor.resolve(value)?.unwrap_or_default();
-                let shown = match is_top_level {
-                    true => (masks.top_level)(checked(&resolved)?)?,
-                    false => (masks.nested)(checked(&resolved)?)?,
+                let shown = if is_top_level {
+                    (masks.top_level)(checked(&resolved)?)?
+                } else {
+                    (masks.nested)(checked(&resolved)?)?
                 };
                 let shown = shown.as_deref().map(checked).transpose()?;
                 editor.edit(value, checked(&resolved)?, shown, is_top_level);

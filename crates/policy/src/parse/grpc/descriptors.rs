@@ -137,9 +137,10 @@ impl Method {
             if message.full_name() == ANY && name == "value" {
                 return true;
             }
-            let field = match message.is_map_entry() {
-                true => message.get_field(2),
-                false => message.get_field_by_name(name),
+            let field = if message.is_map_entry() {
+                message.get_field(2)
+            } else {
+                message.get_field_by_name(name)
             };
             let Some(field) = field else { return false };
             if field.is_list() && names.next().is_some_and(|at| at.parse::<usize>().is_err()) {

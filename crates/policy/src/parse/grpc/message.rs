@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json, value::RawValue};
 
 use super::{
     well_known::WellKnown,
-    wire::{self, Payload, Record},
+    wire::{self, Payload, WireRecord},
 };
 
 pub(super) const ANY: &str = "google.protobuf.Any";
@@ -302,9 +302,10 @@ fn invalid_value(field: &FieldDescriptor) -> String {
 
 /// `None` for a singular field.
 fn empty_collection(field: &FieldDescriptor) -> Option<Value> {
-    match field.is_map() {
-        true => Some(Value::Object(Map::new())),
-        false => field.is_list().then(|| Value::Array(Vec::new())),
+    if field.is_map() {
+        Some(Value::Object(Map::new()))
+    } else {
+        field.is_list().then(|| Value::Array(Vec::new()))
     }
 }
 
@@ -316,7 +317,7 @@ fn pair<'a>(
     let invalid = || format!("has a repeated or an unknown field in {}", descriptor.full_name());
     let mut first = None;
     let mut second = None;
-    for Record { number, payload, .. } in wire::records(bytes)? {
+    for WireRecord { number, payload, .. } in wire::records(bytes)? {
         match number {
             1 if first.is_none() => first = Some(payload),
             2 if second.is_none() => second = Some(payload),
@@ -334,7 +335,7 @@ fn pair<'a>(
 
 /// The unknown records, with their places among the known ones: an unknown field can be a new
 /// member of a `oneof`, in which the last one counts.
-fn unknown_records(descriptor: &MessageDescriptor, records: &[Record<'_>]) -> Vec<u8> {
+fn unknown_records(descriptor: &MessageDescriptor, records: &[WireRecord<'_>]) -> Vec<u8> {
     let mut bytes = Vec::new();
     for record in records {
         bytes.extend(record.number.to_be_bytes());

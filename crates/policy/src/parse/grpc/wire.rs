@@ -5,7 +5,7 @@ use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 const MALFORMED: &str = "is not valid protobuf";
 
 /// One occurrence of a field.
-pub(super) struct Record<'a> {
+pub(super) struct WireRecord<'a> {
     pub(super) number: u32,
     pub(super) payload: Payload<'a>,
     /// The record as it was sent, with its key.
@@ -56,13 +56,13 @@ fn take_array<const N: usize>(input: &mut &[u8]) -> Result<[u8; N], &'static str
 }
 
 /// The records in the order in which they were sent.
-pub(super) fn records(mut input: &[u8]) -> Result<Vec<Record<'_>>, &'static str> {
+pub(super) fn records(mut input: &[u8]) -> Result<Vec<WireRecord<'_>>, &'static str> {
     let mut records = Vec::new();
     while !input.is_empty() {
         let start = input;
         let (number, wire_type) = decode_key(&mut input).map_err(|_| MALFORMED)?;
         let payload = Payload::take(&mut input, wire_type)?;
-        records.push(Record { number, payload, bytes: &start[..start.len() - input.len()] });
+        records.push(WireRecord { number, payload, bytes: &start[..start.len() - input.len()] });
     }
     Ok(records)
 }

@@ -104,14 +104,19 @@ impl Covered<'_> {
             if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
                 return Err(format!("has a header {name} that is not UTF-8"));
             }
-            let show = |value: &str| match is_hidden {
-                true => self.hide(value),
-                false if is_user => Ok(value.to_owned()),
-                false => self.hide_jwts(value),
+            let show = |value: &str| {
+                if is_hidden {
+                    self.hide(value)
+                } else if is_user {
+                    Ok(value.to_owned())
+                } else {
+                    self.hide_jwts(value)
+                }
             };
-            let shown: Result<Value, String> = match value.contains(HEADER_SEPARATOR) {
-                true => value.split(HEADER_SEPARATOR).map(show).collect(),
-                false => show(value).map(Value::from),
+            let shown: Result<Value, String> = if value.contains(HEADER_SEPARATOR) {
+                value.split(HEADER_SEPARATOR).map(show).collect()
+            } else {
+                show(value).map(Value::from)
             };
             Ok(((*name).to_owned(), shown.map_err(|why| format!("{why}: the header {name}"))?))
         });
@@ -136,12 +141,16 @@ impl Covered<'_> {
     pub(crate) fn form(&self, text: &str) -> Result<String, String> {
         // curl labels any body as a form. In SQL, all that follows `WHERE password=` would vanish.
         let is_encoded = !text.trim_end().contains(char::is_whitespace);
-        self.fields(text, |pair| match self.secrets.is_in_pair(pair) {
-            true if !is_encoded => Err("has a secret, but may not be a form: write each space as \
-                                        %20, or send its real Content-Type"
-                .to_owned()),
-            true => self.hide_pair(pair, "a secret in the form"),
-            false => Ok(pair.to_owned()),
+        self.fields(text, |pair| {
+            if !self.secrets.is_in_pair(pair) {
+                Ok(pair.to_owned())
+            } else if is_encoded {
+                self.hide_pair(pair, "a secret in the form")
+            } else {
+                Err("has a secret, but may not be a form: write each space as \
+                     %20, or send its real Content-Type"
+                    .to_owned())
+            }
         })
     }
 
@@ -161,9 +170,10 @@ impl Covered<'_> {
         for part in &form.parts {
             let is_secret =
                 self.secrets.is_secret_field(&part.name, &String::from_utf8_lossy(part.value));
-            parts.push(match has_fields && is_secret {
-                true => [part.head, self.hide(part.value)?.as_bytes()].concat(),
-                false => [part.head, part.value].concat(),
+            parts.push(if has_fields && is_secret {
+                [part.head, self.hide(part.value)?.as_bytes()].concat()
+            } else {
+                [part.head, part.value].concat()
             });
         }
         let lengths: Vec<String> = parts.iter().map(|part| part.len().to_string()).collect();

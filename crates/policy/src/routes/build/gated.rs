@@ -4,7 +4,7 @@ use approval_api::{
     digest::{Context, RequestHash},
     names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
 };
-use approval_core::approval::Operation;
+use approval_core::approval::{Operation, Proxied};
 
 use crate::routes::Wait;
 
@@ -13,21 +13,21 @@ use crate::routes::Wait;
 pub struct GatedRequest {
     pub namespace: Namespace,
     pub workspace_id: WorkspaceId,
-    /// As in [`Operation::other_workspaces`].
+    /// As in [`Proxied::other_workspaces`].
     pub other_workspaces: Vec<WorkspaceId>,
-    /// As in [`Operation::may_ignore_case`].
+    /// As in [`Proxied::may_ignore_case`].
     pub may_ignore_case: bool,
     pub action: Action,
     /// Everything that the approval is bound to.
     pub context: Context,
     /// A denial applies to all requests with this hash.
     pub denial_hash: RequestHash,
-    /// As in [`Operation::other_denial_hashes`].
+    /// As in [`Proxied::other_denial_hashes`].
     pub other_denial_hashes: Vec<RequestHash>,
     /// The values that the route neither reads nor ignores, such as `query:force`. No case allows
     /// a request that has any. The sender chose their names, so escape them.
     pub unnamed: Vec<String>,
-    /// As in [`Operation::is_ambiguous`].
+    /// As in [`Proxied::is_ambiguous`].
     pub is_ambiguous: bool,
     /// A summary of the request, for approvers.
     pub reason: Text,
@@ -44,14 +44,17 @@ impl GatedRequest {
         let action = self.action.clone();
         let operation =
             Operation::new(workspace_id, action, self.context.clone(), requester, on_behalf_of);
-        Operation {
-            denial_hash: self.denial_hash,
+        Operation { denial_hash: self.denial_hash, ..operation }
+    }
+
+    /// What the policy and the gate need to know besides the operation.
+    pub fn proxied(&self) -> Proxied {
+        Proxied {
             is_fully_declared: self.unnamed.is_empty(),
             is_ambiguous: self.is_ambiguous,
             other_workspaces: self.other_workspaces.clone(),
             may_ignore_case: self.may_ignore_case,
             other_denial_hashes: self.other_denial_hashes.clone(),
-            ..operation
         }
     }
 }

@@ -14,9 +14,9 @@ use serde_json::{Map, Value, json};
 
 use super::{
     covered::Covered,
+    path_variants::other_workspaces,
     secrets::Secrets,
     source::{Location, RequestParts, Source, decimal},
-    spellings::other_workspaces,
     unnamed,
     volatile::volatile_query_fields,
 };
@@ -88,11 +88,11 @@ impl GateRule {
         let request = [line, content.bound].into_iter().flatten().chain(backend).collect();
         let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
         let tool = call.map(|call| call.name);
-        // If `named` has all of the content, its spelling must not matter: `10` or `10.0`, JSON or
-        // a form. Otherwise a budget would allow another spelling of a denied request.
+        // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
+        // a form. Otherwise a budget would allow a variant of a denied request.
         let unnamed_content = self.unnamed_content(parts, call);
         let plain = if unnamed_content.is_empty() { "" } else { &content.plain };
-        // Nor must the spelling of the path: `a`, `%2561` or `a%23b`.
+        // Nor must the encoding of the path: `a`, `%2561` or `a%23b`.
         let path = resolved.unwrap_or(parts.path);
         for (name, source) in &self.context {
             // Otherwise its run would not make the other requests in its series stale.
@@ -122,8 +122,8 @@ impl GateRule {
             RequestHash::parse(&sha256_hex(fold(&denied))).map_err(|error| error.to_string())
         };
         let own_hash = denial_hash(&workspace_id, path).map_err(|error| error.to_string())?;
-        let spellings = self.other_spellings(&workspace_id, parts.path);
-        let other_hashes = spellings.iter().map(|other| denial_hash(&other.workspace, &other.path));
+        let variants = self.path_variants(&workspace_id, parts.path);
+        let other_hashes = variants.iter().map(|other| denial_hash(&other.workspace, &other.path));
         let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
         other_hashes.remove(&own_hash);
         let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
@@ -136,7 +136,7 @@ impl GateRule {
             unnamed.chain(unnamed_content).chain(unread_body.then(|| "the body".to_owned()));
         Ok(GatedRequest {
             namespace: self.namespace.clone(),
-            other_workspaces: other_workspaces(&workspace_id, &spellings),
+            other_workspaces: other_workspaces(&workspace_id, &variants),
             may_ignore_case: self.workspace_id.constant().is_none(),
             workspace_id: WorkspaceId::parse(workspace_id)
                 .map_err(|why| format!("the workspace {why}"))?,

@@ -111,9 +111,10 @@ impl Source {
                     Piece::Field(name) => known(name),
                     Piece::Plain(_) => true,
                 };
-                match pieces.iter().all(is_known) {
-                    true => Ok(()),
-                    false => Err("names a field that is not in the request's path".to_owned()),
+                if pieces.iter().all(is_known) {
+                    Ok(())
+                } else {
+                    Err("names a field that is not in the request's path".to_owned())
                 }
             }
             (SourceKind::Arguments(_), Some(_)) => {
@@ -340,7 +341,7 @@ impl<'a> RequestParts<'a> {
     }
 }
 
-/// The value of a field, which must be spelled as in the policy.
+/// The value of a field, which must be named exactly as in the policy.
 fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, String> {
     match fields.iter().find(|(other, _)| is_field(other, name)) {
         Some((other, _)) if other != name => {
@@ -367,7 +368,7 @@ fn shown(value: &RawValue) -> Value {
 }
 
 /// The number in a plain decimal string, such as `5.00`, if a double holds it exactly. Backends
-/// disagree about other spellings: `010` can be 8, and `1e3` can be 1.
+/// disagree about other notations: `010` can be 8, and `1e3` can be 1.
 pub(crate) fn decimal(text: &str) -> Option<Number> {
     if !text.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) {
         return None;

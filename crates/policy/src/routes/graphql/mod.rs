@@ -79,9 +79,12 @@ impl Graphql {
     /// The first rule for a name such as `query volumes`. Names that differ in case are different
     /// fields, so only a rule that gates or refuses ignores case.
     pub(crate) fn rule(&self, name: &str) -> Option<&Tool> {
-        self.rules.iter().find(|rule| match rule.is_guarded() {
-            true => glob_matches(&rule.tool, name),
-            false => glob_matches_exactly(&rule.tool, name),
+        self.rules.iter().find(|rule| {
+            if rule.is_guarded() {
+                glob_matches(&rule.tool, name)
+            } else {
+                glob_matches_exactly(&rule.tool, name)
+            }
         })
     }
 }
@@ -276,8 +279,8 @@ fn full_name(operation: &Operation, field: &Field) -> String {
     format!("{} {}", operation.operation_type, field.name)
 }
 
-/// One spelling for all that input coercion makes equal, so that a denial covers them: `7`, `7.0`
-/// and `"7"`, and a list of one item and that item (GraphQL, sections 3.5 and 3.11).
+/// One canonical form for all that input coercion makes equal, so that a denial covers them: `7`,
+/// `7.0` and `"7"`, and a list of one item and that item (GraphQL, sections 3.5 and 3.11).
 pub(crate) fn coerced(value: Value) -> Value {
     match value {
         Value::Number(number) => match number.as_f64().filter(|_| number.is_f64()) {

@@ -1,5 +1,5 @@
 use approval_api::names::{BackendName, Principal};
-use approval_core::traffic::{Outcome, RefusalRule};
+use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use serde_json::json;
 
 use super::*;
@@ -141,7 +141,7 @@ fn rule_is_selected_by_the_type_and_the_top_level_field() {
 }
 
 #[test]
-fn no_route_spelling_or_transport_gets_around_the_rules() {
+fn no_path_variant_or_transport_gets_around_the_rules() {
     let body = r#"{"query":"mutation { other }"}"#;
     let socket = [("upgrade", "websocket")];
     type Headers<'a> = &'a [(&'a str, &'a str)];
@@ -292,10 +292,13 @@ fn case_applies_only_if_it_accounts_for_every_input() {
     let approvals = |id: &str, rest: &str| {
         let gated = held(&format!("mutation {{ volumeDelete(id: \"{id}\"{rest} }}"), json!({}));
         let operation = gated.operation(Principal::parse("tokens:proxy").expect("valid"), None);
-        match policy.gating(&operation, &gated.reason, None).expect("valid") {
+        match policy
+            .requirement(&operation, Some(&gated.proxied()), &gated.reason, None)
+            .expect("valid")
+        {
             Requirement::Exempt => 0,
-            Requirement::Approval(terms) => terms.approvals_required,
-            Requirement::Nothing | Requirement::Refused(_) => panic!("{rest}"),
+            Requirement::Gated(terms) => terms.approvals_required,
+            Requirement::Unlisted => panic!("{rest}"),
         }
     };
     for rest in [")", ", nonce: 1) @include(if: true) { id project { name } }"] {
@@ -323,7 +326,7 @@ fn observe_mode_waives_nothing_that_may_reach_an_enforced_rule() {
     assert!(!send(&enforced, "POST /api/graphql/x", &[JSON], "{}").is_waived);
     assert!(!send(&enforced, "GET /other", &[("upgrade", "websocket")], "").may_upgrade);
     let group = post(&observed, "mutation { serviceCreate }").group;
-    assert_eq!(group.outcome, Outcome::WouldHold);
+    assert_eq!(group.outcome, TrafficOutcome::WouldHold);
     assert_eq!([group.route, group.target], ["mutation *", "mutation serviceCreate"]);
     assert_eq!(post(POLICY, "{").group.rule, Some(RefusalRule::AmbiguousGraphql));
 }

@@ -82,7 +82,7 @@ impl ParsedRequest<'_> {
         let encoding = Encoding::of_header(request.header("grpc-encoding"))
             .filter(|_| request.header("content-encoding").is_none())
             .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
-        // Otherwise another spelling of the method would hide the message from approvers.
+        // Otherwise a path variant of the method would hide the message from approvers.
         let unknown = || Refusal::Invalid(UNKNOWN_METHOD.to_owned());
         let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
         let method = method.transpose()?;
@@ -121,11 +121,12 @@ impl ParsedRequest<'_> {
         let is_redacted = |field: &FieldDescriptor| {
             self.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
         };
-        let redact = |fields: &[FieldDescriptor], text: String| match !text.is_empty()
-            && fields.iter().any(is_redacted)
-        {
-            true => covered.hide(text),
-            false => Ok(text),
+        let redact = |fields: &[FieldDescriptor], text: String| {
+            if !text.is_empty() && fields.iter().any(is_redacted) {
+                covered.hide(text)
+            } else {
+                Ok(text)
+            }
         };
         let decoded =
             grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;

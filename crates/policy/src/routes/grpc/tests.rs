@@ -1,7 +1,7 @@
 use std::io;
 
 use approval_api::names::Principal;
-use approval_core::traffic::{Outcome, RefusalRule};
+use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use serde_json::{Value, json};
 
 use super::*;
@@ -99,9 +99,10 @@ fn context(gated: &GatedRequest) -> Value {
 /// The index of the case that applies.
 fn case(message: &[u8]) -> Option<usize> {
     let policy = policy(POLICY);
-    let operation = delete(message).operation(Principal::parse("tokens:a").expect("valid"), None);
+    let gated = delete(message);
+    let operation = gated.operation(Principal::parse("tokens:a").expect("valid"), None);
     let rule = policy.rule(&operation.action);
-    let (_, case) = rule.case(&operation, None);
+    let (_, case) = rule.case(&operation, Some(&gated.proxied()), None);
     rule.cases.iter().position(|listed| Some(listed) == case)
 }
 
@@ -199,18 +200,19 @@ fn headers_alone_allow_refuse_or_need_the_body() {
     let enforced = POLICY.replace("action = \"other\"", "action = \"other\"\nenforce = true");
     let watch = "/shop.v1.Orders/Watch";
     for (policy, target, expected) in [
-        (policy(POLICY), watch, Some(Outcome::Allowed)),
-        (policy(POLICY), IMPORT, Some(Outcome::Refused)),
+        (policy(POLICY), watch, Some(TrafficOutcome::Allowed)),
+        (policy(POLICY), IMPORT, Some(TrafficOutcome::Refused)),
         (policy(POLICY), DELETE, None),
         (without_descriptors(POLICY), IMPORT, None),
-        (policy(&observed(POLICY)), IMPORT, Some(Outcome::WouldRefuse)),
+        (policy(&observed(POLICY)), IMPORT, Some(TrafficOutcome::WouldRefuse)),
         (policy(&observed(POLICY)), DELETE, None),
-        (without_descriptors(&observed(POLICY)), IMPORT, Some(Outcome::WouldHold)),
+        (without_descriptors(&observed(POLICY)), IMPORT, Some(TrafficOutcome::WouldHold)),
         (without_descriptors(&observed(&enforced)), IMPORT, None),
     ] {
         let decision = by_headers(&policy, target, &[GRPC]);
         assert_eq!(decision.as_ref().map(|one| one.group.outcome), expected, "{target}");
-        let is_observed = matches!(expected, Some(Outcome::WouldHold | Outcome::WouldRefuse));
+        let is_observed =
+            matches!(expected, Some(TrafficOutcome::WouldHold | TrafficOutcome::WouldRefuse));
         assert_eq!(decision.is_some_and(|one| one.is_waived), is_observed, "{target}");
     }
     // A backend may read any other body as JSON or a form.

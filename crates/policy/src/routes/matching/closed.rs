@@ -1,6 +1,6 @@
 //! Gated routes close their paths to wildcards, because many frameworks run one handler for all
 //! methods. Refused routes also close them to gated routes, so that nobody is asked about another
-//! spelling. This module finds the closed paths, and the routes that would open them.
+//! path variant. This module finds the closed paths, and the routes that would open them.
 
 use approval_api::names::Text;
 
@@ -70,7 +70,7 @@ impl ParsedRequest<'_> {
     ) -> Result<(), Refusal> {
         let position = self.routes.iter().position(|route| route.request == held.request);
         let evaded = self.routes.iter().enumerate().find(|(at, route)| {
-            // Such a route would get the usual spelling of the path.
+            // Such a route would get the usual form of the path.
             let has_precedence = position.is_none_or(|position| *at < position)
                 && route.request.is_for(self.request.method)
                 && route.request.may_overlap(&held.request);
@@ -87,7 +87,7 @@ impl ParsedRequest<'_> {
         )))
     }
 
-    /// The refusal of a path that matches no route, but is another spelling of a refused one.
+    /// The refusal of a path that matches no route, but is a variant of a refused one.
     pub(crate) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
         let mut refused = self.routes.iter().filter(|route| route.refuse.is_some());
         refused
@@ -170,9 +170,12 @@ impl Routes {
     pub fn shadows(&self, later: &Template) -> bool {
         let mut earlier =
             self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
-        earlier.any(|route| match route.is_guarded() {
-            true => route.request.includes(later),
-            false => route.request.covers(later),
+        earlier.any(|route| {
+            if route.is_guarded() {
+                route.request.includes(later)
+            } else {
+                route.request.covers(later)
+            }
         })
     }
 }
@@ -194,13 +197,14 @@ pub(crate) fn may_share_handler(gate: &Template, method: &str) -> bool {
     !is_read || gate.is_for("GET") || gate.is_for("POST")
 }
 
-/// A template for one path, with a field for each segment that a template cannot spell.
+/// A template for one path, with a field for each segment that a template cannot express.
 fn literal_template(path: &Path<'_>) -> Option<String> {
     let segments = path.segments.as_ref()?.iter().zip(1..).map(|(segment, number)| {
         let is_literal = |c: char| c.is_ascii_graphic() && !"/%#*{}\"".contains(c);
-        match segment.chars().all(is_literal) {
-            true => format!("/{segment}"),
-            false => format!("/{{+segment{number}}}"),
+        if segment.chars().all(is_literal) {
+            format!("/{segment}")
+        } else {
+            format!("/{{+segment{number}}}")
         }
     });
     Some(segments.collect())

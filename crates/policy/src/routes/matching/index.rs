@@ -250,7 +250,7 @@ mod fuzz_tests {
     /// The same policy with its index, and with every route and tool as a candidate.
     fn policies() -> impl Strategy<Value = [Routes; 2]> {
         let example = "[[backends.api.routes]]\nrequest = \"PUT /\"\naction = \"secret_write\"\nworkspace_id = \"w1\"\n";
-        let gate = file::parse(example).unwrap().routes().routes[0].gate.clone();
+        let gate = file::tests::parse_routes(example).unwrap().routes().routes[0].gate.clone();
         let routes = vec((template(), 0..5), 1..10);
         let tools = vec((select(&TOOLS[..]), any::<bool>()), 0..4);
         (routes, tools).prop_map(move |(routes, tools)| {

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn content_type_is_recognised_in_its_usual_spellings() {
+    fn content_type_is_recognised_in_its_usual_forms() {
         for (content_type, expected, is_usual) in [
             ("APPLICATION/JSON ; charset=\"UTF-8\"", BodyKind::Json, true),
             ("application/vnd.api+json; profile=x", BodyKind::Json, true),

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_is_found_however_a_backend_spells_it() {
+    fn a_field_is_found_however_a_backend_reads_its_name() {
         for field in [
             "a_b",
             "A.b",

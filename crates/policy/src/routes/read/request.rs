@@ -68,7 +68,7 @@ pub(crate) fn names_method(name: &str) -> bool {
         && words.iter().fold(name, |rest, word| rest.replace(word, "")).is_empty()
 }
 
-/// Whether a header, in any spelling, can change the method, the path or the meaning of the body,
+/// Whether a header, under any alias, can change the method, the path or the meaning of the body,
 /// or is the gate's own. A proxy must not set it after the check.
 pub fn changes_request(name: &str) -> bool {
     let letters = plain(name);

@@ -113,7 +113,7 @@ allow = true
     }
 
     fn treatment(policy: &str, line: &str) -> Treatment {
-        let policy = file::parse(policy).expect("a policy");
+        let policy = file::tests::parse_routes(policy).expect("a policy");
         let settings = Settings { max_body_bytes: 200, ..Settings::default() };
         policy.routes().gating(&HttpRequest::stdio(line.as_bytes()), &settings).0
     }

@@ -64,10 +64,12 @@ impl<'a> ToolCall<'a> {
         let Some(message) = body.and_then(json::members) else {
             let batch = body.and_then(json::items).unwrap_or_default();
             let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
-            return match batch.into_iter().filter_map(json::members).any(matters) {
-                _ if is_for_mcp => Err("must be exactly one JSON-RPC message".to_owned()),
-                true => Err("must not contain a tool call or a response in a batch".to_owned()),
-                false => Ok(None),
+            return if is_for_mcp {
+                Err("must be exactly one JSON-RPC message".to_owned())
+            } else if batch.into_iter().filter_map(json::members).any(matters) {
+                Err("must not contain a tool call or a response in a batch".to_owned())
+            } else {
+                Ok(None)
             };
         };
         if is_for_mcp && !is_json_rpc(&message) {

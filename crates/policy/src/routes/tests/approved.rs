@@ -175,7 +175,7 @@ fn ignored_fields_do_not_need_a_new_approval() {
 }
 
 #[test]
-fn a_denial_holds_for_each_spelling_of_a_request() {
+fn a_denial_holds_for_each_variant_of_a_request() {
     let policy = ignoring();
     let hash = |sent| match full(&policy, sent).0 {
         Treatment::Gated(gated) => gated.denial_hash,
@@ -194,8 +194,8 @@ fn a_denial_holds_for_each_spelling_of_a_request() {
     assert_eq!(refund(r#"{ "id":1, "why":"please", "amount":5 }"#), first);
     assert_ne!(refund(r#"{"amount":5,"id":2}"#), first);
     assert_ne!(refund(r#"{"amount":6,"id":1}"#), first);
-    for spelling in [r#"{"amount":10.0}"#, r#"{"amount":1e1,"why":"again"}"#] {
-        assert_eq!(refund(spelling), refund(r#"{"amount":10}"#), "{spelling}");
+    for body in [r#"{"amount":10.0}"#, r#"{"amount":1e1,"why":"again"}"#] {
+        assert_eq!(refund(body), refund(r#"{"amount":10}"#), "{body}");
     }
 }
 

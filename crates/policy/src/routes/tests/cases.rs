@@ -53,10 +53,10 @@ fn is_allowed(sent: Sent<'_>) -> bool {
     let policy = policy(REFUNDS);
     let Treatment::Gated(gated) = full(&policy, sent).0 else { panic!("{sent:?}") };
     let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
-    match policy.gating(&operation, &gated.reason, None).unwrap() {
+    match policy.requirement(&operation, Some(&gated.proxied()), &gated.reason, None).unwrap() {
         Requirement::Exempt => true,
-        Requirement::Approval(_) => false,
-        Requirement::Nothing | Requirement::Refused(_) => panic!("{sent:?}"),
+        Requirement::Gated(_) => false,
+        Requirement::Unlisted => panic!("{sent:?}"),
     }
 }
 
@@ -142,9 +142,9 @@ fn approval_covers_a_number_as_it_was_sent_and_a_denial_covers_its_value() {
             format!(r#"{{"name":"refund","arguments":{{"shop":"w1","amount":{amount}}}}}"#);
         format!(r#"{{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{params}}}"#)
     };
-    let spellings = ["50", r#""50""#, r#""50.00""#];
+    let amounts = ["50", r#""50""#, r#""50.00""#];
     for (line, bodies) in
-        [("POST /refunds/w1", spellings.map(in_body)), ("POST /mcp", spellings.map(in_call))]
+        [("POST /refunds/w1", amounts.map(in_body)), ("POST /mcp", amounts.map(in_call))]
     {
         let [a, b, c] = bodies.map(|body| gated(&policy, (line, &[JSON], &body)));
         assert!(a.context != b.context && b.context != c.context, "{line}");
@@ -158,7 +158,7 @@ fn values_that_keep_a_case_from_matching_are_named() {
     let unread = |sent| {
         let gated = gated(&policy, sent);
         let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
-        policy.unread_values(&operation, &gated.unnamed).join(", ")
+        policy.unread_values(&operation, Some(&gated.proxied()), &gated.unnamed).join(", ")
     };
     let refund = "POST /refunds/w1";
     let small = r#"{"amount":10}"#;
@@ -201,20 +201,24 @@ fn body_in_which_the_route_finds_no_value_ends_the_case() {
 }
 
 #[test]
-fn other_spellings_have_the_workspace_and_the_denial_hash_of_the_plain_request() {
+fn path_variants_have_the_workspace_and_the_denial_hash_of_the_plain_request() {
     let policy = policy(REFUNDS);
-    let refund = |path: &str| {
-        let gated = gated(&policy, (&format!("POST {path}"), &[JSON], r#"{"amount":10}"#));
-        gated.operation(Principal::parse("tokens:proxy").unwrap(), None)
-    };
+    let refund =
+        |path: &str| gated(&policy, (&format!("POST {path}"), &[JSON], r#"{"amount":10}"#));
     let plain = refund("/a/refunds/w1");
     assert!(plain.other_workspaces.is_empty() && plain.other_denial_hashes.is_empty());
+    let may_be_plain = |other: &GatedRequest| {
+        other.denial_hash == plain.denial_hash
+            || other.proxied().other_denial_hashes.contains(&plain.denial_hash)
+    };
     for path in ["a/refunds/W1", "a/refunds/w1.json", "a/refunds/W1%20.x.json", "a%20/refunds/w1"] {
         let other = refund(&format!("/{path}"));
-        assert!(other.workspaces().any(|one| *one == plain.workspace_id), "{path}");
-        assert!(other.may_be(&plain.denial_hash), "{path}");
+        let workspaces =
+            [vec![other.workspace_id.clone()], other.proxied().other_workspaces].concat();
+        assert!(workspaces.contains(&plain.workspace_id), "{path}");
+        assert!(may_be_plain(&other), "{path}");
     }
-    assert!(!refund("/a/refunds/w2.json").may_be(&plain.denial_hash));
+    assert!(!may_be_plain(&refund("/a/refunds/w2.json")));
 
     let params = json!({ "name": "refund", "arguments": { "shop": "W1 ", "amount": 10 } });
     let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": params });

@@ -9,10 +9,10 @@ mod approved;
 mod cases;
 mod closed;
 mod multipart;
+mod path_variants;
 mod paths;
 mod refused;
 mod secrets;
-mod spellings;
 mod tools;
 mod without_body;
 mod work;
@@ -53,7 +53,7 @@ allow = true
 "#;
 
 fn policy(text: &str) -> Policy {
-    file::parse(text).unwrap_or_else(|errors| panic!("{errors:?}"))
+    file::tests::parse_routes(text).unwrap_or_else(|errors| panic!("{errors:?}"))
 }
 
 /// `METHOD TARGET`, headers and a body.

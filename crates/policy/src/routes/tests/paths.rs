@@ -207,10 +207,12 @@ fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
     {
         let request = gated(&policy, (&format!("POST /branches/{name}"), &[], ""));
         let operation = request.operation(Principal::parse("tokens:proxy").unwrap(), None);
-        let required = match policy.gating(&operation, &request.reason, None).unwrap() {
-            Requirement::Approval(terms) => terms.approvals_required,
-            Requirement::Exempt | Requirement::Nothing => 0,
-            Requirement::Refused(why) => panic!("{why}"),
+        let required = match policy
+            .requirement(&operation, Some(&request.proxied()), &request.reason, None)
+            .unwrap()
+        {
+            Requirement::Gated(terms) => terms.approvals_required,
+            Requirement::Exempt | Requirement::Unlisted => 0,
         };
         assert_eq!(required, quorum, "{name}");
     }

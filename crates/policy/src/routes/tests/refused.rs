@@ -1,6 +1,6 @@
 //! Routes and tools with `refuse`.
 
-use approval_core::traffic::{Outcome, RefusalRule};
+use approval_core::traffic::{RefusalRule, TrafficOutcome};
 
 use super::*;
 
@@ -62,7 +62,7 @@ fn observed(text: &str) -> Policy {
 }
 
 #[test]
-fn refused_route_closes_its_spellings_and_other_writes() {
+fn refused_route_closes_its_path_variants_and_other_writes() {
     let policy = policy(POLICY);
     let indirect = "never (some backends treat it as DELETE /api/repos/{repo})";
     for (line, expected) in [
@@ -99,7 +99,7 @@ backends.api.routes = [
 when = "workspace == 'prod'"
 reason = "never"
 "#;
-    let policy = file::parse(text).expect("a policy");
+    let policy = file::tests::parse_routes(text).expect("a policy");
     for (line, expected) in [
         ("POST /shops/prod/refund", "refund in prod"),
         ("POST /shops/prod/refund.json", "403"),
@@ -152,12 +152,19 @@ fn observe_mode_waives_a_refusal_unless_it_is_enforced() {
         (TOOLS, HttpRequest::stdio(call.as_bytes()), "drop_table"),
     ] {
         let enforced = text.replace("\"never\"", "\"never\"\nenforce = true");
-        for (text, outcome) in [(text, Outcome::WouldRefuse), (&*enforced, Outcome::Refused)] {
+        for (text, outcome) in
+            [(text, TrafficOutcome::WouldRefuse), (&*enforced, TrafficOutcome::Refused)]
+        {
             let policy = observed(text);
             let backend = policy.backends().get(Some("git")).unwrap();
             let decision = backend.decide(&request, &settings());
             let group = decision.group;
-            assert_eq!(decision.is_waived, outcome == Outcome::WouldRefuse, "{}", request.target);
+            assert_eq!(
+                decision.is_waived,
+                outcome == TrafficOutcome::WouldRefuse,
+                "{}",
+                request.target
+            );
             assert_eq!(
                 (group.outcome, group.rule, &*group.route),
                 (outcome, Some(RefusalRule::Policy), route)
@@ -174,7 +181,7 @@ fn invalid_refused_routes_are_rejected() {
         (POLICY.replace("\"never\"", "\"never\"\nallow = true"), "cannot be combined"),
         (later, "unreachable"),
     ] {
-        let errors = file::parse(&text).expect_err(why);
+        let errors = file::tests::parse_routes(&text).expect_err(why);
         assert!(errors[0].message.contains(why), "{errors:?}");
     }
 }

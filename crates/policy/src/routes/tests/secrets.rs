@@ -172,7 +172,7 @@ fn secret_tool_argument_is_hidden() {
 }
 
 #[test]
-fn json_without_a_type_keeps_its_spelling_but_not_its_secrets() {
+fn json_without_a_type_keeps_its_formatting_but_not_its_secrets() {
     let body = r#"{ "z": 1, "password": "s" }"#;
     assert_eq!(shown("body", ("PUT /data", &[], body)), r#"{ "z": 1, "password": " " }"#);
 }

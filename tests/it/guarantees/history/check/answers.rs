@@ -97,7 +97,7 @@ fn log_confirms(indexed: &IndexedHistory, call: &Call, shown: &Event) -> bool {
             State::Denied => asked.request() == operation.request(),
             _ => asked == operation,
         },
-        // The caller's denial of a twin has closed it.
+        // The caller's denial of a duplicate has closed it.
         Ask::Decide { approval, decision: Decision::Deny } if shown.state == State::Cancelled => {
             *approval == shown.approval && shown.actor.as_ref() == Some(&call.by)
         }
@@ -222,7 +222,7 @@ pub fn log_order_matches_real_time(indexed: &IndexedHistory) -> Vec<String> {
     let changed = |call: &Call| match (&call.ask, &call.answer) {
         (_, Answer::LetThrough { replayed: false, .. })
         | (Ask::Withdraw { .. } | Ask::Revoke { .. }, Answer::Done(_)) => shown(call),
-        // The denial of its twin made the change.
+        // The denial of its duplicate made the change.
         (Ask::Decide { .. }, Answer::Done(seen)) if seen.state == State::Cancelled => None,
         // A repeated call may have changed nothing, and shows the earlier change.
         (_, Answer::Done(_)) if asked[&(call.by.as_str(), &call.ask)] == 1 => shown(call),

@@ -138,13 +138,13 @@ pub fn a_denial_holds_for_its_cooldown(indexed: &IndexedHistory) -> Vec<String> 
 }
 
 /// The revocation is in the same transaction as the denial.
-pub fn a_denial_closes_its_twins(indexed: &IndexedHistory) -> Vec<String> {
+pub fn a_denial_closes_its_duplicates(indexed: &IndexedHistory) -> Vec<String> {
     let mut broken = Vec::new();
     let mut open: HashMap<[&str; 3], HashSet<Uuid>> = HashMap::new();
     for event in &indexed.history.events {
         let open = open.entry(indexed.row(event).operation.request()).or_default();
         if event.kind == EventKind::Denied {
-            for approval in open.iter().filter(|&&twin| twin != event.approval) {
+            for approval in open.iter().filter(|&&duplicate| duplicate != event.approval) {
                 let mut later = indexed.events_of(*approval).iter();
                 let next = later.find(|next| next.revision > event.revision);
                 if next.is_none_or(|next| next.time != event.time || next.state.is_open()) {

@@ -29,7 +29,7 @@ pub const RULES: &[(&str, Rule)] = rules![
     log::one_open_approval_for_each_operation,
     log::enough_others_have_approved,
     log::a_denial_holds_for_its_cooldown,
-    log::a_denial_closes_its_twins,
+    log::a_denial_closes_its_duplicates,
     log::the_cap_is_never_exceeded,
     log::deadlines_hold,
     log::a_key_consumes_once,
@@ -80,7 +80,7 @@ impl<'a> IndexedHistory<'a> {
         self.events.get(&approval).map_or(&[], Vec::as_slice)
     }
 
-    /// The denial of a twin that revoked or cancelled an approval.
+    /// The denial of a duplicate that revoked or cancelled an approval.
     fn denial_behind(&self, revoked: &Event) -> Option<&'a Event> {
         let request = self.row(revoked).operation.request();
         self.history.events.iter().find(|event| {

@@ -27,6 +27,7 @@ impl Require {
             requester_alias: None,
             reason: Text::parse("Unused since May").unwrap(),
             key: Some(IdempotencyKey::parse("attempt-1").unwrap()),
+            proxied: None,
             consumes: Consumes::Any,
             terms: Terms {
                 approvals_required: 2,
@@ -82,11 +83,11 @@ impl RequireInputs {
     }
 }
 
-fn call_at(inputs: &RequireInputs, now: Timestamp) -> Outcome<Permission> {
-    require(&Require::example(), inputs, &People::default(), NEW_ID, now)
+fn call_at(inputs: &RequireInputs, now: Timestamp) -> Transition<GateOutcome> {
+    evaluate(&Require::example(), inputs, &People::default(), NEW_ID, now)
 }
 
-fn call(inputs: &RequireInputs) -> Outcome<Permission> {
+fn call(inputs: &RequireInputs) -> Transition<GateOutcome> {
     call_at(inputs, Approval::example().request.create_time)
 }
 
@@ -106,16 +107,16 @@ fn consume_time() -> Timestamp {
     consumed().status.consumption.unwrap().time
 }
 
-fn repeat_at(consumed: &Approval, now: Timestamp) -> Outcome<Permission> {
+fn repeat_at(consumed: &Approval, now: Timestamp) -> Transition<GateOutcome> {
     call_at(&no_inputs().consumed_with_key(consumed.clone()), now)
 }
 
-fn replayed_answer() -> Permission {
-    Permission::Approved { approval: consumed(), replayed: true }
+fn replayed_answer() -> GateOutcome {
+    GateOutcome::Approved { approval: consumed(), replayed: true }
 }
 
-fn spent() -> Outcome<Permission> {
-    Outcome::unchanged(Err(Error::IdempotencyKeySpent))
+fn spent() -> Transition<GateOutcome> {
+    Transition::unchanged(Err(Error::IdempotencyKeySpent))
 }
 
 /// The gate's response to a call that finds one approval.
@@ -143,21 +144,24 @@ fn at_the_deadline(state: State) -> GateEffect {
 }
 
 /// Derives the effect from both the events and the answer, which must agree.
-fn effect_of(open: &Approval, outcome: &Outcome<Permission>) -> GateEffect {
+fn effect_of(open: &Approval, outcome: &Transition<GateOutcome>) -> GateEffect {
     let answer = outcome.answer.as_ref().unwrap();
     match (outcome.kinds().as_slice(), answer) {
-        ([], Permission::Pending(joined)) if joined == open => GateEffect::Joins,
-        ([EventKind::Consumed], Permission::Approved { approval, replayed })
+        ([], GateOutcome::Pending { approval: joined, .. }) if joined == open => GateEffect::Joins,
+        ([EventKind::Consumed], GateOutcome::Approved { approval, replayed })
             if approval.id() == open.id() && !replayed =>
         {
             GateEffect::Consumes
         }
-        ([EventKind::Requested], Permission::Pending(new)) if new.id() == NEW_ID => {
+        ([EventKind::Requested], GateOutcome::Pending { approval: new, .. })
+            if new.id() == NEW_ID =>
+        {
             GateEffect::Asks
         }
-        ([EventKind::Expired, EventKind::Requested], Permission::Pending(new))
-            if new.id() == NEW_ID && outcome.events[0].approval.id() == open.id() =>
-        {
+        (
+            [EventKind::Expired, EventKind::Requested],
+            GateOutcome::Pending { approval: new, .. },
+        ) if new.id() == NEW_ID && outcome.events[0].approval.id() == open.id() => {
             GateEffect::ExpiresItAndAsks
         }
         _ => panic!("{outcome:?}"),
@@ -182,10 +186,10 @@ fn asking_consumes_nothing() {
     for &state in State::ALL {
         let open = Approval::example_in(state);
         let inputs = no_inputs().open(open.clone());
-        let outcome = require(&ask, &inputs, &People::default(), NEW_ID, open.last_moment());
+        let outcome = evaluate(&ask, &inputs, &People::default(), NEW_ID, open.last_moment());
         match in_time(state) {
             GateEffect::Consumes => {
-                assert_eq!(outcome, Outcome::unchanged(Ok(Permission::Unused(open))));
+                assert_eq!(outcome, Transition::unchanged(Ok(GateOutcome::Unused(open))));
             }
             expected => assert_eq!(effect_of(&open, &outcome), expected, "{state:?}"),
         }
@@ -222,7 +226,10 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
     assert_eq!(event.approval.status, Approval::example().status);
     assert_eq!(event.actor, Some(example_principal("backend")));
     assert_eq!(event.workspace_id.as_str(), "ws-1");
-    assert_eq!(outcome.answer, Ok(Permission::Pending(event.approval.clone())));
+    assert_eq!(
+        outcome.answer,
+        Ok(GateOutcome::Pending { approval: event.approval.clone(), previous_denial: None })
+    );
 }
 
 #[test]
@@ -240,7 +247,8 @@ fn new_request_escalates_to_the_parent_immediately() {
     assert_eq!(escalated.workspace_id, parent);
     assert_eq!(escalated.actor, None);
     assert_eq!(escalated.approval.deadline(), requested.approval.deadline());
-    let joined = Permission::Pending(escalated.approval.clone());
+    let joined =
+        GateOutcome::Pending { approval: escalated.approval.clone(), previous_denial: None };
     assert_eq!(outcome.answer, Ok(joined));
 }
 
@@ -285,7 +293,7 @@ fn same_key_is_replayed_for_ten_minutes() {
     let end = consume_time() + 10.minutes();
     for now in [consume_time(), end - 1.nanosecond()] {
         let outcome = repeat_at(&consumed(), now);
-        assert_eq!(outcome, Outcome::unchanged(Ok(replayed_answer())));
+        assert_eq!(outcome, Transition::unchanged(Ok(replayed_answer())));
     }
     assert_eq!(repeat_at(&consumed(), end), spent());
 }
@@ -313,8 +321,8 @@ fn key_cannot_be_reused_for_another_operation() {
     let mut for_somebody = Require::example();
     for_somebody.operation.on_behalf_of = Some(OnBehalfOf::parse("alice").unwrap());
     for command in [elsewhere, for_somebody] {
-        let refused = require(&command, &inputs, &People::default(), NEW_ID, consume_time());
-        assert_eq!(refused, Outcome::unchanged(Err(Error::IdempotencyKeyReused)));
+        let refused = evaluate(&command, &inputs, &People::default(), NEW_ID, consume_time());
+        assert_eq!(refused, Transition::unchanged(Err(Error::IdempotencyKeyReused)));
     }
 }
 
@@ -333,10 +341,10 @@ fn denial_applies_to_every_requester() {
     let now = cooldown_end() - 90.seconds();
     for subject in ["backend", "backend-2"] {
         let call = Require::example().by(subject);
-        let outcome = require(&call, &inputs, &People::default(), NEW_ID, now);
+        let outcome = evaluate(&call, &inputs, &People::default(), NEW_ID, now);
         let refusal =
-            Permission::Denied { approval: denied(), retry_after: SignedDuration::from_secs(90) };
-        assert_eq!(outcome, Outcome::unchanged(Ok(refusal)));
+            GateOutcome::Denied { approval: denied(), retry_after: SignedDuration::from_secs(90) };
+        assert_eq!(outcome, Transition::unchanged(Ok(refusal)));
     }
 }
 
@@ -345,7 +353,7 @@ fn denial_takes_precedence_over_an_open_approval() {
     for state in [State::Pending, State::Approved] {
         let inputs = no_inputs().denial(denied()).open(Approval::example_in(state));
         let outcome = call_at(&inputs, cooldown_end() - 1.minute());
-        let Ok(Permission::Denied { .. }) = outcome.answer else {
+        let Ok(GateOutcome::Denied { .. }) = outcome.answer else {
             panic!("{outcome:?}");
         };
         assert_eq!(outcome.events, []);
@@ -373,7 +381,7 @@ fn no_approval_is_consumed_during_a_cooldown() {
 fn a_denial_is_over_when_its_cooldown_ends() {
     let inputs = no_inputs().denial(denied());
     let before = call_at(&inputs, cooldown_end() - 1.nanosecond());
-    let Ok(Permission::Denied { retry_after, .. }) = before.answer else {
+    let Ok(GateOutcome::Denied { retry_after, .. }) = before.answer else {
         panic!("{before:?}");
     };
     assert_eq!(retry_after, SignedDuration::from_nanos(1));
@@ -387,7 +395,7 @@ fn a_workspace_has_at_most_max_pending_requests() {
     assert_eq!(call(&pending(2)).kinds(), [EventKind::Requested]);
     for at_least_three in [3, 4] {
         let too_many = Err(Error::TooManyPending { limit: 3 });
-        assert_eq!(call(&pending(at_least_three)), Outcome::unchanged(too_many));
+        assert_eq!(call(&pending(at_least_three)), Transition::unchanged(too_many));
     }
 }
 
@@ -416,7 +424,9 @@ fn join_returns_only_an_unexpired_pending_request() {
         let open = Approval::example_in(state);
         let inputs = no_inputs().open(open.clone());
         let expected = match in_time(state) {
-            GateEffect::Joins => Some(Permission::Pending(open.clone())),
+            GateEffect::Joins => {
+                Some(GateOutcome::Pending { approval: open.clone(), previous_denial: None })
+            }
             GateEffect::Consumes | GateEffect::Asks | GateEffect::ExpiresItAndAsks => None,
         };
         let call = Require::example();
@@ -431,7 +441,7 @@ fn join_returns_a_denial_in_cooldown() {
     let alone = no_inputs().denial(denied());
     for inputs in [alone.clone(), alone.open(Approval::example())] {
         let refusal = join(&Require::example(), &inputs, now);
-        assert!(matches!(refusal, Some(Permission::Denied { .. })), "{refusal:?}");
+        assert!(matches!(refusal, Some(GateOutcome::Denied { .. })), "{refusal:?}");
         assert_eq!(refusal, call_at(&inputs, now).answer.ok());
     }
 }
@@ -451,7 +461,7 @@ fn a_pending_request_gets_up_to_five_reasons() {
     let asked = |open: &Approval, reason: &str| {
         let call = Require { reason: Text::parse(reason).unwrap(), ..Require::example() };
         let inputs = no_inputs().open(open.clone());
-        let outcome = require(&call, &inputs, &People::default(), NEW_ID, now);
+        let outcome = evaluate(&call, &inputs, &People::default(), NEW_ID, now);
         assert_eq!(join(&call, &inputs, now).is_some(), outcome.events.is_empty(), "{reason}");
         outcome
     };
@@ -465,7 +475,10 @@ fn a_pending_request_gets_up_to_five_reasons() {
         assert_eq!(event.kind, EventKind::ReasonAdded);
         assert_eq!(event.reason().map(Text::as_str), Some(&*reason));
         open = event.approval.clone();
-        assert_eq!(outcome.answer, Ok(Permission::Pending(open.clone())));
+        assert_eq!(
+            outcome.answer,
+            Ok(GateOutcome::Pending { approval: open.clone(), previous_denial: None })
+        );
         assert_eq!(open.status.additional_reasons.len(), further);
         assert_eq!(asked(&open, &reason).kinds(), [], "it is known");
     }

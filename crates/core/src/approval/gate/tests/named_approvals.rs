@@ -8,13 +8,13 @@ fn a_call_that_names_its_approval_makes_no_request() {
     let only = |id| Require { consumes: Consumes::Only(id), ..Require::example() };
     let call = only(open.id());
     let answer = |call: &Require, inputs: &RequireInputs, now| {
-        let outcome = require(call, inputs, &People::default(), NEW_ID, now);
+        let outcome = evaluate(call, inputs, &People::default(), NEW_ID, now);
         assert!(!outcome.events.iter().any(Event::is_request), "{outcome:?}");
         outcome.answer
     };
     let inputs = no_inputs().open(open.clone());
     let consumed = answer(&call, &inputs, open.last_moment());
-    assert!(matches!(consumed, Ok(Permission::Approved { replayed: false, .. })), "{consumed:?}");
+    assert!(matches!(consumed, Ok(GateOutcome::Approved { replayed: false, .. })), "{consumed:?}");
     let expired = Err(Error::NotApproved(State::Expired));
     assert_eq!(answer(&call, &inputs, open.deadline()), expired);
     let now = open.request.create_time;
@@ -40,9 +40,9 @@ fn a_call_that_names_a_denied_approval_reads_the_denial_after_the_cooldown_too()
     let approval = Approval::example_in(State::Denied);
     let call = Require { consumes: Consumes::Only(approval.id()), ..Require::example() };
     let inputs = RequireInputs { named: Some(approval.clone()), ..no_inputs() };
-    let outcome = |call| require(call, &inputs, &People::default(), NEW_ID, Timestamp::MAX);
-    let denied = Permission::Denied { approval, retry_after: SignedDuration::ZERO };
-    assert_eq!(outcome(&call), Outcome::unchanged(Ok(denied)));
+    let outcome = |call| evaluate(call, &inputs, &People::default(), NEW_ID, Timestamp::MAX);
+    let denied = GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO };
+    assert_eq!(outcome(&call), Transition::unchanged(Ok(denied)));
     let stranger = call.clone().by("stranger");
     assert_eq!(outcome(&stranger).answer, Err(Error::ApprovalNotFound));
 }
@@ -52,13 +52,13 @@ fn a_call_that_follows_an_approval_neither_consumes_nor_requests() {
     let approved = Approval::example_in(State::Approved);
     let call = Require { consumes: Consumes::NotYet(approved.id()), ..Require::example() };
     let now = approved.last_moment();
-    let outcome = |inputs| require(&call, &inputs, &People::default(), NEW_ID, now);
-    let unused = Outcome::unchanged(Ok(Permission::Unused(approved.clone())));
+    let outcome = |inputs| evaluate(&call, &inputs, &People::default(), NEW_ID, now);
+    let unused = Transition::unchanged(Ok(GateOutcome::Unused(approved.clone())));
     assert_eq!(outcome(no_inputs().open(approved.clone())), unused);
     for state in
         [State::Consumed, State::Expired, State::Withdrawn, State::Revoked, State::Cancelled]
     {
         let ended = RequireInputs { named: Some(Approval::example_in(state)), ..no_inputs() };
-        assert_eq!(outcome(ended), Outcome::unchanged(Err(Error::NotApproved(state))));
+        assert_eq!(outcome(ended), Transition::unchanged(Err(Error::NotApproved(state))));
     }
 }

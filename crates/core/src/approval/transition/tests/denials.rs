@@ -11,18 +11,18 @@ fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
     let now = denied.status.cooldown_end.unwrap() - 1.second();
     // Bob has denied it.
     for approver in ["alice", "bob"] {
-        let outcome = apply(&denied, &lift(approver), &[], &People::default(), now);
+        let outcome = apply(&denied, None, &lift(approver), &[], &People::default(), now);
         let event = outcome.only_event();
         assert_eq!((event.kind, event.approval.state()), (EventKind::DenialLifted, State::Denied));
         assert_eq!(event.approval.status.cooldown_end, Some(now));
         assert_eq!(event.reason(), Some(&text("A mistake")));
-        let again = apply(&event.approval, &lift(approver), &[], &People::default(), now);
+        let again = apply(&event.approval, None, &lift(approver), &[], &People::default(), now);
         assert_eq!((again.kinds(), again.answer.is_ok()), (vec![], true), "it is over");
     }
     for (approver, error) in
         [("backend", Error::SelfApproval), ("carol", Error::RequestedForCaller)]
     {
-        let outcome = apply(&denied, &lift(approver), &[], &People::default(), now);
+        let outcome = apply(&denied, None, &lift(approver), &[], &People::default(), now);
         assert_eq!((outcome.kinds(), outcome.answer), (vec![], Err(error)), "{approver}");
     }
 }
@@ -31,7 +31,8 @@ fn a_denial_can_be_lifted_by_anybody_but_the_requester() {
 fn a_denial_starts_the_cooldown() {
     let pending = Approval::example();
     let now = pending.last_moment();
-    let denied = apply(&pending, &deny("alice"), &[], &People::default(), now).answer.unwrap();
+    let denied =
+        apply(&pending, None, &deny("alice"), &[], &People::default(), now).answer.unwrap();
     assert_eq!(denied.status.decide_time, Some(now));
     assert_eq!(denied.status.cooldown_end, Some(now + 15.minutes()));
     assert_eq!(denied.deadline(), pending.deadline());
@@ -61,7 +62,7 @@ fn denial_closes_open_approvals_for_the_same_operation() {
     let denial = apply_in_time(&other, &deny("alice")).events.remove(0);
     for &state in State::ALL {
         let approval = Approval::example_in(state);
-        let closed = close_twin(&approval, &denial, approval.last_moment());
+        let closed = close_duplicate(&approval, &denial, approval.last_moment());
         let expected = match state {
             State::Pending => Some((EventKind::Cancelled, State::Cancelled)),
             State::Approved => Some((EventKind::Revoked, State::Revoked)),
@@ -76,12 +77,12 @@ fn denial_closes_open_approvals_for_the_same_operation() {
         }
     }
     let approved = Approval::example_in(State::Approved);
-    let late = close_twin(&approved, &denial, approved.deadline()).unwrap();
+    let late = close_duplicate(&approved, &denial, approved.deadline()).unwrap();
     assert_eq!(late.kind, EventKind::Expired);
     let elsewhere = approved.with_request(|request| {
         request.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
     });
-    assert_eq!(close_twin(&elsewhere, &denial, elsewhere.last_moment()), None);
+    assert_eq!(close_duplicate(&elsewhere, &denial, elsewhere.last_moment()), None);
 }
 
 fn deny_and_allow_retry(approver: &str) -> Command {

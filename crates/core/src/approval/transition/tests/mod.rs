@@ -53,8 +53,8 @@ fn report(reporter: &str, result: OperationResult) -> Command {
 }
 
 /// Applies a command while the approval has not expired.
-fn apply_in_time(approval: &Approval, command: &Command) -> Outcome<Approval> {
-    apply(approval, command, &[], &People::default(), approval.last_moment())
+fn apply_in_time(approval: &Approval, command: &Command) -> Transition<Approval> {
+    apply(approval, None, command, &[], &People::default(), approval.last_moment())
 }
 
 /// The approval after a series of commands, all of which must succeed.
@@ -99,7 +99,7 @@ fn a_quorum_of_two_takes_two_people() {
 fn the_same_approver_counts_once() {
     let reviewed = after_all(requiring(2), &[approve("alice")]);
     let again = apply_in_time(&reviewed, &approve("alice"));
-    assert_eq!(again, Outcome::unchanged(Ok(reviewed)));
+    assert_eq!(again, Transition::unchanged(Ok(reviewed)));
 }
 
 #[test]
@@ -112,7 +112,8 @@ fn quorum_of_zero_never_approves() {
 fn approved_request_expires_after_approved_ttl() {
     let pending = Approval::example();
     let now = pending.request.create_time + 2.hours();
-    let approved = apply(&pending, &approve("alice"), &[], &People::default(), now).answer.unwrap();
+    let approved =
+        apply(&pending, None, &approve("alice"), &[], &People::default(), now).answer.unwrap();
     assert_eq!(approved.status.decide_time, Some(now));
     assert_eq!(approved.deadline(), now + 1.hour());
 }
@@ -145,7 +146,7 @@ fn repeating_a_verdict_changes_nothing_after_settling_either() {
     ] {
         let settled = Approval::example_in(state);
         let again = apply_in_time(&settled, &verdict);
-        assert_eq!(again, Outcome::unchanged(Ok(settled)));
+        assert_eq!(again, Transition::unchanged(Ok(settled)));
     }
 }
 
@@ -157,7 +158,7 @@ fn changing_a_verdict_after_settling_is_refused() {
 }
 
 fn refused(approval: &Approval, command: &Command, people: &People) -> Option<Error> {
-    apply(approval, command, &[], people, approval.last_moment()).answer.err()
+    apply(approval, None, command, &[], people, approval.last_moment()).answer.err()
 }
 
 fn listed(name: &str, principals: &[&str], aliases: &[&str]) -> People {
@@ -197,8 +198,8 @@ fn a_person_with_two_principals_is_one_person() {
     assert_eq!(refused(&named, &approve("alice"), &alice), Some(Error::RequestedForCaller));
 
     let reviewed = after_all(requiring(2), &[approve("alice")]);
-    let again = apply(&reviewed, &approve("asmith"), &[], &alice, reviewed.last_moment());
-    assert_eq!(again, Outcome::unchanged(Err(already_counted("alice"))));
+    let again = apply(&reviewed, None, &approve("asmith"), &[], &alice, reviewed.last_moment());
+    assert_eq!(again, Transition::unchanged(Err(already_counted("alice"))));
 }
 
 /// Without any list of people: `tokens:alice` requests or approves, and `corp:alice` approves.
@@ -228,7 +229,7 @@ fn nobody_approves_with_two_logins() {
     );
     assert_eq!(after_all(reviewed, &[approve("bob")]).state(), State::Approved);
 
-    // Sharing a name can only remove rights, never grant them.
+    // Sharing a name can only remove permissions, never grant them.
     let withdraw = Command::Withdraw {
         requester: Principal::parse("corp:alice").unwrap(),
         reason: text("No longer needed"),
@@ -294,7 +295,7 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
 
     let approved = Approval::example_in(State::Approved);
     let recount = |approval: &Approval, people| {
-        apply(approval, &Command::Recount, &[], &people, approval.last_moment())
+        apply(approval, None, &Command::Recount, &[], &people, approval.last_moment())
     };
     assert_eq!(recount(&approved, distrust("bob")).kinds(), [EventKind::Revoked]);
     assert_eq!(recount(&approved, distrust("carol")).kinds(), []);
@@ -302,7 +303,8 @@ fn approvals_of_a_distrusted_principal_do_not_count_and_its_denials_stand() {
     assert_eq!(recount(&denied, distrust("bob")).kinds(), []);
 
     let reviewed = after_all(requiring(2), &[approve("bob")]);
-    let alone = apply(&reviewed, &approve("alice"), &[], &distrust("bob"), reviewed.last_moment());
+    let alone =
+        apply(&reviewed, None, &approve("alice"), &[], &distrust("bob"), reviewed.last_moment());
     assert_eq!(alone.kinds(), [EventKind::Reviewed]);
 }
 
@@ -322,7 +324,7 @@ fn a_verdict_on_another_request_is_refused() {
     let approval = Approval::example();
     let other = RequestHash::from_bytes(&[7; 32]).unwrap();
     let refused = apply_in_time(&approval, &shown(other));
-    assert_eq!(refused, Outcome::unchanged(Err(Error::HashMismatch)));
+    assert_eq!(refused, Transition::unchanged(Err(Error::HashMismatch)));
     let own = approval.request.operation.request_hash;
     assert!(apply_in_time(&approval, &shown(own)).answer.is_ok());
 }
@@ -330,7 +332,8 @@ fn a_verdict_on_another_request_is_refused() {
 #[test]
 fn late_verdict_records_the_expiry() {
     let reviewed = after_all(requiring(2), &[approve("bob")]);
-    let late = apply(&reviewed, &approve("alice"), &[], &People::default(), reviewed.deadline());
+    let late =
+        apply(&reviewed, None, &approve("alice"), &[], &People::default(), reviewed.deadline());
     let expired = late.only_event();
     assert_eq!(expired.actor, None);
     assert_eq!(expired.approval.status.verdicts, reviewed.status.verdicts);
@@ -342,7 +345,7 @@ fn late_verdict_records_the_expiry() {
 fn only_the_requester_can_withdraw() {
     for other in ["alice", "backend-2"] {
         let refused = apply_in_time(&on_behalf_of("alice"), &withdraw(other));
-        assert_eq!(refused, Outcome::unchanged(Err(Error::RoleMissing)));
+        assert_eq!(refused, Transition::unchanged(Err(Error::RoleMissing)));
     }
 }
 
@@ -350,7 +353,7 @@ fn only_the_requester_can_withdraw() {
 fn only_the_consumer_reports_a_result() {
     let consumed = Approval::example_in(State::Consumed);
     let refused = apply_in_time(&consumed, &report("backend-2", OperationResult::Failed));
-    assert_eq!(refused, Outcome::unchanged(Err(Error::RoleMissing)));
+    assert_eq!(refused, Transition::unchanged(Err(Error::RoleMissing)));
 }
 
 #[test]
@@ -359,10 +362,10 @@ fn reported_result_cannot_be_changed() {
     let reported = after_all(Approval::example_in(State::Consumed), std::slice::from_ref(&failed));
     assert_eq!(reported.status.result, Some(OperationResult::Failed));
     let again = apply_in_time(&reported, &failed);
-    assert_eq!(again, Outcome::unchanged(Ok(reported.clone())));
+    assert_eq!(again, Transition::unchanged(Ok(reported.clone())));
     let other = apply_in_time(&reported, &report("backend", OperationResult::Succeeded));
     let recorded = Error::ResultRecorded(OperationResult::Failed);
-    assert_eq!(other, Outcome::unchanged(Err(recorded)));
+    assert_eq!(other, Transition::unchanged(Err(recorded)));
 }
 
 #[test]
@@ -395,10 +398,10 @@ fn event_records_actor_and_note() {
 }
 
 #[test]
-fn verdict_records_the_path_that_grants_the_right() {
+fn verdict_records_the_path_that_grants_the_permission() {
     let pending = Approval::example();
     let path = ["ws-1", "parent"].map(|id| WorkspaceId::parse(id).unwrap());
     let outcome =
-        apply(&pending, &approve("alice"), &path, &People::default(), pending.last_moment());
+        apply(&pending, None, &approve("alice"), &path, &People::default(), pending.last_moment());
     assert_eq!(outcome.only_event().verdict().unwrap().path, path);
 }

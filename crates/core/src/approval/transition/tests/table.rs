@@ -76,7 +76,7 @@ fn at_the_deadline(state: State, command: &Command) -> Row {
     }
 }
 
-fn row(approval: &Approval, outcome: &Outcome<Approval>) -> Row {
+fn row(approval: &Approval, outcome: &Transition<Approval>) -> Row {
     let after = outcome.events.last().map_or(approval, |e| &e.approval);
     if let Ok(answer) = &outcome.answer {
         assert_eq!(answer, after);
@@ -90,8 +90,10 @@ fn commands_follow_the_state_table() {
     for &state in State::ALL {
         let approval = Approval::example_in(state);
         for command in commands() {
-            let early = apply(&approval, &command, &[], &People::default(), approval.last_moment());
-            let late = apply(&approval, &command, &[], &People::default(), approval.deadline());
+            let early =
+                apply(&approval, None, &command, &[], &People::default(), approval.last_moment());
+            let late =
+                apply(&approval, None, &command, &[], &People::default(), approval.deadline());
             let case = format!("{command:?} on {state:?}");
             assert_eq!(row(&approval, &early), in_time(state, &command), "{case}");
             assert_eq!(row(&approval, &late), at_the_deadline(state, &command), "{case}, expired");
@@ -124,7 +126,8 @@ fn a_repeated_command_changes_nothing() {
         let approval = Approval::example_in(state);
         for command in commands() {
             let Ok(changed) = apply_in_time(&approval, &command).answer else { continue };
-            let again = apply(&changed, &command, &[], &People::default(), approval.last_moment());
+            let again =
+                apply(&changed, None, &command, &[], &People::default(), approval.last_moment());
             assert_eq!(again.kinds(), [], "{command:?} on {state:?}");
         }
     }
@@ -136,7 +139,7 @@ fn every_event_increments_the_version_and_keeps_the_request() {
         let approval = Approval::example_in(state);
         for command in commands() {
             for now in [approval.last_moment(), approval.deadline()] {
-                let outcome = apply(&approval, &command, &[], &People::default(), now);
+                let outcome = apply(&approval, None, &command, &[], &People::default(), now);
                 for (event, version) in outcome.events.iter().zip(approval.status.version + 1..) {
                     assert_eq!(event.approval.status.version, version);
                     assert_eq!(event.approval.request, approval.request);

@@ -1,0 +1,207 @@
+//! `workspace put`, `list` and `delete`.
+
+use approval_api::escape::quoted;
+use approval_client::proto::{
+    DeleteWorkspaceRequest, ListWorkspacesRequest, ListWorkspacesResponse, PutWorkspaceRequest,
+    Workspace,
+};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+
+use crate::{
+    authority::{Authority, CommonArgs},
+    exit::{CommandFailure, Exit},
+    output::print_stderr,
+};
+
+mod tree;
+
+/// The largest page of `ListWorkspaces`.
+const PAGE_SIZE: i32 = 500;
+
+#[derive(Subcommand)]
+pub(crate) enum WorkspaceCommand {
+    /// Create, rename or move a workspace. It keeps the parent and the name unless you set them.
+    Put(Put),
+    /// Show the workspaces that you can see, as a tree.
+    List(List),
+    /// Delete a workspace from the tree. Cancels its open approvals and refuses new requests, but
+    /// keeps its history.
+    Delete(Delete),
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Needs the admin role. A move cancels the open approvals of the workspace and its descendants.
+
+Examples:
+  approvalctl workspace put team
+  approvalctl workspace put w1 --parent team --name \"Payments staging\"
+  approvalctl workspace put w1 --no-parent")]
+pub(crate) struct Put {
+    /// The workspace's id, as backends send it
+    id: String,
+    /// The parent, whose approvers can also decide this workspace's requests
+    // An unset shell variable must not move the workspace out of its tree.
+    #[arg(long, value_name = "ID", value_parser = NonEmptyStringValueParser::new())]
+    parent: Option<String>,
+    /// Make the workspace a root
+    #[arg(long, conflicts_with = "parent")]
+    no_parent: bool,
+    /// The name that approvers see, up to 200 characters; "" removes it
+    #[arg(long, value_name = "TEXT")]
+    name: Option<String>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Examples:
+  approvalctl workspace list
+  approvalctl workspace list --namespace acme --output json")]
+pub(crate) struct List {
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Needs the admin role. It deletes nothing in your own system. To use the id again, run `workspace \
+put` with the old parent.
+
+Examples:
+  approvalctl workspace delete w1
+  approvalctl workspace delete team --force")]
+pub(crate) struct Delete {
+    /// The workspace's id
+    id: String,
+    /// Also delete its descendants
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+impl WorkspaceCommand {
+    pub(crate) async fn run(self) -> Result<(), CommandFailure> {
+        match self {
+            Self::Put(put) => put.run().await,
+            Self::List(list) => list.run().await,
+            Self::Delete(delete) => delete.run().await,
+        }
+    }
+}
+
+impl Put {
+    async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let authority = connection.open().await?;
+        // `PutWorkspace` replaces every field. An admin can list all that they may change, so a
+        // workspace that is missing here is new, or the call fails.
+        let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
+        let kept = old.clone().unwrap_or_default();
+        let parent = if self.no_parent { Some(String::new()) } else { self.parent };
+        let new = Workspace {
+            namespace: authority.namespace.clone(),
+            id: self.id,
+            parent_id: parent.unwrap_or(kept.parent_id),
+            display_name: self.name.unwrap_or(kept.display_name),
+        };
+        let text = describe_change(old.as_ref(), &new);
+        let request = PutWorkspaceRequest { workspace: Some(new) };
+        let put = authority
+            .gate
+            .call_workspaces(request, async |mut api, it| api.put_workspace(it).await);
+        let put = put.await.map_err(|error| match error.reason().as_str() {
+            "ROLE_MISSING" => CommandFailure::new(
+                Exit::Refused,
+                "you need the admin role for the workspace and for its new parent; to create a \
+                 workspace, you need it for * or for the new id",
+            ),
+            _ => CommandFailure::from(error).at(&authority.server),
+        })?;
+        Ok(output.print(&put, || text)?)
+    }
+}
+
+fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
+    let (verb, effect) = match old {
+        None => ("created", ""),
+        Some(old) if old.parent_id != new.parent_id => {
+            ("moved", "; any open approvals in its subtree were cancelled")
+        }
+        Some(old) if old.display_name != new.display_name => ("renamed", ""),
+        Some(_) => ("unchanged", ""),
+    };
+    let place = match new.parent_id.as_str() {
+        "" => String::new(),
+        parent => format!(" under {}", quoted(parent)),
+    };
+    format!("{verb}: {}{place}{effect}\n", tree::label(new))
+}
+
+impl List {
+    async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let workspaces = connection.open().await?.workspaces().await?;
+        let listed = ListWorkspacesResponse { workspaces, ..Default::default() };
+        Ok(output.print(&listed, || match listed.workspaces.as_slice() {
+            [] => "no workspaces; an admin adds them with `approvalctl workspace put`\n".to_owned(),
+            workspaces => tree::draw(workspaces),
+        })?)
+    }
+}
+
+impl Delete {
+    async fn run(self) -> Result<(), CommandFailure> {
+        let CommonArgs { output, connection } = self.common;
+        let authority = connection.open().await?;
+        let was_listed = authority.workspaces().await?.iter().any(|old| old.id == self.id);
+        let id = quoted(&self.id);
+        let request = DeleteWorkspaceRequest {
+            namespace: authority.namespace.clone(),
+            workspace_id: self.id,
+            force: self.force,
+        };
+        let deleted = authority
+            .gate
+            .call_workspaces(request, async |mut api, it| api.delete_workspace(it).await);
+        let deleted = deleted.await.map_err(|error| match error.reason().as_str() {
+            "WORKSPACE_HAS_CHILDREN" => CommandFailure::new(
+                Exit::StateChanged,
+                format!("{id} has children; move them first, or add --force to delete them too"),
+            ),
+            _ => CommandFailure::from(error).at(&authority.server),
+        })?;
+        output.print(&deleted, || format!("deleted: {id}\n"))?;
+        // The call succeeds for any id, so a typo would go unnoticed.
+        if !was_listed {
+            print_stderr(&format!(
+                "approvalctl: warning: {id} was not in the tree; its requests are refused until \
+                 `workspace put` adds it"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Authority {
+    /// All workspaces that the caller can see, in order of id.
+    async fn workspaces(&self) -> Result<Vec<Workspace>, CommandFailure> {
+        let mut workspaces = Vec::new();
+        let mut page_token = String::new();
+        loop {
+            let namespace = self.namespace.clone();
+            let request = ListWorkspacesRequest { namespace, page_size: PAGE_SIZE, page_token };
+            let page = self
+                .gate
+                .call_workspaces(request, async |mut api, it| api.list_workspaces(it).await);
+            let page = page.await.map_err(|error| CommandFailure::from(error).at(&self.server))?;
+            workspaces.extend(page.workspaces);
+            if page.next_page_token.is_empty() {
+                return Ok(workspaces);
+            }
+            page_token = page.next_page_token;
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! An approval together with the facts from other records that readers see beside it.
+
+use std::{ops::Deref, sync::Arc};
+
+use approval_api::names::{Principal, Text};
+use jiff::Timestamp;
+use serde::Deserialize;
+
+use super::{approval::Approval, series::Run};
+
+/// The result of reading an approval, or of a command on it. Rules take only the [`Approval`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApprovalView {
+    pub approval: Approval,
+    pub annotations: Annotations,
+}
+
+impl Deref for ApprovalView {
+    type Target = Approval;
+
+    fn deref(&self) -> &Approval {
+        &self.approval
+    }
+}
+
+/// Facts about an approval that are not stored with it. A command's result has only `last_run`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Annotations {
+    /// The last run of its series. Only an open approval has one.
+    pub last_run: Option<Arc<Run>>,
+    /// When a backup was restored, if its series has had no run since, so that later runs than
+    /// `last_run` may be lost. Only a pending approval has it.
+    pub restore_time: Option<Timestamp>,
+    /// Events leave it out, because it is an event itself.
+    pub follow_up: Option<Box<FollowUp>>,
+}
+
+/// The last event after an approval's final state: a report of its result, or the lifting of its
+/// denial.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct FollowUp {
+    pub actor: Principal,
+    pub time: Timestamp,
+    pub note: Option<Text>,
+}

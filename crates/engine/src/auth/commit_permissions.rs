@@ -1,0 +1,154 @@
+//! A caller's permissions at the time they were checked. The policy and tokens may be reloaded, or
+//! the credential may expire, before the command runs.
+
+use std::sync::Arc;
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
+    approval::{Approval, people::People, transition::Command},
+    error::Error,
+};
+use jiff::Timestamp;
+use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+
+use super::{
+    Caller,
+    permissions::{Grant, READERS_AND_REQUESTER, refusal},
+};
+use crate::call_state::CallState;
+
+/// A commit in progress. A reload of the policy waits until it is dropped.
+pub type Commit = TaskTrackerToken;
+
+/// The commits in progress under one version of the policy and tokens.
+#[derive(Clone, Debug, Default)]
+pub struct Commits(TaskTracker);
+
+impl Commits {
+    /// Refuses new commits and waits for those in progress. After that, nothing that was allowed by
+    /// the old policy or tokens takes effect.
+    pub async fn close(&self) {
+        self.0.close();
+        self.0.wait().await;
+    }
+}
+
+/// The permissions of a caller that depend on the approval. The executor checks them under its
+/// locks, because a workspace can move until then.
+#[derive(Clone)]
+pub struct ScopeCheck {
+    /// Holds the grants of the call, and the bindings that they apply to.
+    caller: Box<Caller>,
+    /// Whether the policy can require a confirmation for the command.
+    must_confirm: bool,
+}
+
+impl ScopeCheck {
+    /// `None` if the caller may run the command on every approval, as most approvers may.
+    pub fn of(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<Self> {
+        let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
+        (must_confirm || !caller.is_allowed_for_all(namespace))
+            .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
+    }
+
+    /// `path` is the approval's workspace and its ancestors. Returns the part of it that grants the
+    /// right, as in [`Verdict::path`](approval_core::approval::Verdict::path).
+    pub(crate) fn check(
+        &self,
+        approval: &Approval,
+        path: &[WorkspaceId],
+        now: Timestamp,
+    ) -> Result<Vec<WorkspaceId>, Error> {
+        let caller = &self.caller;
+        let request = &approval.request;
+        let part_by = |grants: &[Grant]| {
+            let scope = caller.scope_about(grants, &request.namespace, &request.operation)?;
+            scope.part_of(path)
+        };
+        // To a caller who may not see it, the approval appears not to exist.
+        part_by(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
+        let permitted = part_by(caller.grants).ok_or_else(|| refusal(caller.grants))?;
+        if self.must_confirm {
+            caller.confirm(&request.operation.action, now)?;
+        }
+        Ok(permitted.to_vec())
+    }
+}
+
+/// Leaves out the caller, which holds its credential and the whole policy.
+impl std::fmt::Debug for ScopeCheck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("ScopeCheck")
+    }
+}
+
+/// The permissions that a command depends on.
+#[derive(Clone, Debug, Default)]
+pub struct CommitPermissions {
+    pub people: Arc<People>,
+    /// The version of the policy and tokens that the permissions were checked against.
+    pub commits: Commits,
+    /// When the credential expires.
+    pub expires: Option<Timestamp>,
+    /// Checks the permissions for the command's approval. `None` if they apply to every approval.
+    pub scope_check: Option<ScopeCheck>,
+    /// The call that the command belongs to.
+    pub call: CallState,
+}
+
+impl CommitPermissions {
+    /// Begins a commit.
+    ///
+    /// # Errors
+    ///
+    /// Fails as [`check`](Self::check) does, or if the call has timed out.
+    pub fn begin_commit(&self) -> Result<Commit, Error> {
+        let commit = self.check()?;
+        self.call.begin_commit()?;
+        Ok(commit)
+    }
+
+    /// Checks that the permissions are still current.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::PermissionsChanged`] if the policy and tokens were reloaded,
+    /// [`Error::Unauthenticated`] if the credential has expired.
+    pub fn check(&self) -> Result<Commit, Error> {
+        // Take the token first: `close` then either waits for it or has already closed the tracker.
+        let commit = self.commits.0.token();
+        if self.commits.0.is_closed() {
+            return Err(Error::PermissionsChanged);
+        }
+        if self.expires.is_some_and(|expires| expires <= Timestamp::now()) {
+            return Err(Error::Unauthenticated);
+        }
+        Ok(commit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reload_waits_for_commits_in_progress_and_refuses_new_ones() {
+        let permissions = CommitPermissions::default();
+        let commit = permissions.begin_commit().expect("the permissions are current");
+        let commits = permissions.commits.clone();
+        let mut close = Box::pin(commits.close());
+        assert!(close.as_mut().now_or_never().is_none());
+        assert_eq!(permissions.begin_commit().err(), Some(Error::PermissionsChanged));
+        drop(commit);
+        close.await;
+    }
+
+    #[test]
+    fn an_expired_credential_commits_nothing() {
+        let permissions =
+            CommitPermissions { expires: Some(Timestamp::now()), ..CommitPermissions::default() };
+        assert_eq!(permissions.begin_commit().err(), Some(Error::Unauthenticated));
+    }
+}

@@ -1,0 +1,144 @@
+//! Reads an approval from a row with the [columns](super::columns) of `approvals`.
+
+use std::sync::Arc;
+
+use approval_api::{
+    digest::{Context, RequestHash},
+    names::{Action, Alias, IdempotencyKey, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+};
+use approval_core::approval::{
+    Annotations, Approval, ApprovalStatus, ApprovalView, CancelCause, Closing, Consumption,
+    Operation, OperationResult, Request, State, Verdict, series::Run,
+};
+use jiff::{SignedDuration, Timestamp};
+use tokio_postgres::types::Json;
+
+use crate::{StoreError, client::rows::Columns};
+
+fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
+    Ok(Request {
+        id: columns.get("id")?,
+        namespace: columns.parse("namespace", Namespace::parse)?,
+        operation: operation(columns)?,
+        requester_alias: columns.parse_optional("requester_alias", Alias::parse)?,
+        reason: columns.parse("reason", Text::parse)?,
+        approvals_required: columns.count("approvals_required")?,
+        approved_ttl: SignedDuration::from_millis(columns.get("approved_ttl_ms")?),
+        deny_cooldown: SignedDuration::from_millis(columns.get("deny_cooldown_ms")?),
+        escalate_after: columns
+            .get::<Json<Vec<i64>>>("escalate_after_ms")?
+            .0
+            .into_iter()
+            .map(SignedDuration::from_millis)
+            .collect(),
+        self_approval: columns.get("self_approval")?,
+        policy_digest: columns.get::<&str>("policy_digest")?.into(),
+        recent_denials: columns.count("recent_denials")?,
+        create_time: columns.get("create_time")?,
+        approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),
+        condition: columns.get::<Option<&str>>("condition")?.map(Arc::from),
+        series: columns.get::<Option<&[u8]>>("series_hash")?.map(hash).transpose()?,
+        excess: columns.optional_json("budget_excess")?,
+        first_request_time: columns.get("first_request_time")?,
+    })
+}
+
+fn hash(bytes: &[u8]) -> Result<RequestHash, StoreError> {
+    RequestHash::from_bytes(bytes).map_err(StoreError::corrupt)
+}
+
+fn operation(columns: &Columns<'_>) -> Result<Operation, StoreError> {
+    let workspace_id = columns.parse("workspace_id", WorkspaceId::parse)?;
+    let action = columns.parse("action", Action::parse)?;
+    let context = Context::from_canonical(columns.get("context")?);
+    let request_hash = hash(columns.get("request_hash")?)?;
+    let denial_hash = columns.get::<Option<&[u8]>>("denial_hash")?.map(hash).transpose()?;
+    if denial_hash == Some(request_hash) {
+        return Err(StoreError::corrupt("denial_hash repeats request_hash"));
+    }
+    Ok(Operation {
+        workspace_id,
+        action,
+        context,
+        request_hash,
+        denial_hash: denial_hash.unwrap_or(request_hash),
+        // It needed an approval.
+        display_digest: columns.get::<Option<&str>>("display_digest")?.map(Arc::from),
+        requested_by: columns.parse("requested_by", Principal::parse)?,
+        on_behalf_of: match columns.get("on_behalf_of")? {
+            "" => None,
+            name => Some(OnBehalfOf::stored(name)),
+        },
+    })
+}
+
+fn read_status(columns: &Columns<'_>) -> Result<ApprovalStatus, StoreError> {
+    let state = columns.parse("state", str::parse::<State>)?;
+    let version = columns.count("version")?;
+    let Json(verdicts): Json<Vec<Verdict>> = columns.get("verdicts")?;
+    let Json(additional_reasons): Json<Vec<Text>> = columns.get("additional_reasons")?;
+    let expire_time = columns.get("expire_time")?;
+    let decide_time = columns.get("decide_time")?;
+    let consume_time: Option<Timestamp> = columns.get("consume_time")?;
+    let consumed_by = columns.parse_optional("consumed_by", Principal::parse)?;
+    let consumed_key = columns.parse_optional("consumed_key", IdempotencyKey::parse)?;
+    let consumption = match (consume_time, consumed_by) {
+        (Some(time), Some(by)) => Some(Consumption { time, by, key: consumed_key }),
+        (None, None) if consumed_key.is_none() => None,
+        _ => return Err(StoreError::corrupt("a consumption lacks consume_time or consumed_by")),
+    };
+    let cooldown_end = columns.get("cooldown_end")?;
+    let result = columns.parse_optional("result", str::parse::<OperationResult>)?;
+    let close_time: Option<Timestamp> = columns.get("close_time")?;
+    let by = columns.parse_optional("closed_by", Principal::parse)?;
+    let reason = columns.parse_optional("close_reason", Text::parse)?;
+    let cancellation = cancellation(columns)?;
+    if close_time.is_none() && (by.is_some() || reason.is_some() || cancellation.is_some()) {
+        return Err(StoreError::corrupt(
+            "closed_by, close_reason or cancellation without close_time",
+        ));
+    }
+    Ok(ApprovalStatus {
+        state,
+        version,
+        verdicts,
+        additional_reasons,
+        expire_time,
+        decide_time,
+        consumption,
+        cooldown_end,
+        result,
+        closing: close_time.map(|time| Box::new(Closing { time, by, reason, cancellation })),
+        escalated_to: columns.parse_optional("escalated_to", WorkspaceId::parse)?,
+        escalate_time: columns.get("escalate_time")?,
+        stale_time: columns.get("stale_time")?,
+    })
+}
+
+/// Reads both parts of an approval. No two rows give the same approval: an audit relies on that.
+pub(crate) fn approval(columns: &Columns<'_>) -> Result<Approval, StoreError> {
+    let request = Arc::new(read_request(columns)?);
+    Ok(Approval { request, status: read_status(columns)?, erase_time: columns.get("erase_time")? })
+}
+
+/// Reads the columns of [`series_status`](super::columns::series_status).
+pub(crate) fn annotations(columns: &Columns<'_>) -> Result<Annotations, StoreError> {
+    Ok(Annotations {
+        last_run: last_run(columns)?,
+        restore_time: columns.get("restore_time")?,
+        follow_up: None,
+    })
+}
+
+pub(crate) fn view(columns: &Columns<'_>) -> Result<ApprovalView, StoreError> {
+    Ok(ApprovalView { approval: approval(columns)?, annotations: annotations(columns)? })
+}
+
+pub(crate) fn cancellation(columns: &Columns<'_>) -> Result<Option<CancelCause>, StoreError> {
+    let stored = columns.optional_json("cancellation")?;
+    stored.as_ref().map(CancelCause::from_stored).transpose().map_err(StoreError::corrupt)
+}
+
+pub(crate) fn last_run(columns: &Columns<'_>) -> Result<Option<Arc<Run>>, StoreError> {
+    Ok(columns.get::<Option<Json<Run>>>("last_run")?.map(|Json(run)| Arc::new(run)))
+}

@@ -1,0 +1,153 @@
+//! Proofs of events: receipts, audits, and servers that notice a restored database.
+
+mod alterations;
+mod budget_uses;
+mod limits;
+mod newer_server;
+mod owner_commands;
+mod receipts;
+mod signing;
+mod tables;
+
+use std::{
+    path::{Path, PathBuf},
+    process::Output,
+    time::Duration,
+};
+
+use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
+use approval_core::evidence::{
+    VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
+};
+use approval_store::{Store, evidence::trees::Tree};
+use tempfile::TempDir;
+
+use crate::{
+    database::Database,
+    harness::{id, request},
+    program::approvalctl,
+    server::{Process, program, write_deployment},
+};
+
+/// Switches the proofs on.
+pub const CONFIG: &str = "[evidence]\nkey_file = \"evidence.key\"\n";
+
+/// Makes the key of a deployment. Returns the public half.
+pub async fn new_key(dir: &Path) -> String {
+    let _ = std::fs::remove_file(dir.join("evidence.key"));
+    let mut new = program();
+    new.current_dir(dir).args(["key", "new", "approvals.example.com", "evidence.key"]);
+    let made = new.output().await.expect("the program");
+    assert!(made.status.success(), "{made:?}");
+    String::from_utf8(made.stdout).expect("text").trim().to_owned()
+}
+
+/// A deployment with a key.
+struct Site {
+    database: Database,
+    dir: TempDir,
+    key: String,
+}
+
+impl Site {
+    async fn new() -> Self {
+        Self::on(Database::new().await).await
+    }
+
+    async fn on(database: Database) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        write_deployment(dir.path(), &database.url, CONFIG);
+        let site = Self { database, dir, key: String::new() };
+        Self { key: new_key(site.dir.path()).await, ..site }
+    }
+
+    fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Runs a command in the deployment's directory.
+    async fn run(&self, arguments: &[&str]) -> Output {
+        let mut command = program();
+        command.current_dir(self.dir.path()).args(arguments);
+        command.output().await.expect("the program")
+    }
+
+    /// Runs `approvalctl verify` in the deployment's directory.
+    async fn verify(&self, arguments: &[&str]) -> Output {
+        let mut command = approvalctl();
+        command.current_dir(self.dir.path()).arg("verify").args(arguments);
+        command.output().await.expect("the program")
+    }
+
+    /// A server with the deployment's files, in a directory of its own.
+    async fn server(&self) -> Process {
+        self.server_with(&crate::server::policy_text()).await
+    }
+
+    async fn server_with(&self, policy: &str) -> Process {
+        let dir = tempfile::tempdir().expect("a directory");
+        write_deployment(dir.path(), &self.database.url, CONFIG);
+        std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+        for name in ["evidence.key", "evidence.checkpoints"] {
+            if self.file(name).exists() {
+                std::fs::copy(self.file(name), dir.path().join(name)).expect("copied");
+            }
+        }
+        Process::of(dir).await
+    }
+
+    /// Returns the tree once all events of the log are below a checkpoint.
+    async fn until_signed(&self) -> Tree {
+        let store = self.database.store();
+        let signed = async {
+            loop {
+                let trees = store.trees(None).await.expect("trees");
+                match trees.into_iter().next() {
+                    Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => {
+                        return tree;
+                    }
+                    _ => tokio::time::sleep(Duration::from_millis(50)).await,
+                }
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), signed).await.expect("signed in time")
+    }
+
+    /// Audits the log in this process.
+    async fn audit(&self, store: &Store, tree: &Tree) -> Result<Counts, VerifyError> {
+        let keys = [PublicKey::parse(&self.key).expect("a key")];
+        let head = Checkpoint::verify(&tree.signed.as_ref().expect("a head").1, &keys)?;
+        store.audit(tree, &[head], Default::default()).await.expect("the database answers")
+    }
+
+    /// Audits a copy of the database that its owner has altered.
+    async fn audit_altered(&self, tree: &Tree, alter: &str) -> Result<Counts, VerifyError> {
+        let copy = self.database.copy().await;
+        assert!(self.audit(&copy.store(), tree).await.is_ok(), "the copy verifies");
+        let owner = copy.connect().await;
+        owner.batch_execute("SET session_replication_role = replica").await.expect("set");
+        owner.batch_execute(alter).await.expect(alter);
+        let found = self.audit(&copy.store(), tree).await;
+        copy.remove();
+        found
+    }
+}
+
+/// Requests, approves, consumes and reports one operation. Returns the approval's id.
+async fn one_operation(server: &Process, workspace: &str) -> String {
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let ask = RequireApprovalRequest {
+        idempotency_key: "attempt-1".to_owned() + workspace,
+        on_behalf_of: "sam@example.com".to_owned(),
+        ..request(workspace, "delete_workspace")
+    };
+    let approval_id = id(&backend.ask(ask.clone()).await.expect("held"));
+    alice.approve(&approval_id).await;
+    backend.ask(ask).await.expect("approved");
+    let result = OperationResult::Succeeded.into();
+    let report =
+        ReportResultRequest { approval_id: approval_id.clone(), result, ..Default::default() };
+    backend.approvals.clone().report_result(report).await.expect("reported");
+    approval_id
+}

@@ -1,0 +1,187 @@
+//! The owner's commands for stops and restores, as the runbook shows them. The log still
+//! verifies.
+
+use std::process::Output;
+
+use approval_client::proto::{
+    EventType, Outcome, RequireApprovalRequest, WatchStart, watch_approvals_response::Message,
+};
+use tonic::Code;
+
+use super::{Site, one_operation};
+use crate::{
+    api::policy::budgets::refund,
+    guarantees::fail_closed::stops::{is_stopped, resume, stop, stops},
+    harness::{Caller, refusal, request},
+    operations::documents::{recipe, section},
+    poll,
+    server::policy_text,
+    watch,
+};
+
+impl Site {
+    /// Runs the command that contains `words` in a section of the runbook. `edit` fills it in.
+    async fn run_runbook(
+        &self,
+        heading: &str,
+        words: &str,
+        edit: impl Fn(&str) -> String,
+    ) -> Output {
+        let section = section(heading);
+        let mut commands = section.lines().filter(|line| line.contains("=OWNER_FILE "));
+        let command = edit(commands.find(|line| line.contains(words)).expect(words))
+            .replace("OWNER_FILE", "owner_url")
+            .replace(" FILE", " approval-authority.toml")
+            .replace(" approval-authority ", " \"$0\" ");
+        std::fs::write(self.file("owner_url"), &self.database.owner_url).unwrap();
+        let mut shell = tokio::process::Command::new("sh");
+        shell.args(["-c", &command, crate::program::SERVER]);
+        shell.current_dir(self.dir.path()).kill_on_drop(true);
+        shell.output().await.expect("a shell")
+    }
+
+    /// Runs `migrate` with an option from the runbook, and more. Returns its output.
+    async fn migrate(&self, option: &str, more: &str) -> String {
+        let ran = self.run_runbook("Restore", option, |command| format!("{command} {more}")).await;
+        assert!(ran.status.success(), "{ran:?}");
+        String::from_utf8(ran.stdout).expect("UTF-8")
+    }
+
+    /// Checks that every event in every log has a valid proof. A server must be running.
+    async fn assert_verified(&self) {
+        let store = self.database.store();
+        let is_signed = async || {
+            let trees = store.trees(None).await.expect("trees");
+            trees.iter().all(|tree| tree.signed_size() == tree.newest)
+        };
+        while !is_signed().await {
+            poll::pause().await;
+        }
+        let audit = self.run(&["audit"]).await;
+        assert_eq!(audit.status.code(), Some(0), "{audit:?}");
+    }
+}
+
+#[tokio::test]
+async fn owner_resumes_a_stop_as_the_runbook_says() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let everybody = "alice bob carol admin";
+    let call =
+        RequireApprovalRequest { on_behalf_of: everybody.to_owned(), ..request("w1", "unlisted") };
+    let stopped = stop(&alice, "", everybody).await.expect("stopped");
+    let other = stop(&alice, "w2", "").await.expect("stopped");
+    for name in everybody.split(' ') {
+        resume(&server.caller(name).await, &stopped).await.expect_err("barred");
+    }
+    let force = async |id: &str| {
+        let fill = |command: &str| command.replace(" STOP ", &format!(" '{id}' "));
+        site.run_runbook("A stop that nobody can resume", "force-resume", fill).await
+    };
+
+    let as_service = site.run(&["force-resume", &stopped, "--reason", "a test"]).await;
+    assert!(String::from_utf8_lossy(&as_service.stderr).contains("owner"), "{as_service:?}");
+    let unknown = force("").await;
+    assert_eq!(unknown.status.code(), Some(1), "{unknown:?}");
+    assert!(String::from_utf8_lossy(&unknown.stderr).contains(&stopped), "{unknown:?}");
+    is_stopped(backend.ask(call.clone()).await);
+
+    let lifted = force(approval_display::short_id(&stopped)).await;
+    assert!(lifted.status.success(), "{lifted:?}");
+    let remaining: Vec<String> = stops(&alice).await.into_iter().map(|stop| stop.id).collect();
+    assert_eq!(remaining, [other]);
+    while backend.ask(call.clone()).await.is_err() {
+        poll::pause().await;
+    }
+    let mut stream = alice.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
+    let event = loop {
+        match watch::next(&mut stream).await.message {
+            Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break event,
+            _ => {}
+        }
+    };
+    assert_eq!(event.actor, "database:authority");
+    assert_eq!(event.note, "no approver can lift it");
+    site.assert_verified().await;
+}
+
+#[tokio::test]
+async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
+    let site = Site::new().await;
+    let printed = site.migrate("--new-history", "").await;
+    assert!(printed.contains("No stops are active."), "{printed}");
+    let server = site.server().await;
+    let alice = server.caller("alice").await;
+    let kept = stop(&alice, "payments", "agent-7").await.expect("stopped");
+    let lifted = stop(&alice, "w1", "").await.expect("stopped");
+    resume(&alice, &lifted).await.expect("lifted");
+    server.stop().await;
+
+    let printed = site.migrate("--new-history", "").await;
+    let line = format!(
+        "{kept}  default: everything in payments for agent-7, stopped by tokens:alice: an agent runs wild\n"
+    );
+    let warning = "UTC. Later stops, denials and runs are lost";
+    for words in [warning, &line, "--stopped", "--release-budgets"] {
+        assert!(printed.contains(words), "{words}: {printed}");
+    }
+    assert!(!printed.contains(&lifted), "{printed}");
+}
+
+async fn call_in(namespace: &str, caller: &Caller, action: &str) -> Result<(), tonic::Status> {
+    let call = RequireApprovalRequest { namespace: namespace.to_owned(), ..request("w1", action) };
+    caller.ask(call).await.map(drop)
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_new_history_can_start_with_every_namespace_stopped() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    // Only the database knows `beta`, only the policy names `acme`, and neither has `default`.
+    call_in("beta", &server.caller("backend").await, "delete_workspace").await.expect("held");
+    server.stop().await;
+    site.migrate("--new-history", "--stopped").await;
+    let printed = site.migrate("--new-history", "--stopped").await;
+
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    for namespace in ["acme", "beta", "default"] {
+        let line = format!("  {namespace}: everything, stopped by database:");
+        assert_eq!(printed.matches(&line).count(), 1, "{namespace}: {printed}");
+        for action in ["delete_workspace", "unlisted"] {
+            let refused = call_in(namespace, &backend, action).await.expect_err("stopped");
+            assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+        }
+    }
+    resume(&alice, &stops(&alice).await[0].id).await.expect("an approver may lift it");
+    one_operation(&server, "w1").await;
+    site.assert_verified().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn released_budgets_allow_operations_and_still_count_known_uses() {
+    let site = Site::new().await;
+    let policy = policy_text() + &recipe("Budgets");
+    let server = site.server_with(&policy).await;
+    crate::api::policy::budgets::use_190(&server.caller("backend").await).await;
+    server.stop().await;
+    site.migrate("--new-history", "").await;
+    let server = site.server_with(&policy).await;
+    let backend = server.caller("backend").await;
+    let outcome = async |amount| backend.ask(refund("w1", amount)).await.unwrap().outcome();
+    assert_eq!(outcome(1.0).await, Outcome::Pending);
+
+    let as_service = site.run(&["migrate", "--release-budgets"]).await;
+    assert_eq!(as_service.status.code(), Some(1), "{as_service:?}");
+    assert_eq!(outcome(2.0).await, Outcome::Pending);
+
+    site.migrate("--release-budgets", "").await;
+    assert_eq!(outcome(3.0).await, Outcome::NotRequired);
+    assert_eq!(outcome(15.0).await, Outcome::Pending);
+    site.assert_verified().await;
+}

@@ -1,0 +1,409 @@
+//! Callers find no trace of approvals that they may not see: not in lists, streams, page tokens,
+//! cursors or errors.
+
+use approval_client::proto::{
+    Decision, DeleteWorkspaceRequest, EventType, GetApprovalRequest, ListApprovalsRequest,
+    ListApprovalsResponse, ListWorkspacesRequest, OperationResult, Outcome, ReportResultRequest,
+    RevokeApprovalRequest, WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
+    watch_approvals_response::Message,
+};
+use tonic::{Code, Status};
+use uuid::Uuid;
+
+use super::denied;
+use crate::{
+    database::Database,
+    guarantees::nothing_is_lost::event,
+    harness::{Caller, TestServer, binding, id, refusal, request},
+    server::{ServerBuilder, policy_text, tokens_text},
+};
+
+const MINE: &str = "workspaces = [\"mine\"]";
+
+/// A server whose policy has extra bindings for the stranger.
+async fn with(bindings: &[String]) -> (Database, TestServer) {
+    let database = Database::new().await;
+    let policy = format!("{}{}", policy_text(), bindings.concat());
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    (database, server)
+}
+
+fn listed(list: &ListApprovalsResponse) -> Vec<&str> {
+    list.approvals.iter().map(|approval| approval.workspace_id.as_str()).collect()
+}
+
+/// The workspace and the type of each event from a cursor on, or from the oldest, up to the first
+/// of a workspace.
+async fn events(caller: &Caller, after_cursor: &str, last: &str) -> Vec<(String, EventType)> {
+    let start = if after_cursor.is_empty() { WatchStart::Oldest } else { WatchStart::Unspecified };
+    let after_cursor = after_cursor.to_owned();
+    let start = start.into();
+    let watch = WatchApprovalsRequest { after_cursor, start, ..Default::default() };
+    let mut stream = caller.watch(watch).await.expect("a stream");
+    let mut events = Vec::new();
+    loop {
+        let response = stream.message().await.expect("a message").expect("no end");
+        let Some(event) = event(&response) else { continue };
+        let approval = event.approval().expect("its approval");
+        events.push((approval.workspace_id.clone(), event.r#type()));
+        if approval.workspace_id == last {
+            return events;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_requester_follows_its_own_requests_and_no_others() {
+    let (_, server) = with(&[]).await;
+    let admin = server.caller("admin").await;
+    for (workspace, parent) in [("above", ""), ("mine", "above")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let [backend, other, alice] = [
+        server.caller("backend").await,
+        server.caller("backend-2").await,
+        server.caller("alice").await,
+    ];
+    other.require("mine", "secret_write").await;
+    let own = id(&backend.require("mine", "secret_write").await);
+    alice.deny(&own).await;
+    let still_pending = id(&backend.require("end", "delete_workspace").await);
+    other.require("end", "delete_workspace").await;
+
+    let on = |workspace: &str, kind| (workspace.to_owned(), kind);
+    let followed = events(&backend, "", "end").await;
+    let [requested, denied] = [EventType::Requested, EventType::Denied];
+    // A requester must not learn the ancestors to which it was escalated.
+    assert_eq!(followed, [on("mine", requested), on("mine", denied), on("end", requested)]);
+
+    let watch = WatchApprovalsRequest { start: WatchStart::Pending.into(), ..Default::default() };
+    let mut stream = backend.watch(watch).await.expect("a stream");
+    let mut pending = Vec::new();
+    while let Some(Message::PendingApproval(approval)) =
+        stream.message().await.expect("a message").expect("no end").message
+    {
+        pending.push(approval.id);
+    }
+    assert_eq!(pending, [still_pending]);
+}
+
+#[tokio::test]
+async fn a_page_token_shows_no_hidden_approval() {
+    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
+    let stranger = server.caller("stranger").await;
+    for (workspace, action) in [
+        ("mine", "delete_workspace"),
+        ("hidden", "secret_write"),
+        ("mine", "secret_write"),
+        ("hidden", "delete_workspace"),
+    ] {
+        backend.require(workspace, action).await;
+    }
+    let one = ListApprovalsRequest { page_size: 1, ..Default::default() };
+    let first = viewer.list(one.clone()).await.expect("a page");
+    assert_eq!(listed(&first), ["hidden"]);
+    let anothers = ListApprovalsRequest { page_token: first.next_page_token, ..one.clone() };
+    let next = stranger.list(anothers.clone()).await.expect("a page");
+    assert_eq!(listed(&next), ["mine"]);
+    let again = ListApprovalsRequest { page_token: next.next_page_token, ..one };
+    let last = stranger.list(again).await.expect("a page");
+    assert_eq!((listed(&last), last.next_page_token.as_str()), (vec!["mine"], ""));
+
+    let refused = server.caller("acme-only").await.list(anothers).await.expect_err("no role");
+    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+}
+
+#[tokio::test]
+async fn a_page_token_shows_no_hidden_workspace() {
+    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
+    let admin = server.caller("admin").await;
+    let mut stranger = server.caller("stranger").await;
+    for (workspace, parent) in [("above", ""), ("hidden", ""), ("mine", "above"), ("nook", "mine")]
+    {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let one = ListWorkspacesRequest { page_size: 1, ..Default::default() };
+    let mut all = admin.workspaces.clone();
+    let first = all.list_workspaces(one.clone()).await.expect("a page").into_inner();
+    assert_eq!(first.workspaces[0].id, "above");
+    let mut request = ListWorkspacesRequest { page_token: first.next_page_token, ..one };
+    let mut seen = Vec::new();
+    loop {
+        let page = stranger.workspaces.list_workspaces(request.clone()).await.expect("a page");
+        let page = page.into_inner();
+        seen.extend(page.workspaces.into_iter().map(|workspace| workspace.id));
+        if page.next_page_token.is_empty() {
+            break;
+        }
+        request.page_token = page.next_page_token;
+    }
+    assert_eq!(seen, ["mine", "nook"]);
+}
+
+#[tokio::test]
+async fn a_cursor_shows_no_hidden_event() {
+    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
+    let cursor = viewer.list(ListApprovalsRequest::default()).await.expect("a list").watch_cursor;
+    for workspace in ["hidden", "mine"] {
+        backend.require(workspace, "secret_write").await;
+    }
+    let requested = |workspace: &str| (workspace.to_owned(), EventType::Requested);
+    let all = events(&viewer, &cursor, "mine").await;
+    assert_eq!(all, [requested("hidden"), requested("mine")]);
+    let stranger = server.caller("stranger").await;
+    assert_eq!(events(&stranger, &cursor, "mine").await, [requested("mine")]);
+
+    let watch = |namespace: &str, after_cursor: &str| WatchApprovalsRequest {
+        namespace: namespace.to_owned(),
+        after_cursor: after_cursor.to_owned(),
+        ..Default::default()
+    };
+    let refused = viewer.watch(watch("acme", &cursor)).await.expect_err("of another namespace");
+    assert_eq!(refusal(&refused).1, "CURSOR_INVALID");
+    let elsewhere = server.caller("acme-only").await;
+    for cursor in [&cursor, "x"] {
+        let refused = elsewhere.watch(watch("default", cursor)).await.expect_err("no role here");
+        assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    }
+}
+
+/// The complete error.
+fn error_parts<T: std::fmt::Debug>(answer: Result<T, Status>) -> (Code, String, Vec<u8>) {
+    let status = answer.expect_err("refused");
+    (status.code(), status.message().to_owned(), status.details().to_vec())
+}
+
+#[tokio::test]
+async fn hidden_and_missing_approvals_have_the_same_error() {
+    let roles = ["requester", "viewer", "approver", "admin"];
+    let actions = "\nactions = [\"*\"]";
+    let bindings = roles.map(|role| {
+        let actions = if role == "approver" { actions } else { "" };
+        binding(role, "stranger", &format!("{MINE}{actions}"))
+    });
+    let (_, server) = with(&bindings).await;
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
+    for workspace in ["hidden", "mine"] {
+        admin.put_workspace(workspace, "").await.expect("put");
+    }
+    let hidden = id(&server.caller("backend").await.require("hidden", "secret_write").await);
+
+    let Caller { approvals, workspaces, .. } = stranger.clone();
+    for call in ["get", "decide", "withdraw", "revoke", "report"] {
+        let says = async |approval_id: String| {
+            let mut approvals = approvals.clone();
+            let namespace = String::new();
+            let reason = "because".to_owned();
+            match call {
+                "get" => error_parts(
+                    approvals.get_approval(GetApprovalRequest { namespace, approval_id }).await,
+                ),
+                "decide" => error_parts(stranger.decide(&approval_id, Decision::Approve).await),
+                "withdraw" => {
+                    let request = WithdrawApprovalRequest { namespace, approval_id, reason };
+                    error_parts(approvals.withdraw_approval(request).await)
+                }
+                "revoke" => {
+                    let request = RevokeApprovalRequest { namespace, approval_id, reason };
+                    error_parts(approvals.revoke_approval(request).await)
+                }
+                _ => {
+                    let result = OperationResult::Failed.into();
+                    let detail = reason;
+                    let request = ReportResultRequest { namespace, approval_id, result, detail };
+                    error_parts(approvals.report_result(request).await)
+                }
+            }
+        };
+        let refused = says(hidden.clone()).await;
+        assert_eq!(refused.0, Code::NotFound, "{call}");
+        assert_eq!(refused, says(Uuid::now_v7().to_string()).await, "{call}");
+    }
+
+    // Filters and workspace calls reveal nothing either.
+    for include_descendants in [false, true] {
+        let list = async |workspace: &str| {
+            let workspace_ids = vec![workspace.to_owned()];
+            let page_size = 1;
+            let request = ListApprovalsRequest {
+                workspace_ids,
+                include_descendants,
+                page_size,
+                ..Default::default()
+            };
+            stranger.list(request).await.expect("a list")
+        };
+        assert_eq!(listed(&list("hidden").await), Vec::<&str>::new());
+        assert_eq!(list("hidden").await, list("nowhere").await);
+    }
+    let require = async |workspace: &str| error_parts(stranger.ask(request(workspace, "x")).await);
+    assert_eq!(require("hidden").await, require("nowhere").await);
+    let below = async |parent: &str| error_parts(stranger.put_workspace("mine", parent).await);
+    assert_eq!(below("hidden").await, below("nowhere").await);
+    let delete = async |workspace: &str| {
+        let workspace_id = workspace.to_owned();
+        let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
+        error_parts(workspaces.clone().delete_workspace(request).await)
+    };
+    assert_eq!(delete("hidden").await, delete("nowhere").await);
+}
+
+/// Regression: a requester role in one namespace allowed calls in another, if the caller could see
+/// the approval there.
+#[tokio::test]
+async fn a_role_in_another_namespace_withdraws_and_reports_nothing_here() {
+    let everywhere = "workspaces = [\"*\"]";
+    let (_, server) = with(&[binding("requester", "stranger", everywhere)]).await;
+    let mut stranger = server.caller("stranger").await;
+    let consumed = id(&stranger.require("w1", "secret_write").await);
+    server.caller("alice").await.approve(&consumed).await;
+    assert_eq!(stranger.require("w1", "secret_write").await.outcome(), Outcome::Approved);
+    let pending = id(&stranger.require("w1", "secret_write").await);
+
+    let moved = [
+        binding("requester", "stranger", &format!("namespaces = [\"acme\"]\n{everywhere}")),
+        binding("viewer", "stranger", everywhere),
+    ];
+    server.reload(&format!("{}{}", policy_text(), moved.concat()), &tokens_text()).await;
+    let seen = stranger.get(&pending).await.expect("a viewer");
+    let withdraw = WithdrawApprovalRequest { approval_id: pending, ..Default::default() };
+    let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("not here");
+    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let result = OperationResult::Succeeded.into();
+    let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
+    let refused = stranger.approvals.report_result(report).await.expect_err("not here");
+    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    assert_eq!(stranger.get(&seen.id).await.expect("a viewer"), seen);
+}
+
+/// A caller who sees an approval but did not request it can neither withdraw it nor report its
+/// result.
+#[tokio::test]
+async fn only_its_requester_withdraws_a_request() {
+    let everywhere = "workspaces = [\"*\"]";
+    let bindings = ["requester", "viewer"].map(|role| binding(role, "stranger", everywhere));
+    let (_, server) = with(&bindings).await;
+    let backend = server.caller("backend").await;
+    let mut stranger = server.caller("stranger").await;
+    let consumed = id(&backend.require("w1", "secret_write").await);
+    server.caller("alice").await.approve(&consumed).await;
+    backend.require("w1", "secret_write").await;
+    let pending = backend.require("w1", "secret_write").await.approval.unwrap();
+    let withdraw =
+        WithdrawApprovalRequest { approval_id: pending.id.clone(), ..Default::default() };
+    let refused = stranger.approvals.withdraw_approval(withdraw).await.expect_err("another's");
+    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let result = OperationResult::Failed.into();
+    let report = ReportResultRequest { approval_id: consumed, result, ..Default::default() };
+    let refused = stranger.approvals.report_result(report).await.expect_err("another's");
+    assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+    let mut seen = stranger.get(&pending.id).await.unwrap();
+    seen.reader_view = None;
+    assert_eq!(seen, pending);
+}
+
+#[tokio::test]
+async fn an_idempotency_key_is_for_its_principal_and_namespace() {
+    let (_, server) = with(&[]).await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let mut attempt = request("w1", "secret_write");
+    attempt.idempotency_key = "attempt 1".to_owned();
+    let held = id(&backend.ask(attempt.clone()).await.expect("held"));
+    alice.approve(&held).await;
+    let through = backend.ask(attempt.clone()).await.expect("let through");
+    assert_eq!((through.outcome(), id(&through)), (Outcome::Approved, held.clone()));
+    let mut elsewhere = attempt.clone();
+    elsewhere.namespace = "acme".to_owned();
+    let other = server.caller("backend-2").await;
+    for (caller, attempt) in [(&other, &attempt), (&backend, &elsewhere)] {
+        let answer = caller.ask(attempt.clone()).await.expect("held");
+        assert_eq!((answer.outcome(), answer.replayed), (Outcome::Pending, false));
+        assert_ne!(id(&answer), held);
+    }
+}
+
+#[tokio::test]
+async fn nobody_takes_over_a_workspace_without_a_role_for_it() {
+    let roles = ["admin", "viewer"].map(|role| binding(role, "stranger", MINE));
+    let (_, server) = with(&roles).await;
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
+    for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine"), ("corner", "mine")]
+    {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    stranger.put_workspace("nook", "corner").await.expect("moved within its subtree");
+    let backend = server.caller("backend").await;
+    for workspace in ["hidden", "not in the tree"] {
+        let approval = id(&backend.require(workspace, "secret_write").await);
+        for (child, parent) in [(workspace, "mine"), (workspace, ""), ("mine", workspace)] {
+            let refused = stranger.put_workspace(child, parent).await.expect_err("not its own");
+            assert_eq!(refusal(&refused), denied("ROLE_MISSING"), "{child:?} below {parent:?}");
+        }
+        let unseen = stranger.get(&approval).await.expect_err("not its own");
+        assert_eq!(refusal(&unseen).1, "APPROVAL_NOT_FOUND");
+    }
+}
+
+/// Regression: the permission was checked before the tree was locked, so a concurrent move could be
+/// undone.
+#[tokio::test]
+async fn permissions_are_checked_again_after_a_workspace_has_moved() {
+    let (database, server) = with(&[binding("admin", "stranger", MINE)]).await;
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
+    for (workspace, parent) in [("hidden", ""), ("mine", ""), ("nook", "mine")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let mut moving = database.connect().await;
+    for delete in [false, true] {
+        let away = moving.transaction().await.expect("begun");
+        let statements = "
+            SELECT namespace FROM approval_authority.log_locks WHERE namespace = 'default' FOR UPDATE;
+            UPDATE approval_authority.workspaces SET parent_id = 'hidden' WHERE id = 'nook'";
+        away.batch_execute(statements).await.expect("locked, and moved");
+        let caller = stranger.clone();
+        let waits = tokio::spawn(async move {
+            if !delete {
+                return caller.put_workspace("nook", "mine").await;
+            }
+            let workspace_id = "nook".to_owned();
+            let request = DeleteWorkspaceRequest { workspace_id, ..Default::default() };
+            caller.workspaces.clone().delete_workspace(request).await.map(|_| ())
+        });
+        database.until_a_lock_is_waited_for().await;
+        away.commit().await.expect("moved");
+        let refused = waits.await.expect("no panic").expect_err("it is not there any more");
+        assert_eq!(refusal(&refused), denied("ROLE_MISSING"));
+        admin.put_workspace("nook", "mine").await.expect("back");
+    }
+}
+
+/// Regression: an escalation stayed visible in the old parent after the workspace was moved.
+#[tokio::test]
+async fn a_former_parent_cannot_see_escalated_requests() {
+    let (_, server) = with(&[binding("viewer", "stranger", MINE)]).await;
+    let admin = server.caller("admin").await;
+    let stranger = server.caller("stranger").await;
+    for (workspace, parent) in [("mine", ""), ("nook", "mine")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let backend = server.caller("backend").await;
+    let approval = id(&backend.require("nook", "secret_write").await);
+    backend.require("mine", "secret_write").await;
+    let both = ["nook", "nook", "mine"].map(str::to_owned);
+    let shown = async || events(&stranger, "", "mine").await.into_iter().map(|(id, _)| id);
+    assert_eq!(shown().await.collect::<Vec<_>>(), both, "requested, and brought before its parent");
+
+    admin.put_workspace("nook", "").await.expect("moved away");
+    stranger.get(&approval).await.expect_err("not to be seen any more");
+    assert_eq!(shown().await.collect::<Vec<_>>(), ["mine"]);
+    admin.put_workspace("nook", "mine").await.expect("back");
+    assert_eq!(shown().await.collect::<Vec<_>>(), both);
+}

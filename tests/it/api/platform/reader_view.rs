@@ -1,0 +1,99 @@
+//! `GetApproval` and `ListApprovals` say what our own page knows.
+
+use approval_client::proto::{
+    Approval, Eligibility, ListApprovalsRequest, NoticeKind, RequireApprovalRequest,
+};
+use serde_json::json;
+
+use super::{ACME, GLOBEX, Platform, approve, view};
+use crate::harness::{Caller, binding, request_with};
+
+const REFUNDS: &str = r#"
+[actions.refund]
+fields = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount == 1"
+allow = true
+budget = { name = "small", max_calls = 1, window = "1h" }
+"#;
+
+async fn refund(backend: &Caller, namespace: &str, user: &str, amount: u32) -> Option<Approval> {
+    let request = RequireApprovalRequest {
+        namespace: namespace.into(),
+        on_behalf_of: user.into(),
+        ..request_with("w1", "refund", json!({ "amount": amount }))
+    };
+    backend.ask(request).await.unwrap().approval
+}
+
+#[tokio::test]
+async fn eligibility_predicts_what_decide_does() {
+    use Eligibility::*;
+    let platform = Platform::start("[actions.wipe]\nconfirm = 'login'\n").await;
+    let sam = platform.user("sam", &[ACME]).await;
+    let lena = platform.user("lena", &[&format!("{ACME}/team")]).await;
+    let luis = platform.user("luis", &[&format!("{ACME}/team")]).await;
+    for (user, action, expected, is_accepted) in [
+        (&platform.backend, "delete_workspace", [NotAnApprover, NotAnApprover], false),
+        (&sam, "delete_workspace", [RequestedForCaller, Allowed], false),
+        (&sam, "deprovision_workspace", [Allowed, Allowed], true),
+        (&lena, "deprovision_workspace", [NotPending, NotPending], false),
+        (&lena, "wipe", [LoginRequired, LoginRequired], false),
+        (&lena, "org_token_mint", [Allowed, Allowed], true),
+        (&lena, "org_token_mint", [AlreadyApproved, Allowed], true),
+        (&luis, "org_token_mint", [GroupRequired, Allowed], true),
+    ] {
+        let approval = platform.ask(ACME, "w1", action).await;
+        let (_, view) = view(user, &approval).await;
+        assert_eq!([view.approve(), view.deny()], expected, "{action}");
+        assert_eq!(approve(user, &approval).await.is_ok(), is_accepted, "{expected:?}");
+    }
+}
+
+#[tokio::test]
+async fn every_second_payment_is_noticed() {
+    let platform = Platform::start(REFUNDS).await;
+    let owner = platform.user("olivia", &[ACME, GLOBEX]).await;
+    let ask = async |user, amount| refund(&platform.backend, ACME, user, amount).await;
+    let pay = async |user, amount| {
+        approve(&owner, &ask(user, amount).await.unwrap()).await.unwrap();
+        ask(user, amount).await;
+    };
+    let already_ran = async |approval: Option<Approval>| {
+        let (_, view) = view(&owner, &approval.unwrap()).await;
+        view.notices.iter().any(|notice| notice.kind() == NoticeKind::AlreadyRan && notice.warning)
+    };
+
+    let earlier_duplicate = ask("kim", 50).await;
+    assert!(!already_ran(earlier_duplicate.clone()).await);
+    pay("sam", 50).await;
+    assert!(already_ran(earlier_duplicate).await, "a later duplicate ran");
+    pay("sam", 60).await;
+    assert!(already_ran(ask("sam", 50).await).await, "another refund ran in between");
+    assert_eq!(ask("sam", 1).await, None);
+    assert!(already_ran(ask("sam", 1).await).await, "the first ran on a budget");
+    assert!(!already_ran(refund(&platform.backend, GLOBEX, "sam", 50).await).await);
+}
+
+#[tokio::test]
+async fn names_and_notices_need_permission_to_list_the_workspace() {
+    let roles = binding("requester", "backend-2", "namespaces = ['*']\nworkspaces = ['*']")
+        + &binding("viewer", "backend-2", "namespaces = ['*']\nworkspaces = ['w2']");
+    let platform = Platform::start(&format!("{REFUNDS}{roles}")).await;
+    let lead = platform.user("lena", &[&format!("{ACME}/team")]).await;
+    approve(&lead, &refund(&platform.backend, ACME, "sam", 50).await.unwrap()).await.unwrap();
+    refund(&platform.backend, ACME, "sam", 50).await;
+    let requester = platform.server.caller("backend-2").await;
+    let held = refund(&requester, ACME, "sam", 50).await.unwrap();
+
+    let (title, own) = view(&requester, &held).await;
+    assert_eq!((&*title, &*own.workspace_display_name), ("Refund in w1", ""));
+    assert_eq!((own.notices, own.repetition), (Vec::new(), None));
+
+    let (title, full) = view(&lead, &held).await;
+    assert_eq!((&*title, &*full.workspace_display_name), ("Refund in w1 (Payments)", "Payments"));
+    assert!(full.notices[0].message.starts_with("This operation already ran at "));
+    let listed =
+        lead.list(ListApprovalsRequest { namespace: ACME.into(), ..Default::default() }).await;
+    assert_eq!(listed.unwrap().approvals[0].reader_view, Some(full));
+}

@@ -1,0 +1,171 @@
+//! Budget uses are recorded with their context, and listed beside approvals.
+
+use approval_api::names::Namespace;
+use approval_client::proto::{
+    BudgetUse, BudgetUses, GetPolicyRequest, ListApprovalsRequest, Outcome, RequireApprovalRequest,
+    WatchStart, event::Subject, watch_approvals_response::Message,
+};
+use approval_display::record::context_json;
+use jiff::SignedDuration;
+use serde_json::json;
+
+use crate::{
+    cli::Person,
+    database::Database,
+    harness::{Caller, TestServer, id, refusal, request_with},
+    operations::documents::recipe,
+    server::{ServerBuilder, policy_text},
+    watch,
+};
+
+/// Refunds of up to 20 need no approval, until they add up to 50.
+pub const REFUNDS: &str = r#"
+[actions.refund]
+title = "Refund order {order} in {workspace}"
+fields = { amount = "number", order = "string" }
+series_key = ["order"]
+
+[[actions.refund.cases]]
+when = "context.amount <= 20"
+extra_fields = ["order"]
+allow = true
+budget = { name = "refunds", sum = "amount", max_sum = 50, window = "30d" }
+"#;
+
+pub fn refund(workspace: &str, order: &str, amount: u32) -> RequireApprovalRequest {
+    RequireApprovalRequest {
+        on_behalf_of: "sam".to_owned(),
+        reason: "arrived broken".to_owned(),
+        ..request_with(workspace, "refund", json!({ "order": order, "amount": amount }))
+    }
+}
+
+pub async fn use_budget(backend: &Caller, request: RequireApprovalRequest) {
+    let response = backend.ask(request).await.expect("a response");
+    assert_eq!((response.outcome(), response.approval), (Outcome::NotRequired, None));
+}
+
+/// Newest first.
+pub async fn uses(caller: &Caller) -> Vec<BudgetUse> {
+    let request =
+        ListApprovalsRequest { budget_uses: BudgetUses::Only.into(), ..Default::default() };
+    let page = caller.list(request).await.expect("a page");
+    assert_eq!(page.approvals, []);
+    page.budget_uses
+}
+
+pub async fn start() -> (Database, TestServer, Caller) {
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + REFUNDS)).start().await;
+    let backend = server.caller("backend").await;
+    (database, server, backend)
+}
+
+#[tokio::test]
+async fn use_is_listed_with_its_context_but_never_as_an_approval() {
+    let (_database, server, backend) = start().await;
+    use_budget(&backend, refund("w1", "A-17", 15)).await;
+    let held = id(&backend.ask(refund("w1", "A-18", 500)).await.expect("held"));
+    let alice = server.caller("alice").await;
+    let policy = alice.approvals.clone().get_policy(GetPolicyRequest {}).await.expect("a policy");
+    let [used] = &uses(&alice).await[..] else { panic!("one use") };
+    let context = context_json(used.context.as_ref()).expect("a context");
+    assert_eq!(
+        [&used.title, &context, &used.reason, &used.policy_digest],
+        [
+            "Refund order A-17 in w1",
+            r#"{"amount":15,"order":"A-17"}"#,
+            "arrived broken",
+            &policy.into_inner().digest
+        ]
+    );
+
+    let page = alice.list(ListApprovalsRequest::default()).await.expect("a page");
+    assert_eq!((page.approvals.len(), page.budget_uses.len()), (1, 0));
+    assert_eq!(refusal(&alice.get(&used.id).await.expect_err("a use")).1, "APPROVAL_NOT_FOUND");
+    let named = RequireApprovalRequest { approval_id: used.id.clone(), ..refund("w1", "A-17", 15) };
+    assert_eq!(refusal(&backend.ask(named).await.expect_err("a use")).1, "APPROVAL_NOT_FOUND");
+
+    let person = Person::of("alice", server.address);
+    for (filter, has_use, has_approval) in [
+        (&[][..], true, true),
+        (&["--state", "allowed"], true, false),
+        (&["--state", "pending"], false, true),
+        (&["--state", "allowed", "--state", "pending", "--person", "SAM"], true, true),
+        (&["--person", "nobody"], false, false),
+        (&["--action", "secret_write"], false, false),
+        (&["--workspace", "w2"], false, false),
+    ] {
+        let out = person.runs(&[&["list"], filter].concat()).await.out;
+        let shown =
+            ["allowed    Refund order A-17", "within the budget refunds, amount 15", &context];
+        assert_eq!(shown.map(|text| out.contains(text)), [has_use; 3], "{filter:?}: {out}");
+        assert_eq!(out.contains(&held[28..]), has_approval, "{filter:?}: {out}");
+    }
+}
+
+#[tokio::test]
+async fn amount_of_a_use_is_listed_as_money() {
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&(policy_text() + &recipe("Budgets")))
+        .start()
+        .await;
+    use_budget(&server.caller("backend").await, super::budgets::refund("w1", 14.99)).await;
+    let out = Person::of("alice", server.address).runs(&["list"]).await.out;
+    assert!(out.contains("amount 14.99 EUR"), "{out}");
+}
+
+#[tokio::test]
+async fn requester_watches_its_own_uses_only() {
+    let (_database, server, backend) = start().await;
+    use_budget(&server.caller("backend-2").await, refund("w1", "theirs", 1)).await;
+    use_budget(&backend, refund("w1", "mine", 1)).await;
+    let mut stream = backend.watch(watch::from(WatchStart::Oldest)).await.expect("a stream");
+    watch::next(&mut stream).await;
+    let first = watch::next(&mut stream).await.message;
+    let listed = uses(&server.caller("viewer").await).await.remove(0);
+    assert_eq!(listed.title, "Refund order mine in w1");
+    let Some(Message::Event(event)) = first else { panic!("{first:?}") };
+    assert_eq!((&event.actor, event.time), (&listed.requested_by, listed.use_time));
+    assert_eq!(event.subject, Some(Subject::BudgetUse(listed)));
+}
+
+#[tokio::test]
+async fn policy_compare_reports_uses_that_would_need_approval() {
+    let (_database, server, backend) = start().await;
+    use_budget(&backend, refund("w1", "small", 5)).await;
+    use_budget(&backend, refund("w1", "large", 15)).await;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    for stricter in [REFUNDS.replace("<= 20", "<= 10"), REFUNDS.replace("= 50", "= 10")] {
+        std::fs::write(&file, policy_text() + &stricter).unwrap();
+        let compare = ["policy", "compare", file.path().to_str().expect("a path")];
+        let out = Person::of("alice", server.address).runs(&compare).await.out;
+        assert!(out.contains("Refund order large in w1  within a budget  1 approval"), "{out}");
+        assert!(out.contains("1 of 2 recorded requests"), "{out}");
+    }
+}
+
+#[tokio::test]
+async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts() {
+    let (database, server, backend) = start().await;
+    let viewer = server.caller("viewer").await;
+    let store = database.owners_store();
+    let namespace = Namespace::default_namespace();
+    use_budget(&backend, refund("w1", "A-17", 20)).await;
+    database.move_clock("10 days").await;
+    use_budget(&backend, refund("w1", "A-18", 20)).await;
+    let first = uses(&viewer).await.remove(1).id.parse().expect("an id");
+    store.prune_log(&namespace, SignedDuration::from_hours(24)).await.expect("cut");
+    assert_eq!(uses(&viewer).await.len(), 1);
+    assert_eq!(store.erase(&namespace, first).await.expect("a result"), Ok(()));
+    let named = "SELECT count(on_behalf_of) FROM approval_authority.budget_uses";
+    assert_eq!(database.count(named).await, 1);
+    let over = backend.ask(refund("w1", "A-19", 20)).await.expect("held");
+    assert_eq!(over.outcome(), Outcome::Pending);
+
+    // The end of its window does not remove a use from the record.
+    database.move_clock("50 days").await;
+    store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.expect("cut");
+    assert_eq!(uses(&viewer).await.len(), 1);
+}

@@ -1,0 +1,271 @@
+//! `policy check`: prints the policy, or every mistake in it.
+
+use std::{path::Path, process::Output};
+
+use approval_policy::file;
+
+use crate::{program::approvalctl, server::ACTIONS, snapshot::assert_snapshot};
+
+async fn check(file: &Path) -> Output {
+    approvalctl().args(["policy", "check"]).arg(file).output().await.expect("the program")
+}
+
+/// Checks a policy with this text, under the name `policy.toml`.
+async fn check_text(text: impl AsRef<[u8]>) -> (Option<i32>, String, String) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let path = dir.path().join("policy.toml");
+    std::fs::write(&path, text).unwrap();
+    let output = check(&path).await;
+    let to_text = |bytes: Vec<u8>| {
+        let text = String::from_utf8(bytes).expect("text");
+        text.replace(&format!("{}/", dir.path().display()), "")
+    };
+    (output.status.code(), to_text(output.stdout), to_text(output.stderr))
+}
+
+/// Names that a list could blur, and text that would tamper with the terminal.
+const VALID_POLICY: &str = r#"
+unlisted_actions = "refuse"
+distrusted = ["corp:carol", "tokens:carol"]
+
+[defaults]
+pending_ttl = "1440 minutes"
+
+[actions.deploy]
+description = "Löscht\u001b[2Jalles\n\u202eund\u200b削除"
+approvals_required = 2
+approved_ttl = "90m"
+deny_cooldown = "0s"
+escalate_after = []
+max_pending = 5
+required_context = ["name", "the region"]
+require_known_person = true
+
+[actions.secret_write]
+self_approval = true
+confirm = "login"
+
+[[people]]
+name = "alice"
+principals = ["corp:00u1abcd"]
+aliases = ["A. Smith", "a.smith@corp.example"]
+
+[[bindings]]
+role = "requester"
+principals = ["tokens:backend", "tokens:a, tokens:b"]
+namespaces = ["*"]
+workspaces = ["-", "team/\u202eeno", "ws-1"]
+
+[[bindings]]
+role = "approver"
+groups = ["corp:admins"]
+workspaces = ["*"]
+actions = ["deploy", "secret_write"]
+"#;
+
+#[tokio::test]
+async fn a_valid_policy_is_printed_as_a_table() {
+    let digest = file::parse(VALID_POLICY).expect("a policy").digest().to_owned();
+    let (code, printed, problems) = check_text(VALID_POLICY).await;
+    assert_snapshot!("check_valid_policy", printed);
+    assert!(printed.contains(digest.as_str()), "{printed}");
+    assert!(!printed.contains(['\u{1b}', '\u{202e}', '\u{200b}']), "{printed:?}");
+    assert_eq!((code, problems.as_str()), (Some(0), ""));
+}
+
+#[tokio::test]
+async fn a_policy_without_approvers_is_reported() {
+    let (_, printed, _) = check_text(ACTIONS).await;
+    assert_snapshot!("check_policy_without_bindings", printed);
+
+    let asks =
+        "[[bindings]]\nrole = \"requester\"\nprincipals = [\"tokens:a\"]\nworkspaces = [\"*\"]\n";
+    let (code, out, _) = check_text(asks).await;
+    assert_eq!(code, Some(0), "{out}");
+    assert!(out.ends_with("no approver: every request waits until it expires\n"), "{out}");
+}
+
+#[tokio::test]
+async fn a_quorum_that_a_requester_can_make_impossible_is_reported() {
+    let two = r#"
+[actions.deploy]
+approvals_required = 2
+[[bindings]]
+role = "approver"
+principals = ["corp:alice", "corp:bob"]
+workspaces = ["*"]
+actions = ["*"]
+"#;
+    let (code, printed, _) = check_text(two).await;
+    assert_snapshot!("check_impossible_quorum", printed.lines().last().expect("a warning"));
+    assert!(printed.contains("must approve"), "{printed}");
+    assert_eq!(code, Some(0));
+    let (_, printed, _) = check_text(two.replace("corp:bob", "corp:bob\", \"corp:carol")).await;
+    assert!(!printed.contains("must approve"), "{printed}");
+}
+
+#[tokio::test]
+async fn a_case_that_allows_more_than_its_author_means_is_reported_with_its_line() {
+    let refunds = r#"
+[actions.refund]
+fields = { amount = "number" }
+approvers_from = ["tokens:finance"]
+
+[[actions.refund.cases]]
+when = "context.amount <= 50"
+allow = true
+"#;
+    let (code, printed, problems) = check_text(refunds).await;
+    assert_snapshot!("check_missing_lower_limit", printed.lines().last().expect("a warning"));
+    assert_eq!((code, problems.as_str()), (Some(0), ""));
+
+    let dir = tempfile::tempdir().expect("a directory");
+    let write = |name: &str, text: &str| {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    };
+    write("policy.toml", refunds);
+    write(
+        "server.toml",
+        "[policy]\nfile = \"policy.toml\"\n[auth.tokens]\nfile = \"tokens.toml\"\n",
+    );
+    let hash = "0".repeat(64);
+    for (group, is_empty) in [("finance", false), ("finances", true)] {
+        let tokens =
+            format!("[[tokens]]\nsubject = \"a\"\nsha256 = \"{hash}\"\ngroups = [\"{group}\"]\n");
+        write("tokens.toml", &tokens);
+        let mut command = approvalctl();
+        command.args(["policy", "check", "--config"]).arg(dir.path().join("server.toml"));
+        let output = command.output().await.expect("the program");
+        let printed = String::from_utf8(output.stdout).expect("text");
+        let warning =
+            "line 4: no token has the group tokens:finance, so nobody can approve as that group";
+        assert_eq!(printed.contains(warning), is_empty, "{printed}");
+        assert_eq!(output.status.code(), Some(0), "{printed}");
+    }
+}
+
+/// The warnings about an action with these keys and `allow` cases. A case is a condition and the
+/// name of its budget, or "" for none.
+async fn warnings(keys: &str, cases: &[(&str, &str)]) -> Vec<String> {
+    let mut policy = format!("[actions.act]\n{keys}\n");
+    for (when, budget) in cases {
+        policy += &format!("[[actions.act.cases]]\nwhen = {when:?}\nallow = true\n");
+        if !budget.is_empty() {
+            policy +=
+                &format!("budget = {{ name = {budget:?}, max_calls = 40, window = \"1h\" }}\n");
+        }
+    }
+    let (code, printed, errors) = check_text(policy).await;
+    assert_eq!(code, Some(0), "{errors}");
+    printed.lines().filter_map(|line| line.strip_prefix("warning: ")).map(str::to_owned).collect()
+}
+
+#[track_caller]
+fn assert_one_warning(warnings: &[String], expected: &str) {
+    assert!(matches!(warnings, [warning] if warning.contains(expected)), "{warnings:?}");
+}
+
+const AMOUNT: &str = r#"fields = { amount = "number" }"#;
+const ENV: &str = r#"fields = { env = "string" }"#;
+const SMALL: &str = "context.amount > 0 && context.amount <= 20";
+const MEDIUM: &str = "context.amount > 20 && context.amount <= 50";
+const UP_TO_MEDIUM: &str = "context.amount > 0 && context.amount <= 50";
+const NO_WARNINGS: [&str; 0] = [];
+
+#[tokio::test]
+async fn later_allow_case_that_voids_a_budget_is_reported() {
+    let expected = r#"line 4: act, case 1: the budget "hourly" does not limit {"amount":"#;
+    for later in [SMALL, UP_TO_MEDIUM, "workspace == 'sandbox'"] {
+        assert_one_warning(&warnings(AMOUNT, &[(SMALL, "hourly"), (later, "")]).await, expected);
+    }
+    for cases in [[(SMALL, "hourly"), (MEDIUM, "")], [(SMALL, ""), (UP_TO_MEDIUM, "hourly")]] {
+        assert_eq!(warnings(AMOUNT, &cases).await, NO_WARNINGS);
+    }
+}
+
+#[tokio::test]
+async fn budgets_that_add_up_are_reported() {
+    let expected = r#"line 8: act, case 2: the budgets "hourly" (case 1) and "daily" add up"#;
+    for later in [SMALL, UP_TO_MEDIUM] {
+        let cases = [(SMALL, "hourly"), (later, "daily")];
+        assert_one_warning(&warnings(AMOUNT, &cases).await, expected);
+    }
+    // No sampled operation matches this condition.
+    let narrow = "context.amount * 7.0 == 21.0";
+    assert_one_warning(&warnings(AMOUNT, &[(narrow, "hourly"), (narrow, "daily")]).await, expected);
+    for later in [(MEDIUM, "daily"), (UP_TO_MEDIUM, "hourly")] {
+        assert_eq!(warnings(AMOUNT, &[(SMALL, "hourly"), later]).await, NO_WARNINGS);
+    }
+}
+
+#[tokio::test]
+async fn allow_case_that_only_excludes_strings_is_reported() {
+    for (when, example) in [
+        ("!context.env.contains('prod')", r#"also allows {"env":"PROD"}"#),
+        ("context.env.contains('prod') == false", r#"also allows {"env":"PROD"}"#),
+        ("!context.env.contains('..')", r#"also allows {"env":"anything"}"#),
+    ] {
+        assert_one_warning(&warnings(ENV, &[(when, "")]).await, example);
+    }
+    assert_eq!(warnings(ENV, &[("context.env in ['dev', 'DEV']", "")]).await, NO_WARNINGS);
+}
+
+#[tokio::test]
+async fn unrecorded_allow_case_in_a_series_is_reported() {
+    let series = format!("{ENV}\nseries_key = []");
+    let dev = "context.env == 'dev'";
+    let expected = "line 5: act, case 1: the case allows operations without recording them";
+    assert_one_warning(&warnings(&series, &[(dev, "")]).await, expected);
+    assert_eq!(warnings(&series, &[(dev, "hourly")]).await, NO_WARNINGS);
+    assert_eq!(warnings(ENV, &[(dev, "")]).await, NO_WARNINGS);
+}
+
+#[tokio::test]
+async fn mistakes_are_reported_with_their_lines() {
+    let bad = r#"[defaults]
+approved_ttl = "0s"
+escalate_after = ["2h", "1h"]
+[actions.deploy]
+approvals_required = 0
+[[bindings]]
+role = "approver"
+groups = ["corp:all"]
+workspaces = ["*"]
+"#;
+    let (code, printed, problems) = check_text(bad).await;
+    assert_snapshot!("check_mistakes", problems);
+    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 4));
+
+    let typo = "\"quorum\\u001b[2J\" = 2\n";
+    let expected = "policy.toml: line 1: unknown field `quorum\\u{1b}[2J`, expected one of";
+    let (code, printed, problems) = check_text(typo).await;
+    assert!(problems.starts_with(expected), "{problems}");
+    assert_eq!((code, printed.as_str(), problems.lines().count()), (Some(1), "", 1));
+}
+
+#[tokio::test]
+async fn other_files_are_refused() {
+    let (code, printed, problems) = check_text("[defaults]\nmax_pending = \n").await;
+    assert!(problems.starts_with("policy.toml: line 2: "), "{problems}");
+    assert_eq!((code, printed.as_str()), (Some(1), ""));
+
+    let (code, _, problems) = check_text(b"\xff\xfe").await;
+    assert!(problems.starts_with("policy.toml: cannot be read: "), "{problems}");
+    assert_eq!(code, Some(1));
+
+    let nowhere = tempfile::tempdir().expect("a directory").path().join("policy.toml");
+    let output = check(&nowhere).await;
+    let problems = String::from_utf8(output.stderr).expect("text");
+    assert!(problems.contains("policy.toml: cannot be read: No such file"), "{problems}");
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[tokio::test]
+async fn routes_are_listed_by_backend() {
+    let policy = "[backends.git]\nnamespace = \"acme\"\nprincipals = [\"tokens:proxy\"]\n\
+                  [[backends.git.routes]]\nrequest = \"GET /repos\"\nallow = true\n";
+    let (code, printed, _) = check_text(policy).await;
+    let heading = "\nbackend git: namespace acme, principals tokens:proxy\nREQUEST";
+    let routes = printed.split_once(heading).map_or("", |(_, routes)| routes);
+    assert!(code == Some(0) && routes.contains("GET /repos"), "{printed}");
+}

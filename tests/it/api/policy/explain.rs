@@ -1,0 +1,215 @@
+//! `policy explain`: prints what happens to an HTTP request behind a proxy.
+
+use std::path::Path;
+
+use crate::{program::approvalctl, snapshot::assert_snapshot};
+
+/// Explains a request under the policy of the example.
+async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    explain_under(&std::fs::read_to_string(example).expect("the example"), arguments).await
+}
+
+/// The configuration has no database.
+async fn explain_under(policy: &str, arguments: &[&str]) -> (Option<i32>, String) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let write = |name: &str, text: &str| {
+        let file = dir.path().join(name);
+        std::fs::write(&file, text).unwrap();
+        file
+    };
+    write("policy.toml", policy);
+    let config = write("authority.toml", "[policy]\nfile = \"policy.toml\"\n");
+    write(
+        "call.json",
+        r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"delete_database","arguments":{"project":"p1"}}}"#,
+    );
+    let mut command = approvalctl();
+    command.args(["policy", "explain", "--config"]).arg(config).args(arguments);
+    let output = command.current_dir(dir.path()).output().await.expect("the program");
+    let text = [output.stdout, output.stderr].concat();
+    (output.status.code(), String::from_utf8(text).expect("text"))
+}
+
+#[tokio::test]
+async fn a_request_is_explained_without_a_server() {
+    for (arguments, expected) in [
+        (
+            &["DELETE", "/workspaces/w1?x=1"][..],
+            "hold: delete_workspace in w1, until it is approved\n",
+        ),
+        (&["GET", "/workspaces/w1"], "allow: the request needs no approval\n"),
+        (
+            &["PUT", "/workspaces/w1", "--header", "X-HTTP-Method: DELETE"],
+            "refuse: 403, the policy does not list PUT /workspaces/w1\n",
+        ),
+        (
+            &["GET", "/workspaces/w1", "--header", "X-HTTP-Method: DELETE"],
+            "refuse: 400, \"x-http-method\" overrides the method on some backends\n",
+        ),
+        (
+            &["DELETE", "/workspaces/w1;x"],
+            "refuse: 403, the policy does not list DELETE /workspaces/w1;x\n",
+        ),
+        (&["POST", "/mcp", "--body", "@call.json"], "hold: delete_database in p1"),
+        (
+            &["POST", "/mcp", "--body", "{}"],
+            "refuse: 400, the body must be a JSON-RPC 2.0 message\n",
+        ),
+    ] {
+        let (code, text) = explain(arguments).await;
+        assert_eq!(code, Some(0), "{text}");
+        assert!(text.starts_with(expected), "{arguments:?}: {text}");
+    }
+    let of_action = ["--action", "delete_workspace", "--workspace", "w1"];
+    let (code, text) = explain(&of_action).await;
+    assert_eq!(code, Some(0), "{text}");
+    assert!(text.starts_with("hold: "), "{text}");
+    assert_snapshot!("explain_action", text);
+    let (code, text) = explain(&["POST", "/", "--body", "@missing"]).await;
+    assert_eq!(code, Some(1));
+    assert!(text.contains("cannot read missing"), "{text}");
+}
+
+#[tokio::test]
+async fn a_request_that_a_case_allows_is_explained() {
+    let policy = r#"
+[actions.refund]
+fields = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount > 0 && context.amount <= 20"
+allow = true
+[[backends.api.routes]]
+request = "POST /refunds/{workspace_id}"
+action = "refund"
+context = { amount = "body:/amount" }
+"#;
+    for (body, lines) in [
+        (
+            r#"{"amount": 10}"#,
+            &[
+                "allow: refund in w1 needs no approval",
+                "because case 1 allows it: context.amount > 0",
+            ][..],
+        ),
+        (
+            r#"{"amount": 10, "refund": {"amount": 5000}}"#,
+            &[
+                "hold: refund in w1, until it is approved",
+                "case 1 would allow it, but the route neither reads nor ignores body:/refund, a second amount",
+            ],
+        ),
+        (r#"{"amount": "50.00"}"#, &["hold: ", "case 1 does not match with amount = 50: context"]),
+        (r#"{"amount": "1e1"}"#, &["refuse: 400, ", "context.amount must be a number"]),
+    ] {
+        let json = ["--header", "Content-Type: application/json", "--body", body];
+        let arguments = [&["POST", "/refunds/w1"][..], &json].concat();
+        let (code, text) = explain_under(policy, &arguments).await;
+        assert_eq!(code, Some(0), "{text}");
+        assert!(text.starts_with(lines[0]) && text.contains(lines[1]), "{body}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn policy_check_compares_the_policy_with_the_configuration() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let plain = std::fs::read_to_string(example).expect("the example");
+    let hiding = plain.replace(
+        "[[backends.api.tools]]",
+        "[[backends.api.tools]]\nredact = [\"arguments:/password\"]",
+    );
+    let config = dir.path().join("authority.toml");
+    for (policy, more, code, words) in [
+        (&hiding, "[proxy]\non_behalf_of = \"nobody\"", 1, "set proxy.redaction_key_file"),
+        (
+            &plain,
+            "[proxy]\non_behalf_of = \"nobody\"",
+            0,
+            "warning: proxy.redaction_key_file is not set",
+        ),
+        (
+            &hiding,
+            "[proxy]\non_behalf_of = \"nobody\"\nredaction_key_file = \"key\"",
+            0,
+            "(MCP server)",
+        ),
+    ] {
+        std::fs::write(dir.path().join("policy.toml"), policy).unwrap();
+        std::fs::write(&config, format!("[policy]\nfile = \"policy.toml\"\n{more}")).unwrap();
+        let output =
+            approvalctl().args(["policy", "check", "--config"]).arg(&config).output().await;
+        let output = output.expect("the program");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert_eq!(output.status.code(), Some(code), "{text}");
+        assert!(text.contains(words), "{text}");
+        assert!(!(more.contains("redaction_key_file") && text.contains("warning")), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn policy_check_prints_the_routes_and_tools() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let output = approvalctl().args(["policy", "check"]).arg(example).output().await;
+    let text = String::from_utf8(output.expect("the program").stdout).expect("text");
+    let table = text.find("\nREQUEST ").expect("a table");
+    assert_snapshot!("check_routes_and_tools", text[table..].trim_start());
+}
+
+#[tokio::test]
+async fn policy_given_as_the_configuration_is_recognised() {
+    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    for command in [&["policy", "explain", "GET", "/"][..], &["policy", "check"]] {
+        let output = approvalctl().args(command).arg("--config").arg(&example).output().await;
+        let output = output.expect("the program");
+        let text = String::from_utf8(output.stderr).expect("text");
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        assert!(text.contains("policy.toml is a policy, but --config expects"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn policy_check_lists_the_paths_that_gated_routes_close() {
+    let policy = r#"
+[actions.delete_workspace]
+[[backends.api.routes]]
+request = "DELETE /repos/{workspace_id}"
+action = "delete_workspace"
+[[backends.api.routes]]
+request = "PATCH /{rest...}"
+allow = true
+"#;
+    let check = async |policy: &str| {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&file, policy).unwrap();
+        let output = approvalctl().args(["policy", "check"]).arg(file.path()).output().await;
+        let output = output.expect("the program");
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let text = check(policy).await;
+    let row = text.lines().skip_while(|line| !line.starts_with("GATED ROUTE")).nth(1).expect(&text);
+    let cells: Vec<&str> = row.split("  ").filter(|cell| !cell.is_empty()).map(str::trim).collect();
+    let opener = "PATCH /repos/{workspace_id}";
+    assert_eq!(cells, ["DELETE /repos/{workspace_id}", "PATCH /{rest...}", opener]);
+    let opened =
+        check(&format!("{policy}[[backends.api.routes]]\nrequest = \"{opener}\"\nallow = true\n"))
+            .await;
+    assert!(!opened.contains("GATED ROUTE"), "{opened}");
+}
+
+#[tokio::test]
+async fn backend_option_selects_the_routes() {
+    let policy = "[actions.delete_workspace]\n\
+                  [[backends.git.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
+                  [[backends.wiki.routes]]\nrequest = \"DELETE /{page}\"\nallow = true\n";
+    for (option, code, expected) in [
+        (&["--backend", "git"][..], 0, r#""backend":"git""#),
+        (&["--backend", "wiki"], 0, "allow: "),
+        (&["--backend", "other"], 1, "no backend \"other\": set --backend to one of git, wiki"),
+        (&[], 1, "several backends: set --backend"),
+    ] {
+        let (actual, text) = explain_under(policy, &[&["DELETE", "/w1"], option].concat()).await;
+        assert!(actual == Some(code) && text.contains(expected), "{option:?}: {text}");
+    }
+}

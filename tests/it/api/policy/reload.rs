@@ -1,0 +1,338 @@
+//! SIGHUP and `reload` reload the policy and the tokens together, or neither.
+
+use std::{
+    path::Path,
+    process::Stdio,
+    time::{Duration, Instant},
+};
+
+use approval_client::proto::{ApprovalState, GetPolicyRequest};
+use approval_engine::auth::tokens;
+use approval_policy::file;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use tokio::{io::AsyncWriteExt, net::unix::pipe};
+use tonic::Code;
+
+use crate::{
+    database::Database,
+    harness::{Caller, id, outcome_and_state, refusal},
+    operations::telemetry::numbers,
+    server::{
+        Process, ServerBuilder, log_of, policy_text, program, tokens_text, until, write_deployment,
+    },
+};
+
+/// Logged when both files are valid.
+const RELOADED_MESSAGE: &str = "reloaded the policy and the tokens";
+/// Logged when a file is invalid.
+const KEPT_OLD_MESSAGE: &str = "kept the old policy and tokens";
+
+fn digest(policy: &str) -> String {
+    file::parse(policy).expect("a policy").digest().to_owned()
+}
+
+/// The tests' policy with one part of it replaced.
+fn policy_with(from: &str, to: &str) -> String {
+    let text = policy_text();
+    assert!(text.contains(from), "{from}");
+    text.replacen(from, to, 1)
+}
+
+fn tokens_with(subject: &str) -> String {
+    let token = format!("{subject}-token-for-tests");
+    tokens_text() + &tokens::entry(subject, &token, &[]).expect("a subject")
+}
+
+fn tokens_without(subject: &str) -> String {
+    let begin = format!("[[tokens]]\nsubject = \"{subject}\"\n");
+    let text = tokens_text();
+    let (before, after) = text.split_once(&begin).expect(subject);
+    let (_, after) = after.split_once("[[tokens]]").expect("more");
+    format!("{before}[[tokens]]{after}")
+}
+
+async fn active_digest(caller: &Caller) -> String {
+    let policy = caller.approvals.clone().get_policy(GetPolicyRequest {}).await;
+    policy.expect("answered").into_inner().digest
+}
+
+impl Process {
+    /// Reloads the files and waits until they are active.
+    async fn reload(&mut self) {
+        self.signal(Signal::SIGHUP);
+        let log = self.logs(RELOADED_MESSAGE).await;
+        assert!(!log.iter().any(|line| line.contains("ERROR")), "{log:#?}");
+    }
+
+    /// Reloads the files, and returns the logged errors.
+    async fn reload_with_errors(&mut self) -> Vec<String> {
+        self.signal(Signal::SIGHUP);
+        let mut problems = self.logs(KEPT_OLD_MESSAGE).await;
+        problems.pop();
+        problems.retain(|line| line.contains("ERROR"));
+        problems
+    }
+}
+
+#[tokio::test]
+async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let newcomer = process.caller("newcomer").await;
+    let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
+    assert_eq!(refused.expect_err("unknown").code(), Code::Unauthenticated);
+    let backend = process.caller("backend").await;
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
+
+    let new = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
+    process.write("policy.toml", &new);
+    process.write("tokens.toml", &tokens_with("newcomer"));
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()), "nobody has asked yet");
+    process.reload().await;
+    assert_eq!(active_digest(&backend).await, digest(&new));
+    // On the connection on which it was refused.
+    let held = newcomer.require("w1", "secret_write").await;
+    assert_eq!(held.approval.unwrap().policy_digest, digest(&new));
+    let refused = process.caller("backend-2").await;
+    let refused = refused.ask(crate::harness::request("w1", "secret_write")).await;
+    assert_eq!(refusal(&refused.expect_err("bound no more")).1, "ROLE_MISSING");
+}
+
+#[tokio::test]
+async fn a_request_keeps_the_terms_of_its_policy() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
+    let before = backend.require("w1", "secret_write").await.approval.unwrap();
+    assert_eq!((before.approvals_required, &before.policy_digest), (1, &digest(&policy_text())));
+
+    let rule = "[actions.secret_write]\napprovals_required = 2\npending_ttl = \"5m\"";
+    let new = policy_with("[actions.secret_write]", rule);
+    process.write("policy.toml", &new);
+    process.reload().await;
+
+    // A second request joins it, with the old terms.
+    let joined = backend.require("w1", "secret_write").await.approval.unwrap();
+    assert_eq!(joined, before);
+    let approved = alice.approve(&before.id).await;
+    assert_eq!(approved.state(), ApprovalState::Approved, "one is enough for it");
+    // A new request has the new terms.
+    let after = backend.require("w2", "secret_write").await.approval.unwrap();
+    assert_eq!((after.approvals_required, after.policy_digest), (2, digest(&new)));
+    let lifetime =
+        after.expire_time.expect("a time").seconds - after.create_time.expect("a time").seconds;
+    assert!((299..=301).contains(&lifetime), "{lifetime} s");
+    assert_eq!(alice.approve(&after.id).await.state(), ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn approvers_need_their_role_when_they_decide() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let backend = process.caller("backend").await;
+    let alice = process.caller("alice").await;
+    let bob = process.caller("bob").await;
+    let carol = process.caller("carol").await;
+    let viewer = process.caller("viewer").await;
+    let held = backend.require("w1", "secret_write").await;
+    // Each of them could see it, and decide.
+    for approver in [&alice, &bob, &carol] {
+        approver.get(&id(&held)).await.expect("an approver sees it");
+    }
+
+    // Bob may decide about something else only, carol about nothing, and alice's token is gone.
+    let approvers = "groups = [\"tokens:approvers\"]\nnamespaces = [\"*\"]\nworkspaces = [\"*\"]\nactions = [\"*\"]";
+    let bindings = approvers
+        .replace("groups = [\"tokens:approvers\"]", "principals = [\"tokens:alice\"]")
+        + "\n\n[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:bob\"]\nworkspaces = [\"*\"]\nactions = [\"org_token_mint\"]";
+    process.write("policy.toml", &policy_with(approvers, &bindings));
+    process.write("tokens.toml", &tokens_without("alice"));
+    process.reload().await;
+
+    let decide = async |caller: &Caller| {
+        let decided = caller.decide(&id(&held), approval_client::proto::Decision::Approve).await;
+        refusal(&decided.expect_err("refused"))
+    };
+    assert_eq!(decide(&bob).await, (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
+    assert_eq!(decide(&carol).await, (Code::PermissionDenied, "NOT_AN_APPROVER".to_owned()));
+    assert_eq!(decide(&alice).await, (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
+    let pending = viewer.get(&id(&held)).await.expect("seen");
+    assert_eq!((pending.state(), pending.version), (ApprovalState::Pending, 1));
+
+    // Alice is back.
+    process.write("tokens.toml", &tokens_text());
+    process.reload().await;
+    alice.approve(&id(&held)).await;
+    let through = backend.require("w1", "secret_write").await;
+    assert_eq!(outcome_and_state(&through).1, ApprovalState::Consumed);
+}
+
+#[tokio::test]
+async fn an_invalid_file_changes_nothing() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let backend = process.caller("backend").await;
+    let newcomer = process.caller("newcomer").await;
+    let admin = process.admin().await;
+    let series = "approval_authority_failing{component=\"policy_reload\"}";
+    let good = policy_with("\"tokens:backend-2\"", "\"tokens:newcomer\"");
+    let bad = policy_with("approvals_required = 2", "approvals_required = 0")
+        .replace("max_pending = 100", "max_pending = 0");
+    let line_of = |text: &str, words: &str| {
+        let before = text.lines().position(|line| line.starts_with(words));
+        before.expect("it is there") + 1
+    };
+    let policy_errors = ["max_pending", "approvals_required"].map(|key| {
+        let line = line_of(&bad, &format!("{key} = 0"));
+        format!("policy.toml: line {line}: {key} must be between 1 and 10000")
+    });
+    let bad_tokens = tokens_with("newcomer") + "admin = true\n";
+    let token_errors =
+        [format!("tokens.toml: line {}: unknown field `admin`", line_of(&bad_tokens, "admin"))];
+    let both = [&policy_errors[..], &token_errors[..]].concat();
+    let good_tokens = tokens_with("newcomer");
+
+    for (policy, tokens, problems) in [
+        (&bad, &good_tokens, &policy_errors[..]),
+        (&good, &bad_tokens, &token_errors[..]),
+        (&bad, &bad_tokens, &both[..]),
+    ] {
+        process.write("policy.toml", policy);
+        process.write("tokens.toml", tokens);
+        let log = process.reload_with_errors().await;
+        assert_eq!(log.len(), problems.len(), "{log:#?}");
+        for (line, problem) in log.iter().zip(problems) {
+            assert!(line.contains(problem), "{problem}: {line}");
+        }
+        assert_eq!(active_digest(&backend).await, digest(&policy_text()));
+        let refused = newcomer.ask(crate::harness::request("w1", "secret_write")).await;
+        assert_eq!(refused.expect_err("still unknown").code(), Code::Unauthenticated);
+    }
+    // As read in the middle of a write.
+    process.write("policy.toml", good.trim_end());
+    process.write("tokens.toml", "");
+    let log = process.reload_with_errors().await;
+    for (line, file) in log.iter().zip(["policy.toml", "tokens.toml"]) {
+        assert!(line.contains(file) && line.contains("the file may be truncated"), "{line}");
+    }
+    assert_eq!((log.len(), active_digest(&backend).await), (2, digest(&policy_text())));
+    std::fs::remove_file(process.file("policy.toml")).expect("removed");
+    let log = process.reload_with_errors().await;
+    assert!(log.iter().any(|line| line.contains("policy.toml: cannot be read")), "{log:#?}");
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
+    assert_eq!(numbers(admin).await[series], 1.0);
+
+    process.write("policy.toml", &good);
+    process.write("tokens.toml", &good_tokens);
+    process.reload().await;
+    assert_eq!(numbers(admin).await[series], 0.0);
+    assert_eq!(active_digest(&newcomer).await, digest(&good));
+}
+
+/// Replaces a file with a FIFO, so that its reader blocks until we write.
+fn make_pipe(file: &Path) {
+    std::fs::remove_file(file).expect("removed");
+    let made = std::process::Command::new("mkfifo").arg(file).status().expect("mkfifo");
+    assert!(made.success());
+}
+
+#[tokio::test]
+async fn a_signal_during_a_reload_starts_another_one() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let [first, second] = ["6h", "7h"].map(|ttl| policy_with("\"24h\"", &format!("{ttl:?}")));
+    let tokens = process.file("tokens.toml");
+    make_pipe(&tokens);
+    let read_by_the_program = async || {
+        let until = Instant::now() + Duration::from_secs(30);
+        // It cannot be opened before somebody reads it.
+        loop {
+            match pipe::OpenOptions::new().open_sender(&tokens) {
+                Ok(pipe) => return pipe,
+                Err(error) => assert!(Instant::now() < until, "nobody reads it: {error}"),
+            }
+            crate::poll::pause().await;
+        }
+    };
+
+    process.write("policy.toml", &first);
+    process.signal(Signal::SIGHUP);
+    // It has read the policy and is in the middle of the tokens.
+    let mut pipe = read_by_the_program().await;
+    process.write("policy.toml", &second);
+    process.signal(Signal::SIGHUP);
+    pipe.write_all(tokens_text().as_bytes()).await.unwrap();
+    drop(pipe);
+    let log = process.logs(RELOADED_MESSAGE).await;
+    assert!(log.last().is_some_and(|line| line.contains(&digest(&first))), "{log:#?}");
+
+    let mut pipe = read_by_the_program().await;
+    pipe.write_all(tokens_text().as_bytes()).await.unwrap();
+    drop(pipe);
+    let log = process.logs(RELOADED_MESSAGE).await;
+    assert!(log.last().is_some_and(|line| line.contains(&digest(&second))), "{log:#?}");
+}
+
+#[tokio::test]
+async fn a_signal_does_not_end_a_server_that_waits_for_its_database() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let nowhere = format!("host={} user=nobody dbname=none", dir.path().display());
+    let config = write_deployment(dir.path(), &nowhere, "");
+    let mut command = program();
+    command.env("RUST_LOG", "approval=info").stderr(Stdio::piped());
+    let mut child = command.arg("serve").arg("--config").arg(config).spawn().expect("the program");
+    let mut log = log_of(&mut child);
+    until(&mut log, "the database is failing").await;
+    let pid = Pid::from_raw(child.id().expect("running").cast_signed());
+    kill(pid, Signal::SIGHUP).expect("signalled");
+    until(&mut log, RELOADED_MESSAGE).await;
+    kill(pid, Signal::SIGTERM).expect("signalled");
+    assert_eq!(child.wait().await.expect("exited").code(), Some(0));
+}
+
+#[tokio::test]
+async fn reload_command_succeeds_only_if_the_server_has_the_new_policy() {
+    let database = Database::new().await;
+    let mut process = ServerBuilder::new(&database.url).spawn().await;
+    let admin = process.admin().await.to_string();
+    let backend = process.caller("backend").await;
+    let reload = async |config: &Path| {
+        let mut command = program();
+        command.env("APPROVAL_AUTHORITY_ADMIN__LISTEN", &admin);
+        let output = command.arg("reload").arg("--config").arg(config).output().await;
+        let output = output.expect("the program");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        (output.status.success(), text)
+    };
+    let config = process.file("approval-authority.toml");
+    let new = policy_text()
+        + "[backends.wiki]\nmode = \"observe\"\n\
+           [[backends.shop.tools]]\ntool = \"*\"\nallow = true\n";
+
+    process.write("policy.toml", &new.replace("observe", "obsreve"));
+    let (is_success, text) = reload(&config).await;
+    assert!(!is_success && text.contains("policy.toml: line "), "{text}");
+
+    // Whoever knows the policy, but not the tokens, cannot activate it.
+    process.write("policy.toml", &new);
+    let other = tempfile::tempdir().expect("a directory");
+    let other_config = write_deployment(other.path(), &database.url, "");
+    std::fs::write(other.path().join("policy.toml"), &new).unwrap();
+    std::fs::write(other.path().join("tokens.toml"), tokens_with("guess")).unwrap();
+    let (is_success, text) = reload(&other_config).await;
+    assert!(!is_success && text.contains("kept its old policy"), "{text}");
+    assert_eq!(active_digest(&backend).await, digest(&policy_text()));
+
+    let (is_success, text) = reload(&config).await;
+    let expected = format!("digest {}\nshop: enforced\nwiki: only observed\n", digest(&new));
+    assert!(is_success && text.ends_with(&expected), "{text}");
+    assert_eq!(active_digest(&backend).await, digest(&new));
+
+    process.child.kill().await.expect("killed");
+    let (is_success, text) = reload(&config).await;
+    assert!(!is_success && text.contains("is not confirmed"), "{text}");
+}

@@ -1,0 +1,43 @@
+//! The global `--config` of `approval-authority`.
+
+use super::{bare_server, run};
+
+#[tokio::test]
+async fn config_is_accepted_before_between_and_after_the_commands() {
+    for typed in [
+        "--config missing.toml serve",
+        "--config missing.toml reload",
+        "--config missing.toml audit",
+        "--config missing.toml passkeys list",
+        "passkeys --config missing.toml list",
+        "passkeys list --config missing.toml",
+    ] {
+        let mut command = bare_server(&typed.split(' ').collect::<Vec<_>>());
+        command.env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");
+        let ran = run(command).await;
+        assert!(ran.err.contains("missing.toml") && !ran.err.contains("Usage"), "{typed}: {ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn command_that_changes_data_never_uses_the_configuration_of_dev() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, file) in [("audit", "of-dev.toml"), ("migrate", "approval-authority.toml")] {
+        let mut command = bare_server(&[name]);
+        command.current_dir(dir.path()).env("APPROVAL_AUTHORITY_DEV_CONFIG", "of-dev.toml");
+        let ran = run(command).await;
+        assert!(ran.err.contains(file), "{name}: {ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn commands_that_write_their_own_configuration_refuse_config() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for typed in ["init https://approvals.example.com --approver alice", "dev --data-dir /dev/null"]
+    {
+        let mut command = bare_server(&["--config", "other.toml"]);
+        command.args(typed.split(' ')).current_dir(dir.path());
+        let ran = run(command).await;
+        assert!(ran.code == Some(2) && ran.err.contains("do not take --config"), "{ran:?}");
+    }
+}

@@ -1,0 +1,124 @@
+//! `workspace put`, `list` and `delete`.
+
+use approval_client::proto::ApprovalState;
+use serde_json::Value;
+
+use super::{CommandOutput, Person, pending};
+use crate::{
+    database::Database,
+    harness::{TestServer, binding},
+    server::{ServerBuilder, policy_text},
+};
+
+async fn workspace(person: &Person, arguments: &str) -> CommandOutput {
+    person.runs(&["workspace"].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>()).await
+}
+
+async fn succeeds(person: &Person, arguments: &str) -> String {
+    let ran = workspace(person, arguments).await;
+    assert_eq!((ran.code, ran.err.as_str()), (Some(0), ""), "{arguments}");
+    ran.out
+}
+
+async fn fails(person: &Person, arguments: &str, code: i32, why: &str) {
+    let ran = workspace(person, arguments).await;
+    assert_eq!((ran.code, ran.out.as_str()), (Some(code), ""), "{arguments}: {ran:?}");
+    assert!(ran.err.contains(why), "{arguments}: {ran:?}");
+}
+
+#[tokio::test]
+async fn put_keeps_what_its_options_do_not_name() {
+    let (_database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    let viewer = server.caller("viewer").await;
+    for put in ["put a", "put b", "put w1 --parent a --name Old"] {
+        assert!(succeeds(&admin, put).await.starts_with("created: "));
+    }
+    let request = pending(&server, "w1").await;
+    let state = async || viewer.get(&request.id).await.expect("an approval").state();
+
+    assert_eq!(succeeds(&admin, "put w1").await, "unchanged: w1 (Old) under a\n");
+    assert_eq!(succeeds(&admin, "put w1 --name New").await, "renamed: w1 (New) under a\n");
+    fails(&admin, "put w1 --parent=", 2, "--parent").await;
+    fails(&admin, "put w1 --parent unknown", 1, "parent").await;
+    assert_eq!(state().await, ApprovalState::Pending);
+
+    assert!(succeeds(&admin, "put w1 --parent b").await.starts_with("moved: "));
+    assert_eq!(state().await, ApprovalState::Cancelled);
+    assert_eq!(succeeds(&admin, "list").await, "a\nb\n└── w1 (New)\n");
+
+    succeeds(&admin, "put w1 --no-parent --name=").await;
+    assert_eq!(succeeds(&admin, "list").await, "a\nb\nw1\n");
+}
+
+#[tokio::test]
+async fn put_and_list_read_every_page() {
+    let (database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    succeeds(&admin, "put team").await;
+    let fill = "INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
+        SELECT 'default', 'w' || n, 'team', 'Name' FROM generate_series(1000, 1999) AS n";
+    database.connect().await.batch_execute(fill).await.expect("filled");
+
+    assert_eq!(succeeds(&admin, "put w1999").await, "unchanged: w1999 (Name) under team\n");
+    let listed: Value = succeeds(&admin, "list --output json").await.parse().expect("JSON");
+    assert_eq!(listed["workspaces"].as_array().map(Vec::len), Some(1001));
+}
+
+#[tokio::test]
+async fn delete_needs_force_for_children_and_warns_of_an_unknown_id() {
+    let (_database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    succeeds(&admin, "put team").await;
+    succeeds(&admin, "put w1 --parent team").await;
+
+    fails(&admin, "delete team", 6, "--force").await;
+    assert_eq!(succeeds(&admin, "delete team --force").await, "deleted: team\n");
+    assert!(succeeds(&admin, "list").await.starts_with("no workspaces"));
+    let typo = workspace(&admin, "delete taem").await;
+    assert!(typo.code == Some(0) && typo.err.contains("was not in the tree"), "{typo:?}");
+
+    succeeds(&admin, "put team").await;
+    fails(&admin, "put w1", 6, "its old parent").await;
+    succeeds(&admin, "put w1 --parent team").await;
+}
+
+#[tokio::test]
+async fn admin_of_a_subtree_manages_only_that_subtree() {
+    let database = Database::new().await;
+    let policy = policy_text() + &binding("admin", "stranger", r#"workspaces = ["tree"]"#);
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let admin = server.caller("admin").await;
+    for (id, parent) in [("org", ""), ("other", "org"), ("tree", "org"), ("a", "tree"), ("b", "a")]
+    {
+        admin.put_workspace(id, parent).await.expect("put");
+    }
+    let local_admin = Person::of("stranger", server.address);
+    let approver = Person::of("tree-approver", server.address);
+    assert_eq!(succeeds(&approver, "list").await, "tree\n└── a\n    └── b\n");
+    fails(&approver, "put a --name A", 5, "admin role").await;
+
+    for allowed in ["put tree --name Ours", "put b --parent tree", "delete a"] {
+        succeeds(&local_admin, allowed).await;
+    }
+    for refused in ["put other", "put tree --parent other", "put new --parent tree", "delete other"]
+    {
+        fails(&local_admin, refused, 5, "role").await;
+    }
+    let all = succeeds(&Person::of("viewer", server.address), "list").await;
+    assert_eq!(all, "org\n├── other\n└── tree (Ours)\n    └── b\n");
+}
+
+#[tokio::test]
+async fn each_namespace_has_its_own_tree() {
+    let (_database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    let tenant = Person::of("acme-only", server.address);
+    succeeds(&admin, "put w1 --name Default").await;
+    succeeds(&admin, "put w1 --namespace acme").await;
+    assert_eq!(succeeds(&tenant, "list --namespace acme").await, "w1\n");
+    fails(&tenant, "list", 5, "--namespace").await;
+
+    succeeds(&admin, "delete w1 --namespace acme").await;
+    assert_eq!(succeeds(&admin, "list").await, "w1 (Default)\n");
+}

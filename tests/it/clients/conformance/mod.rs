@@ -1,0 +1,146 @@
+//! Runs each language's client through `clients/conformance/`, against a scripted server and the
+//! real one.
+
+use std::{env, path::Path, process::Stdio};
+
+use serde_json::{Map, Value, json};
+use tokio::process::Command;
+
+use self::endpoints::Endpoints;
+use crate::{
+    certificates::Authority,
+    clients::rust::Token,
+    database::Database,
+    operations::documents::read,
+    server::{ServerBuilder, policy_text},
+};
+
+mod endpoints;
+mod rust;
+mod script;
+
+/// The exit code of a suite whose language is not available on this machine.
+const SKIPPED_EXIT_CODE: i32 = 77;
+
+/// The name in the certificate of the server with TLS.
+const SERVER_NAME: &str = "approvals.test";
+
+/// An action whose requests expire after a second, the actions of the hook, and an MCP tool.
+const ACTIONS: &str = r#"
+[actions.brief]
+pending_ttl = "1s"
+[actions.run_command]
+[actions.use_tool]
+[actions.add_note]
+[[backends.api.tools]]
+tool = "add_note"
+action = "add_note"
+workspace_id = "arguments:/workspace"
+"#;
+
+/// Runs `clients/LANGUAGE/test`, with the servers that `clients/conformance/README.md` describes.
+async fn run(language: &str) {
+    let (database, endpoints) = tokio::join!(Database::new(), Endpoints::open());
+    let server = ServerBuilder::new(&database.url)
+        .policy(&format!("{}{ACTIONS}", policy_text()))
+        .inbox()
+        .start()
+        .await;
+    let authority = Authority::new("servers");
+    let clients = Authority::new("clients");
+    let shown = authority.certify(&[SERVER_NAME]);
+    let own = clients.certify(&["backend.test"]);
+    let requester = ("requester", "backend.test");
+    let secure =
+        ServerBuilder::new(&database.url).certificates(&shown, &clients, requester).spawn().await;
+    let backend = Token::of("backend");
+    let approver = Token::of("alice");
+    let admin = Token::of("admin");
+    let urls = Endpoints::NAMES.map(|name| (name, format!("http://{}", endpoints.address(name))));
+    let urls: Map<String, Value> =
+        urls.map(|(name, url)| (name.to_owned(), url.into())).into_iter().collect();
+    let servers_json = json!({
+        "authority": format!("http://{}", server.address),
+        "tokens": { "backend": backend.path(), "approver": approver.path(), "admin": admin.path() },
+        "binary": crate::program::ctl(),
+        "port": crate::port::free_port().to_string(),
+        "endpoints": urls,
+        "secure": {
+            "url": format!("https://{}", secure.address),
+            "name": SERVER_NAME,
+            "ca_certificates": authority.pem(),
+            "certificate": own.cert,
+            "key": own.key,
+        },
+        "cases": Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/conformance"),
+    });
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("run.json");
+    std::fs::write(&file, servers_json.to_string()).unwrap();
+
+    let mut suite = Command::new(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(language).join("test"),
+    );
+    suite.env("CONFORMANCE", file).stdin(Stdio::null()).kill_on_drop(true);
+    let done = suite.output().await.expect("started");
+    let printed = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
+    if done.status.code() == Some(SKIPPED_EXIT_CODE) {
+        assert!(env::var("CI").as_deref() != Ok("true"), "skipped where it must run: {printed}");
+        println!("SKIPPED: clients/{language} is not tested here: {printed}");
+        return;
+    }
+    assert!(done.status.success(), "{printed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Python"]
+async fn python_client_passes_its_suite() {
+    run("python").await;
+}
+
+/// The crate's documentation has the same example with hidden setup lines, so it is compiled.
+#[test]
+fn rust_readme_matches_the_crate_example() {
+    let readme = read("clients/rust/README.md");
+    let crate_page = read("clients/rust/src/lib.rs");
+    let (_, example) = readme.split_once("```rust\n").expect("an example");
+    let (example, _) = example.split_once("```").expect("its end");
+    let (_, compiled) = crate_page.split_once("//! ```no_run\n").expect("an example");
+    let (compiled, _) = compiled.split_once("//! ```").expect("its end");
+    let lines = compiled.lines().map(|line| line.trim_start_matches("//!").trim_start_matches(' '));
+    let shown: Vec<&str> = lines.filter(|line| !line.starts_with('#')).collect();
+    let example: Vec<&str> = example.lines().map(str::trim_start).collect();
+    assert_eq!(example, shown);
+}
+
+/// A release raises all versions together.
+#[test]
+fn all_clients_have_the_version_of_the_service() {
+    for (file, version) in [
+        ("clients/rust/Cargo.toml", "version.workspace = true"),
+        ("clients/python/pyproject.toml", "version = \"@\""),
+        ("clients/typescript/package.json", "\"version\": \"@\","),
+    ] {
+        let line = version.replace('@', env!("CARGO_PKG_VERSION"));
+        let text = read(file);
+        assert!(text.lines().any(|l| l.trim() == line), "{file}: {line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js"]
+async fn typescript_client_passes_its_suite() {
+    run("typescript").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Go"]
+async fn go_client_passes_its_suite() {
+    run("go").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "downloads more than 1 GB: make agent-test"]
+async fn large_agents_are_gated() {
+    tokio::join!(run("python/tests/large"), run("typescript/tests/large"));
+}

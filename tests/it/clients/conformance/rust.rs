@@ -1,0 +1,169 @@
+//! The Rust client does what `clients/conformance/` asks of every client.
+
+use std::{cell::Cell, path::Path, time::Duration};
+
+use approval_client::{Error, Held, Operation, RequireOutcome, User, subscribe::SubscriptionError};
+use futures_util::future::join_all;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::{
+    endpoints::Endpoints,
+    script::{GateCase, Gates, SubscriptionCase, Subscriptions, cases, message},
+};
+use crate::{
+    clients::rust::{Token, gate_of},
+    operations::documents::read,
+    server::TestServer,
+};
+
+fn operation(gates: &Gates, case: &GateCase) -> Operation {
+    let of = |field: &str| case.operation.get(field).or_else(|| gates.operation.get(field));
+    let text = |field: &str| of(field).and_then(Value::as_str);
+    let user = text("on_behalf_of").map_or_else(User::nobody, User::named);
+    let operation = Operation::new(&case.name, text("action").expect("an action"), user);
+    let operation = operation.context(of("context")).reason(text("reason").expect("a reason"));
+    match text("namespace") {
+        Some(namespace) => operation.namespace(namespace),
+        None => operation,
+    }
+}
+
+/// The outcome, the reason and the seconds of a denial, as the cases write them.
+fn describe_outcome(outcome: RequireOutcome) -> (&'static str, String, Option<u64>) {
+    match outcome {
+        RequireOutcome::Permitted(_) => ("permitted", String::new(), None),
+        RequireOutcome::Held(Held::Pending(_)) => ("pending", String::new(), None),
+        RequireOutcome::Held(Held::Denied(denied)) => {
+            ("denied", denied.reason().to_owned(), Some(denied.retry_after.as_secs()))
+        }
+        RequireOutcome::Held(Held::Error(error)) => {
+            let kind = match error {
+                Error::InvalidOperation(_) => "invalid_operation",
+                Error::Refused(_) => "refused",
+                Error::Unavailable(_) => "unavailable",
+                Error::InvalidResponse(_) => "invalid_response",
+            };
+            (kind, error.reason(), None)
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn gate_passes_every_case() {
+    let gates = cases::<Gates>("gate.json");
+    let endpoints = Endpoints::open().await;
+    join_all(gates.cases.iter().map(async |case| {
+        let servers: Vec<_> = case.endpoints.iter().map(|name| endpoints.address(name)).collect();
+        let deadline = Duration::from_secs(case.deadline.unwrap_or(gates.deadline));
+        let gate = gate_of("backend", &servers, |gate| gate.deadline(deadline)).await;
+        for _ in 0..case.attempts {
+            let (kind, reason, seconds) = describe_outcome(
+                gate.require_approval(operation(&gates, case), &case.approval_id).await,
+            );
+            assert_eq!(kind, case.gate, "{}: {reason}", case.name);
+            assert_eq!(seconds, case.retry_after, "{}", case.name);
+            let expected = case.reason.as_ref().unwrap_or(&reason);
+            assert_eq!(&reason, expected, "{}", case.name);
+        }
+    }))
+    .await;
+}
+
+async fn follow(endpoints: &Endpoints, case: &SubscriptionCase) {
+    let gate = gate_of("backend", &[endpoints.address("server")], |gate| gate).await;
+    let mut request: approval_client::proto::WatchApprovalsRequest = message(case.request.clone());
+    request.workspace_ids = vec![case.name.clone()];
+    let mut subscription = gate.subscribe(request);
+    for (at, expected) in case.cursors.iter().enumerate() {
+        let (_, cursor) =
+            subscription.next().await.unwrap_or_else(|e| panic!("{}: {e}", case.name));
+        assert_eq!(&cursor, expected, "{}", case.name);
+        if let Some(counts) = &case.snapshot_counts {
+            assert_eq!(subscription.snapshot_count(), counts[at], "{}", case.name);
+        }
+    }
+    let Some(expected) = &case.ends else { return };
+    let reason = match subscription.next().await.expect_err(&case.name) {
+        SubscriptionError::CursorInvalid => "CURSOR_INVALID".to_owned(),
+        SubscriptionError::CursorExpired => "CURSOR_EXPIRED".to_owned(),
+        SubscriptionError::HistoryChanged => "HISTORY_CHANGED".to_owned(),
+        SubscriptionError::InvalidRequest(status) => approval_client::reason(&status),
+    };
+    assert_eq!(&reason, expected, "{}", case.name);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscription_passes_every_case() {
+    let all = cases::<Subscriptions>("subscription.json");
+    let endpoints = Endpoints::open().await;
+    let following = join_all(all.cases.iter().map(|case| follow(&endpoints, case)));
+    timeout(Duration::from_secs(30), following).await.expect("in time");
+}
+
+#[tokio::test]
+async fn resumed_call_consumes_only_its_approval() {
+    let (_database, server) = TestServer::new().await;
+    let gate = gate_of("backend", &[server.address], |gate| gate).await;
+    let operation = || Operation::new("w1", "delete_workspace", User::nobody());
+    let asked = gate.prepare_approval(&operation()).await.expect("asked").approval;
+    let id = asked.expect("gated").id;
+    let require = async || gate.require_approval(operation(), &id).await;
+    assert_eq!(describe_outcome(require().await).0, "pending");
+    server.caller("alice").await.approve(&id).await;
+    assert_eq!(describe_outcome(require().await).0, "permitted");
+    let RequireOutcome::Held(Held::Error(error)) = require().await else { panic!("used twice") };
+    assert_eq!(error.state().as_deref(), Some("CONSUMED"));
+}
+
+/// The example of the README.
+#[rustfmt::skip]
+async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(), ()>) -> Result<(), Box<dyn std::error::Error>> {
+    use approval_client::{Gate, Held, Operation, OperationResult, RequireOutcome, User};
+
+    // Connect once, at startup. The authority need not be running yet.
+    let gate = Gate::connect(url, token).await?;
+
+    let operation = Operation::new("w1", "delete_workspace", User::named("sam@example.com"))
+        .context(serde_json::json!({"with_backups": true}))
+        .reason("nobody has used it since May");
+    match gate.require(operation).await {
+        RequireOutcome::Permitted(permit) => {
+            let result = match delete("w1").await {
+                Ok(_) => OperationResult::Succeeded,
+                Err(_) => OperationResult::Unknown,
+            };
+            permit.report(result).await?;
+        }
+        RequireOutcome::Held(Held::Pending(approval)) => println!("{} is pending", approval.id),
+        RequireOutcome::Held(held) => println!("held: {held}"),
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn readme_example_runs_unmodified() {
+    let readme = read("clients/rust/README.md")
+        .replace(r#""https://approvals.example.com:50051", "/run/secrets/token""#, "url, token");
+    let (_, shown) = readme.split_once("```rust\n").expect("an example");
+    let (shown, _) = shown.split_once("```").expect("its end");
+    let without_spaces = |text: &str| text.split_whitespace().collect::<String>();
+    assert!(without_spaces(include_str!("rust.rs")).contains(&without_spaces(shown)));
+
+    let (_database, server) = TestServer::new().await;
+    let url = format!("http://{}", server.address);
+    let token = Token::of("backend");
+    let alice = server.caller("alice").await;
+    let deletions = Cell::new(0);
+    let run = async || {
+        let delete = async |_: &str| {
+            deletions.set(deletions.get() + 1);
+            Ok(())
+        };
+        example(&url, &token.path(), delete).await.expect("no error");
+        deletions.get()
+    };
+    assert_eq!(run().await, 0);
+    alice.approve(&alice.list(Default::default()).await.expect("a list").approvals[0].id).await;
+    assert_eq!((run().await, run().await), (1, 1));
+}

@@ -1,0 +1,92 @@
+//! What a product with its own users needs of the Rust client.
+
+use std::time::Duration;
+
+use approval_client::{
+    Error, Gate, Operation, RequireOutcome, Token, User, proto, secret_digest, subscribe::Message,
+};
+use serde_json::{Value, json};
+
+use crate::{harness::TestServer, operations::documents::read};
+
+async fn backend(server: &TestServer, deadline: Duration) -> Gate {
+    let token = Token::from_fn(async || Ok::<_, String>("backend-token-for-tests".to_owned()));
+    let builder = Gate::builder(format!("http://{}", server.address));
+    builder.token(token).deadline(deadline).connect().await.unwrap()
+}
+
+#[tokio::test]
+async fn readme_approves_a_secret_in_a_tenant() -> Result<(), Box<dyn std::error::Error>> {
+    let readme = read("clients/rust/README.md");
+    let snippet = readme.split("```").nth(3).unwrap().strip_prefix("rust").unwrap();
+    let [snippet, this_test] =
+        [snippet, include_str!("platform.rs")].map(|code| code.replace(' ', ""));
+    assert!(this_test.contains(&snippet));
+    let (_database, server) = TestServer::new().await;
+    let gate = backend(&server, Duration::from_secs(30)).await;
+    let admin_token = "admin-token-for-tests";
+    let user_token = "acme-only-token-for-tests";
+    let key = &[7; 32];
+
+    // Keep the tree up to date, so that the approvers of a team also decide for its workspaces.
+    let admin = gate.with_token(Token::fixed(admin_token)?);
+    for (id, parent_id, name) in [("team", "", "Team"), ("w1", "team", "Payments")] {
+        let workspace = Some(proto::Workspace {
+            namespace: "acme".into(),
+            id: id.into(),
+            parent_id: parent_id.into(),
+            display_name: name.into(),
+        });
+        let put = proto::PutWorkspaceRequest { workspace };
+        admin.call_workspaces(put, async |mut tree, put| tree.put_workspace(put).await).await?;
+    }
+
+    let digest = secret_digest(key, "acme", "w1", "DB_PASSWORD", b"the new password")?;
+    let write = Operation::new("w1", "secret_write", User::named("user_17"))
+        .namespace("acme")
+        .context(json!({"name": "DB_PASSWORD", "value_digest": digest}));
+    gate.prepare_approval(&write).await?;
+
+    // Show a signed-in user what is pending, and what happens from then on.
+    let user = gate.with_token(Token::fixed(user_token)?);
+    let mut subscription = user.subscribe(proto::WatchApprovalsRequest {
+        namespace: "acme".into(),
+        start: proto::WatchStart::Pending.into(),
+        ..Default::default()
+    });
+    if let (Message::PendingApproval(shown), _) = subscription.next().await? {
+        // When they approve, send the hash that they saw.
+        let verdict = proto::DecideRequest {
+            namespace: shown.namespace,
+            approval_id: shown.id,
+            request_hash: shown.request_hash,
+            decision: proto::Decision::Approve.into(),
+            ..Default::default()
+        };
+        user.call(verdict, async |mut approvals, verdict| approvals.decide(verdict).await).await?;
+    }
+
+    assert!(matches!(gate.require(write).await, RequireOutcome::Permitted(_)));
+    Ok(())
+}
+
+#[tokio::test]
+async fn failed_token_function_does_not_fall_back_to_the_gates_token() {
+    let (_database, server) = TestServer::new().await;
+    let gate = backend(&server, Duration::from_millis(200)).await;
+    let user = gate.with_token(Token::from_fn(async || Err("down")));
+    let error = user.prepare_approval(&Operation::new("w1", "secret_write", User::nobody())).await;
+    assert!(matches!(error, Err(Error::Unavailable(status)) if status.message().ends_with("down")));
+}
+
+#[test]
+fn secret_digests_match_the_vectors() {
+    let cases = read("clients/conformance/secret_digest.json");
+    for case in serde_json::from_str::<Vec<Value>>(&cases).unwrap() {
+        let fields = ["key", "namespace", "workspace_id", "secret_name", "value"];
+        let [key, namespace, workspace, name, value] =
+            fields.map(|name| case[name].as_str().unwrap());
+        let digest = secret_digest(key.as_bytes(), namespace, workspace, name, value.as_bytes());
+        assert_eq!(digest.ok().as_deref(), case["digest"].as_str(), "{case}");
+    }
+}

@@ -1,9 +1,0 @@
-//! Credentials: forged ones are refused, stolen ones can be stopped, and nobody reads them.
-
-pub mod database_tls;
-mod jwt;
-mod lost_rights;
-mod printed_secrets;
-mod stolen;
-mod stolen_database_password;
-mod tls;

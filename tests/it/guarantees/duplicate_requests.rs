@@ -1,0 +1,136 @@
+//! Decisions that would otherwise mislead: on a duplicate of a denied request, by a second login of
+//! one person, and on a request that can no longer run.
+
+use approval_client::proto::{
+    ApprovalState, CancellationCause, DecideRequest, Decision, Outcome, RequireApprovalRequest,
+};
+use approval_engine::auth::tokens;
+
+use crate::{
+    cli::Person,
+    guarantees::fail_closed::stops::stop,
+    harness::{TestServer, id, refusal, request},
+    server::{policy_text, tokens_text},
+};
+
+fn asked_by(person: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request("w1", "delete_workspace") }
+}
+
+#[tokio::test]
+async fn denial_cancels_a_pending_duplicate_whose_callers_get_that_denial() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
+    let wait = Some(prost_types::Duration { seconds: 50, nanos: 0 });
+    let deny = async {
+        while alice.list(Default::default()).await.unwrap().approvals.len() < 2 {
+            crate::poll::pause().await;
+        }
+        alice.deny(&sams).await;
+    };
+    let waited =
+        tokio::join!(backend.ask(RequireApprovalRequest { wait, ..asked_by("kim") }), deny)
+            .0
+            .unwrap();
+    assert_eq!((waited.outcome(), &id(&waited)), (Outcome::Denied, &sams));
+
+    let duplicate = alice.list(Default::default()).await.unwrap().approvals.remove(0);
+    let cancellation = duplicate.cancellation.unwrap();
+    assert_eq!((cancellation.cause(), &cancellation.denial_id), (CancellationCause::Denial, &sams));
+    assert!(duplicate.verdicts.is_empty());
+    let late = server.caller("bob").await.decide(&duplicate.id, Decision::Approve).await;
+    assert_eq!(refusal(&late.unwrap_err()).1, "NOT_PENDING");
+
+    for clock in ["0 minutes", "20 minutes"] {
+        database.move_clock(clock).await;
+        let named = RequireApprovalRequest { approval_id: duplicate.id.clone(), ..asked_by("kim") };
+        let answer = backend.ask(named).await.unwrap();
+        assert_eq!((answer.outcome(), &id(&answer)), (Outcome::Denied, &sams), "{clock}");
+    }
+    let again = backend.ask(asked_by("kim")).await.unwrap();
+    assert_eq!(again.outcome(), Outcome::Pending);
+}
+
+#[tokio::test]
+async fn denying_both_duplicates_succeeds_with_one_verdict() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
+    let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
+    let alice = server.caller("alice").await;
+    alice.deny(&sams).await;
+    let duplicate = alice.deny(&kims).await;
+    assert_eq!((duplicate.state(), duplicate.verdicts.len()), (ApprovalState::Cancelled, 0));
+    let other = server.caller("bob").await.decide(&kims, Decision::Deny).await;
+    assert_eq!(refusal(&other.unwrap_err()).1, "NOT_PENDING");
+}
+
+#[tokio::test]
+async fn stopped_duplicate_keeps_the_stop_as_its_cause() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let sams = id(&backend.ask(asked_by("sam")).await.unwrap());
+    let kims = id(&backend.ask(asked_by("kim")).await.unwrap());
+    let no_sweep = "ALTER TABLE approval_authority.stops ALTER is_swept SET DEFAULT true";
+    database.connect().await.batch_execute(no_sweep).await.unwrap();
+    let alice = server.caller("alice").await;
+    let stop_id = stop(&alice, "w1", "kim").await.unwrap();
+    alice.deny(&sams).await;
+    assert_eq!(alice.get(&kims).await.unwrap().cancellation.unwrap().stop_id, stop_id);
+}
+
+#[tokio::test]
+async fn denial_without_a_cooldown_leaves_a_duplicate_pending() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
+    let duplicate = id(&backend.ask(asked_by("kim")).await.unwrap());
+    let denial = DecideRequest {
+        approval_id: id(&backend.ask(asked_by("sam")).await.unwrap()),
+        decision: Decision::Deny.into(),
+        reason: "add the ticket".to_owned(),
+        allow_retry: true,
+        ..Default::default()
+    };
+    alice.approvals.decide(denial).await.unwrap();
+    assert_eq!(alice.get(&duplicate).await.unwrap().state(), ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn approval_that_does_not_count_is_an_error() {
+    let (_database, server) = TestServer::new().await;
+    let [first, second] = ["alex@acme.example", "alex@agency.example"];
+    let entry = |name| {
+        tokens::entry(name, &format!("{name}-token-for-tests").replace('.', "-"), &["approvers"])
+            .unwrap()
+    };
+    server.reload(&policy_text(), &(tokens_text() + &entry(first) + &entry(second))).await;
+    let held =
+        server.caller("backend").await.require("w1", "org_token_mint").await.approval.unwrap();
+    let alex = server.caller("alex@acme-example").await;
+    assert_eq!(alex.approve(&held.id).await, alex.approve(&held.id).await);
+
+    let other = Person::of("alex@agency-example", server.address);
+    let ran = other.runs(&["approve", &held.id, "--request-hash", &held.request_hash]).await;
+    assert_eq!(ran.code, Some(5), "{ran:?}");
+    assert!(ran.err.contains(&format!("does not count, because tokens:{first}")), "{ran:?}");
+}
+
+#[tokio::test]
+async fn request_that_a_newer_rule_refuses_can_only_be_denied() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let covered = id(&backend.require("w1", "delete_workspace").await);
+    let other = id(&backend.require("w2", "delete_workspace").await);
+    let rule = "[[actions.delete_workspace.refuse]]\nwhen = \"workspace == 'w1'\"\nreason = 'legal hold'\n";
+    server.reload(&(policy_text() + rule), &tokens_text()).await;
+
+    let refused = alice.decide(&covered, Decision::Approve).await.unwrap_err();
+    assert_eq!(refusal(&refused).1, "REFUSED_BY_POLICY");
+    assert!(refused.message().contains("legal hold"), "{refused:?}");
+    alice.deny(&covered).await;
+    alice.approve(&other).await;
+}

@@ -1,6 +1,0 @@
-//! Exactly this: an approval is for one workspace, action, context and requester.
-
-mod mixed_batches;
-mod namespaces;
-mod one_operation;
-mod stored_values;

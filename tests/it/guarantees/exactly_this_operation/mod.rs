@@ -1,0 +1,6 @@
+//! Exactly this operation: an approval is for one workspace, action, context and requester.
+
+mod mixed_batches;
+mod namespaces;
+mod one_operation;
+mod stored_values;

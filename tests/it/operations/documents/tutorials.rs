@@ -1,0 +1,208 @@
+//! Runs the quick start and the tutorials that start from `make run`, verbatim, on a terminal.
+
+use std::collections::HashMap;
+
+use tokio::process::Command;
+
+use super::read;
+use crate::{
+    cli::{Person, Terminal, dev::Dev},
+    database::Database,
+    program,
+    server::{ServerBuilder, policy_text},
+    tool::tool,
+};
+
+/// A page's `bash` blocks and the commands of its `console` blocks, with the output that it shows.
+/// A leading `…` stands for text that varies, such as a time.
+fn transcript(page: &str) -> (String, Vec<&str>) {
+    let mut script = String::new();
+    let mut output = Vec::new();
+    for block in page.split("```").skip(1).step_by(2) {
+        if let Some(code) = block.strip_prefix("bash\n") {
+            script += code;
+        }
+        for line in block.strip_prefix("console\n").unwrap_or_default().lines() {
+            match line.strip_prefix("$ ") {
+                Some(command) => script += &format!("{command}\n"),
+                None if line.is_empty() => {}
+                None => output.push(line.trim_start_matches('…')),
+            }
+        }
+    }
+    (script, output)
+}
+
+/// Starts a shell in which the reader has pasted the line that `dev` prints.
+fn shell(dev: &Dev, script: &str) -> Terminal {
+    let tools = ["grpcurl", "jq"].into_iter().filter(|name| script.contains(name));
+    let path: String =
+        tools.map(|name| format!("PATH=$PATH:$(dirname '{}')\n", tool(name))).collect();
+    let mut bash = Command::new("bash");
+    bash.args(["-c", &format!("{}\n{path}\n{script}", dev.environment())]).kill_on_drop(true);
+    Terminal::start(bash)
+}
+
+/// Numbers the short ids by their first appearance, so that the pages' ids compare with real ones.
+fn with_numbered_ids(text: &str) -> String {
+    let mut ids = HashMap::new();
+    let words = text.split(' ').map(|word| {
+        if word.len() != 8 || !word.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return word.to_owned();
+        }
+        let next = ids.len();
+        format!("id-{}", ids.entry(word).or_insert(next))
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+fn assert_shown_in_order(screen: &str, lines: &[&str]) {
+    assert!(lines.len() >= 3, "the page shows no output: {lines:?}");
+    let screen = with_numbered_ids(screen);
+    let mut rest = screen.as_str();
+    for line in with_numbered_ids(&lines.join("\n")).lines() {
+        rest = rest.split_once(line).unwrap_or_else(|| panic!("no {line:?} in {screen}")).1;
+    }
+}
+
+/// Answers the questions that a page's output shows.
+async fn confirm(terminal: &mut Terminal, output: &[&str]) {
+    for question in output.iter().filter_map(|line| line.strip_suffix("[y/N] y")) {
+        terminal.shows(&format!("{question}[y/N] ")).await;
+        terminal.types("y\n");
+    }
+}
+
+/// The quick start has two ways to approve, and the reader skips one of these blocks.
+fn readme_without(command: &str) -> String {
+    let page = read("README.md");
+    let block = page.split("```").find(|block| block.contains(command)).expect(command);
+    page.replace(block, "\n")
+}
+
+async fn follow_quick_start(page: &str) {
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(page);
+    // The last command runs until it is interrupted. With `exec`, dropping the terminal kills it.
+    let (steps, watch) = script.trim_end().rsplit_once('\n').expect("several commands");
+    let mut terminal = shell(&dev, &format!("export NO_COLOR=1\n{steps}\nexec {watch}"));
+    confirm(&mut terminal, &output).await;
+    terminal.shows("  used  ").await;
+    if !terminal.screen.ends_with('\n') {
+        terminal.shows("\n").await;
+    }
+    assert_shown_in_order(&terminal.screen, &output);
+}
+
+#[tokio::test]
+async fn quick_start_works_with_only_approvalctl() {
+    let page = readme_without("ApprovalService/Decide");
+    let (script, _) = transcript(&page);
+    let is_plain = |line: &str| line.starts_with("approvalctl ") && !line.contains(['|', '(']);
+    assert!(script.lines().all(is_plain), "{script}");
+    follow_quick_start(&page).await;
+}
+
+#[tokio::test]
+#[ignore = "needs grpcurl and jq"]
+async fn quick_start_works_with_grpcurl() {
+    follow_quick_start(&readme_without("$ approvalctl approve")).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn first_tutorial_works() {
+    let page = read("docs/tutorials/try-it.md");
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    confirm(&mut terminal, &output).await;
+    assert_shown_in_order(&terminal.ends().await.1, &output);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn workspace_guide_works() {
+    let page = read("docs/guides/workspaces.md");
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    terminal.shows("deleted: w1").await;
+    assert_shown_in_order(&terminal.screen, &output);
+}
+
+#[tokio::test]
+#[ignore = "needs grpcurl and jq"]
+async fn grpc_tutorial_works() {
+    let page = read("docs/tutorials/gate-your-backend.md");
+    let dev = Dev::start_fresh().await;
+    let (script, output) = transcript(&page);
+    let mut terminal = shell(&dev, &script);
+    // The subscriber runs until the reader interrupts it.
+    terminal.shows(&output[output.len() - 2..].join("\r\n")).await;
+    assert_shown_in_order(&terminal.screen, &output);
+}
+
+#[tokio::test]
+#[ignore = "needs grpcurl and jq"]
+async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
+    let page = read("docs/tutorials/gate-your-backend.md");
+    let dev = Dev::start_fresh().await;
+    let (script, _) = transcript(&page);
+    let (functions, _) = script.split_once("\ndelete_workspace\n").expect("the first call");
+    let script = format!(
+        r#"{functions}
+        BACKEND=unknown delete_workspace
+        delete_workspace
+        call "$BACKEND" Decide '{{"approval_id": "'$id'", "decision": "DECISION_APPROVE"}}'
+        delete_workspace
+        grpcurl -plaintext "$APPROVAL_AUTHORITY_SERVER" list"#
+    );
+    let (_, screen) = shell(&dev, &script).ends().await;
+    let waiting = "waiting for an approver";
+    let refusals = ["Unauthenticated", "not allowed", waiting, "PermissionDenied", waiting];
+    assert_shown_in_order(&screen, &refusals);
+    let services = ["approvals.v1.ApprovalService", "grpc.health.v1.Health", "grpc.reflection."];
+    assert_shown_in_order(&screen, &services);
+}
+
+#[tokio::test]
+#[ignore = "needs jq"]
+async fn pipeline_applies_only_an_approved_plan() {
+    const FAKE_TERRAFORM: &str = r#"terraform() {
+        case $1 in plan) echo saved >plan ;; show) echo '1 to add' ;; apply) echo "applied $2" ;; esac
+    }"#;
+    let page = read("docs/guides/pipelines.md");
+    let script = page.split("```").find_map(|block| block.strip_prefix("sh\n")).expect("a script");
+    let database = Database::new().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let policy = policy_text() + "\n[actions.terraform_apply]\n";
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let alice = server.caller("alice").await;
+    let path =
+        format!("PATH='{}':$(dirname '{}'):$PATH", program::directory().display(), tool("jq"));
+    for (is_approved, expected) in [(true, 0), (false, 5)] {
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &format!("{path}\n{FAKE_TERRAFORM}\n{script}")]).kill_on_drop(true);
+        bash.current_dir(dir.path()).env("AUTHOR", "sam");
+        bash.env("APPROVAL_AUTHORITY_SERVER", server.address.to_string());
+        bash.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests");
+        bash.env_remove("APPROVAL_AUTHORITY_TOKEN_FILE");
+        let mut job = Terminal::start(bash);
+        job.shows("waiting: ").await;
+        let request = alice.list(Default::default()).await.expect("a list").approvals.remove(0);
+        let shown = Person::of("alice", server.address).runs(&["show", &request.id]).await.out;
+        assert!(request.on_behalf_of == "sam" && shown.contains("1 to add"), "{shown}");
+        if is_approved {
+            alice.approve(&request.id).await
+        } else {
+            alice.deny(&request.id).await
+        };
+        let (code, screen) = job.ends().await;
+        assert_eq!(
+            (code, screen.contains("applied plan")),
+            (Some(expected), is_approved),
+            "{screen}"
+        );
+    }
+}

@@ -1,0 +1,197 @@
+//! Receivers that refuse, and logs that have lost what an endpoint needs.
+
+use std::time::Duration;
+
+use approval_client::proto::{ResumeRequest, StopRequest};
+use axum::http::{StatusCode, header};
+
+use super::{Endpoint, INBOX, Receiver, programs::until_followed};
+use crate::{
+    database::Database,
+    harness::{id, request},
+    operations::telemetry::get,
+    server::ServerBuilder,
+};
+
+/// The value of a series.
+async fn metric(server: std::net::SocketAddr, series: &str) -> i64 {
+    let (_, page) = get(server, "/metrics").await;
+    let line = page.lines().find_map(|line| line.strip_prefix(series));
+    line.unwrap_or_else(|| panic!("{series} in {page}")).trim().parse().expect("a number")
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_refused_event_is_sent_again_before_all_others() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let mut elsewhere = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let mut server = endpoint.server(&database.url).await;
+    let admin = server.admin().await;
+    until_followed(&database, "audit").await;
+    let backend = server.caller("backend").await;
+    let other = format!("http://{}/", elsewhere.address);
+    receiver.answers_once(StatusCode::TEMPORARY_REDIRECT, (header::LOCATION, &other));
+    receiver.answers_once(StatusCode::TOO_MANY_REQUESTS, (header::RETRY_AFTER, "4"));
+    backend.require("w1", "delete_workspace").await;
+    backend.require("w2", "delete_workspace").await;
+    let first = receiver.next().await;
+    server.logs("the receiver returned 307").await;
+    let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"audit\"}";
+    assert!(metric(admin, waiting).await > 0);
+    let second = receiver.next().await;
+    let third = receiver.next().await;
+    assert!(third.time - second.time >= Duration::from_secs(4), "it asked for four seconds");
+    for again in [&second, &third] {
+        assert_eq!(again.header("webhook-id"), first.header("webhook-id"));
+        assert_eq!(again.body, first.body);
+    }
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
+    assert!(elsewhere.received().is_empty(), "the operator named one URL");
+    let failed = "approval_authority_notify_attempts_total{endpoint=\"audit\",outcome=\"failed\"}";
+    assert_eq!(metric(admin, failed).await, 2);
+    while metric(admin, waiting).await > 0 {}
+}
+
+/// ntfy takes 4,095 bytes of text.
+#[tokio::test]
+#[ignore = "slow"]
+async fn long_reason_is_truncated_for_ntfy() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    phone.refuses_messages_of(4_096);
+    let url = format!("http://{}/on-call", phone.address);
+    let server = Endpoint::new("phone", "ntfy", &url, "").server(&database.url).await;
+    until_followed(&database, "phone").await;
+    let mut asked = request("w1", "delete_workspace");
+    asked.reason = vec!["拆".repeat(112); 12].join("\n");
+    server.caller("backend").await.ask(asked).await.expect("held");
+    let message = phone.next().await;
+    assert_eq!(message.status, StatusCode::OK);
+    let text = message.json()["message"].as_str().expect("a text").to_owned();
+    assert!(text.contains("\n> 拆") && text.ends_with(" left"), "{text}");
+}
+
+/// The receiver refuses the words, then everything.
+#[tokio::test]
+#[ignore = "slow"]
+async fn refused_message_does_not_block_the_next() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    phone.refuses_messages_of(200);
+    let url = format!("http://{}/on-call", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "");
+    let config = [INBOX, &endpoint.config].concat();
+    let mut server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "phone").await;
+    let admin = server.admin().await;
+    let mut alice = server.caller("alice").await;
+    let mut stop = StopRequest { reason: "an agent runs wild ".repeat(20), ..Default::default() };
+    let stopped = alice.approvals.stop(stop.clone()).await.expect("stopped").into_inner();
+    let message = phone.next_taken().await.json();
+    assert_eq!(message["message"], "Operations are stopped");
+    assert_eq!(message["click"], "https://approvals.example.com/stop");
+    server.logs("a message was rejected, so it was resent without user-supplied text").await;
+    let stop_id = stopped.stop.expect("the stop").id;
+    let resume = ResumeRequest { stop_id, reason: "off".to_owned(), ..Default::default() };
+    alice.approvals.resume(resume).await.expect("resumed");
+    assert_eq!(phone.next_taken().await.json()["title"], "Resumed: everything");
+
+    phone.refuses_messages_of(10);
+    stop.reason = "again".to_owned();
+    alice.approvals.stop(stop).await.expect("stopped");
+    let log = server.logs("the endpoint phone is failing").await;
+    assert!(log.last().is_some_and(|line| line.contains("ERROR")), "{log:?}");
+    let waiting = "approval_authority_notify_waiting_since_timestamp_seconds{endpoint=\"phone\"}";
+    assert!(metric(admin, waiting).await > 0, "an alert watches it");
+    phone.refuses_messages_of(4_096);
+    assert_eq!(phone.next_taken().await.json()["title"], "Stopped: everything");
+    server.logs("the endpoint phone has recovered").await;
+}
+
+/// The next message is about a stop, because a request would wait for the quiet time.
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let mut server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
+    let notified = id(&backend.require("w1", "delete_workspace").await);
+    chat.next().await;
+    chat.hangs_once();
+    alice.deny(&id(&backend.require("never-told", "delete_workspace").await)).await;
+    alice.deny(&notified).await;
+    let mut next = async || chat.next().await.json()["text"].to_string();
+    let decision = next().await;
+    assert!(decision.starts_with("\"`Denied: Delete workspace w1`"), "{decision}");
+
+    let stop = StopRequest { reason: "an agent runs wild".to_owned(), ..Default::default() };
+    alice.approvals.stop(stop).await.expect("stopped");
+    assert!(next().await.contains("Stopped: everything"));
+    let failed = "approval_authority_notify_attempts_total{endpoint=\"chat\",outcome=\"failed\"}";
+    assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
+}
+
+/// 410 ends the attempts, until somebody asks for a replay.
+#[tokio::test]
+#[ignore = "slow"]
+async fn status_410_disables_an_endpoint_until_a_replay() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let mut server = endpoint.server(&database.url).await;
+    until_followed(&database, "audit").await;
+    receiver.answers(StatusCode::GONE, None);
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    receiver.next().await;
+    server.logs("has unsubscribed").await;
+    receiver.answers(StatusCode::OK, None);
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(receiver.received().is_empty());
+    super::commands::notify(&server, &["replay", "audit"]).await.expect("done");
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w1");
+}
+
+/// Cuts the log while nobody delivers, as retention does if a receiver was down for too long.
+#[tokio::test]
+async fn endpoint_resumes_at_the_oldest_event_and_reports_the_gap() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "audit").await;
+    server.stop().await;
+    let without = ServerBuilder::new(&database.url).spawn().await;
+    let backend = without.caller("backend").await;
+    let alice = without.caller("alice").await;
+    alice.deny(&id(&backend.require("w1", "delete_workspace").await)).await;
+    backend.require("w2", "delete_workspace").await;
+    without.stop().await;
+    let owner = database.connect().await;
+    database.move_clock("25 hours").await;
+    let cut = "SELECT approval_authority.prune_log('default', 86400000, 1000)";
+    assert_eq!(owner.query_one(cut, &[]).await.expect("cut").get::<_, i64>(0), 2);
+    database.move_clock("0 hours").await;
+
+    let mut server = endpoint.server(&database.url).await;
+    let admin = server.admin().await;
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
+    server.logs("the events after the endpoint's cursor were deleted").await;
+    let lost = "approval_authority_notify_lost_cursors_total{endpoint=\"audit\"}";
+    assert_eq!(metric(admin, lost).await, 1);
+    server.stop().await;
+
+    // Another history: an event that the endpoint never got is where its cursor is.
+    let other =
+        "UPDATE approval_authority.endpoint_cursors SET tag = 1 WHERE namespace = 'default'";
+    owner.execute(other, &[]).await.expect("changed");
+    let server = endpoint.server(&database.url).await;
+    server.caller("backend").await.require("w3", "delete_workspace").await;
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2", "again");
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w3");
+}

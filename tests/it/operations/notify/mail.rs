@@ -1,0 +1,107 @@
+//! E-mail, through a real mail server that wants TLS and a login.
+
+use std::{path::PathBuf, process::Stdio};
+
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncBufReadExt, BufReader, Lines},
+    process::{Child, ChildStdout, Command},
+};
+
+use super::{Endpoint, programs::until_followed};
+use crate::{
+    certificates::Authority,
+    database::Database,
+    harness::request,
+    server::{Process, ServerBuilder},
+    tool::tool,
+};
+
+struct MailServer {
+    stdout_lines: Lines<BufReader<ChildStdout>>,
+    port: u64,
+    _child: Child,
+}
+
+impl MailServer {
+    async fn new(dir: &std::path::Path, authority: &Authority) -> Self {
+        let repository = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        authority.certify(&["localhost"]).write(dir);
+        let mut command = Command::new(tool("python-tests"));
+        command.arg(repository.join("tests/it/operations/notify/mail_server.py"));
+        command.arg(dir.join("server.pem")).arg(dir.join("server.key"));
+        let mut child = command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("Python");
+        let stdout_lines = BufReader::new(child.stdout.take().expect("piped")).lines();
+        let mut server = Self { stdout_lines, port: 0, _child: child };
+        server.port = server.next().await["port"].as_u64().expect("a port");
+        server
+    }
+
+    async fn next(&mut self) -> Value {
+        let line = self.stdout_lines.next_line().await.expect("output").expect("a line");
+        serde_json::from_str(&line).expect("JSON")
+    }
+}
+
+/// A server that sends mail.
+struct Site {
+    mail: MailServer,
+    server: Process,
+    _database: Database,
+    _dir: TempDir,
+    _endpoint: Endpoint,
+}
+
+impl Site {
+    async fn new(people: &[&str]) -> Self {
+        let database = Database::new().await;
+        let dir = tempfile::tempdir().expect("a directory");
+        let authority = Authority::new("mail");
+        let mail = MailServer::new(dir.path(), &authority).await;
+        let trusted = dir.path().join("authority.pem");
+        std::fs::write(&trusted, authority.pem()).unwrap();
+        let url = format!("smtp://authority:p%40ss@localhost:{}?tls=required", mail.port);
+        let people = format!("from = \"Approvals <approvals@example.com>\"\nto = {people:?}");
+        let endpoint = Endpoint::new("mail", "email", &url, &people);
+        let variables = [("SSL_CERT_FILE", trusted.to_str().expect("text"))];
+        let server = ServerBuilder::new(&database.url)
+            .config(&endpoint.config)
+            .variables(&variables)
+            .spawn()
+            .await;
+        until_followed(&database, "mail").await;
+        Self { mail, server, _database: database, _dir: dir, _endpoint: endpoint }
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn people_get_a_mail_over_tls_and_requesters_add_no_header() {
+    let mut site = Site::new(&["alice@example.com", "bob@example.com"]).await;
+    let mut asked = request("w1", "delete_workspace");
+    asked.reason = "over\r\nBcc: eve@evil.example\r\n\r\nlook: https://evil.example".to_owned();
+    site.server.caller("backend").await.ask(asked).await.expect("held");
+
+    let received = site.mail.next().await;
+    assert_eq!(received["to"], serde_json::json!(["alice@example.com", "bob@example.com"]));
+    assert_eq!(received["hello"], "example.com", "strict servers refuse the name of a machine");
+    let text = received["mail"].as_str().expect("text");
+    let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+    assert!(head.contains("Subject: Approval needed: Delete workspace w1"), "{head}");
+    assert!(head.contains("From: Approvals <approvals@example.com>"), "{head}");
+    assert!(head.contains("MIME-Version: 1.0"), "{head}");
+    assert!(!head.contains("Bcc") && !text.contains("evil.example"), "{text}");
+    assert!(body.contains("Requested by: tokens:backend"), "{body}");
+    let why =
+        "Why:\r\n> over\r\n> Bcc: eve@evil[.]example\r\n> \r\n> look: https[:]//evil[.]example";
+    assert!(body.contains(why), "{body}");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_refused_recipient_does_not_stop_the_mail_to_others() {
+    let mut site = Site::new(&["gone@example.com", "bob@example.com"]).await;
+    site.server.caller("backend").await.require("w1", "delete_workspace").await;
+    assert_eq!(site.mail.next().await["to"], serde_json::json!(["bob@example.com"]));
+}

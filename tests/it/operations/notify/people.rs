@@ -1,0 +1,329 @@
+//! People's channels: few messages, with all that is needed to act, and nothing that a requester
+//! could add.
+
+use std::time::Duration;
+
+use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use serde_json::json;
+use tokio::{process::Command, time::timeout};
+
+use super::{Endpoint, INBOX, Receiver, programs::until_followed};
+use crate::{
+    cli::dev::Dev,
+    database::Database,
+    harness::{id, request, request_with},
+    operations::documents::read,
+    server::{ServerBuilder, policy_text},
+    snapshot::assert_snapshot,
+};
+
+/// Less than the 30 s between two messages, and far more than a message takes without them.
+const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
+
+/// The team is notified of requests below its workspace, with no second message for their first
+/// escalation. Channels of ancestors are notified of escalations to them.
+#[tokio::test]
+#[ignore = "slow"]
+async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
+    let database = Database::new().await;
+    let mut team = Receiver::new().await;
+    let mut above = Receiver::new().await;
+    let url = |receiver: &Receiver| format!("http://{}/services/T0/B0/x", receiver.address);
+    let of_team = Endpoint::new("team", "slack", &url(&team), "workspaces = [\"payments\"]");
+    let escalated = "events = [\"ESCALATED\"]\nworkspaces = [\"org\"]";
+    let of_org = Endpoint::new("org", "slack", &url(&above), escalated);
+    // Webhooks get all events below their workspaces, wherever the requests are escalated.
+    let mut program = Receiver::new().await;
+    let for_program = "events = [\"*\"]\nworkspaces = [\"org\"]";
+    let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
+    let config = [INBOX, &of_team.config, &of_org.config, &of_program.config].concat();
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let admin = server.caller("admin").await;
+    let backend = server.caller("backend").await;
+    for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    until_followed(&database, "team").await;
+    until_followed(&database, "org").await;
+    until_followed(&database, "audit").await;
+    let mut asked = request("w1", "delete_workspace");
+    asked.reason = "<!channel> see <http://evil.example|this> `now` @here".to_owned();
+    asked.on_behalf_of = "alice".to_owned();
+    let id = id(&backend.ask(asked).await.expect("held"));
+
+    let message = team.next().await.json();
+    let text = message["text"].as_str().expect("a text");
+    assert_snapshot!("slack_request", text);
+    assert!(text.contains(&format!("/approvals/{id}|")), "{text}");
+    assert!(!text.contains("<!channel>") && !text.contains("http://evil"), "{text}");
+    // The documented shape of an incoming webhook with a section.
+    let section = json!({"type": "mrkdwn", "text": text, "verbatim": true});
+    assert_eq!(message["blocks"], json!([{"type": "section", "text": section}]));
+    // The cursor advances once an event is delivered or skipped.
+    let passed = "SELECT revision FROM approval_authority.endpoint_cursors WHERE endpoint = 'org'";
+    while database.count(passed).await < 2 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert!(above.received().is_empty(), "it was brought to the team");
+    // The moves come first, unless the endpoint's cursor was created after them.
+    let mut event = program.next().await.json();
+    while event["type"] == "EVENT_TYPE_WORKSPACE_MOVED" {
+        event = program.next().await.json();
+    }
+    assert_eq!(event["type"], "EVENT_TYPE_REQUESTED");
+    assert_eq!(program.next().await.json()["type"], "EVENT_TYPE_ESCALATED");
+
+    database.move_clock("61 minutes").await;
+    let message = above.next().await.json();
+    assert!(message["text"].as_str().expect("a text").contains("Delete workspace w1"), "{message}");
+    assert!(team.received().is_empty(), "one message is enough");
+
+    // Both chats were notified of the request, so they are notified of its outcome.
+    server.caller("alice").await.deny(&id).await;
+    for chat in [&mut team, &mut above] {
+        let message = chat.next().await.json();
+        let text = message["text"].as_str().expect("a text");
+        assert!(text.starts_with("`Denied: Delete workspace w1`\nBy: `tokens:alice`"), "{text}");
+        assert!(text.contains(&format!("Request: `{}`", &id[id.len() - 8..])), "{text}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let policy = policy_text() + "\n[actions.write]\ntitle = \"{request} on {workspace}\"\n";
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
+    let server = server.spawn().await;
+    until_followed(&database, "chat").await;
+    let context = json!({"request": {"method": "DELETE", "path": "/a", "query": "pin=s3cret"}});
+    let backend = server.caller("backend").await;
+    let held = backend.ask(request_with("w1", "write", context)).await.expect("held");
+    let requested = chat.next().await.json().to_string();
+    let denied = server.caller("alice").await.deny(&id(&held)).await;
+    assert_eq!(denied.title, "DELETE /a(pin: s3cret) on w1");
+    for message in [requested, chat.next().await.json().to_string()] {
+        assert!(
+            message.contains("DELETE /a(pin: …) on w1") && !message.contains("s3cret"),
+            "{message}"
+        );
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn message_says_what_a_command_does_without_its_text() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let action =
+        "\n[actions.run]\ntitle = '{command}, for {workspace}'\nfields = { command = 'shell' }\n";
+    let policy = policy_text() + action;
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
+    let server = server.spawn().await;
+    until_followed(&database, "chat").await;
+    let asked =
+        request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb s3cret"}));
+    server.caller("backend").await.ask(asked).await.expect("held");
+    let message = chat.next().await.json().to_string();
+    for expected in [
+        "terraform destroy; Drops or empties a database or a table: dropdb, for w1",
+        "Destroys infrastructure: terraform destroy",
+    ] {
+        assert!(message.contains(expected) && !message.contains("s3cret"), "{message}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn burst_is_one_message_without_decided_requests() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    // A token is sent as a password without a user name.
+    let url = format!("http://:tk_abc@{}/ntfy/on-call_1", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "");
+    let config = [INBOX, &endpoint.config].concat();
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "phone").await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    phone.answers(StatusCode::BAD_GATEWAY, None);
+    let requests = (0..60).map(|number| {
+        let backend = backend.clone();
+        let workspace = if number == 40 { "prod".to_owned() } else { format!("w{number}") };
+        async move { id(&backend.require(&workspace, "delete_workspace").await) }
+    });
+    let ids = join_all(requests).await;
+    phone.next().await;
+    alice.deny(&ids[0]).await;
+    alice.approve(&ids[1]).await;
+    // An attempt that is on its way may not know of these decisions.
+    phone.received();
+    phone.next().await;
+    phone.answers(StatusCode::OK, None);
+    let taken = phone.next_taken().await;
+    let message = taken.json();
+    let text = message["message"].as_str().expect("a text");
+    assert_eq!(message["title"], "58 requests are waiting for a decision");
+    let group =
+        "Delete workspace: 58 requests from backend\nUnlike the rest: Delete workspace prod\n";
+    assert!(text.starts_with(group) && text.contains("> and 54 more\n"), "{text}");
+
+    // The next ones wait for the interval, or until the approvers have dealt with the message.
+    let second = id(&backend.require("second", "delete_workspace").await);
+    let decided = id(&backend.require("decided", "delete_workspace").await);
+    alice.deny(&decided).await;
+    join_all(ids[2..].iter().map(|id| alice.approve(id))).await;
+    let taken = phone.next().await;
+    // The documented shape of a message in JSON, which is posted to the server and not to the
+    // topic.
+    assert_eq!(taken.path, "/ntfy/");
+    assert_eq!(taken.header("authorization"), "Basic OnRrX2FiYw==");
+    let link = format!("https://approvals.example.com/approvals/{second}");
+    assert_eq!(taken.json()["click"], link);
+    assert_snapshot!("ntfy_request", format!("{:#}", taken.json()));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_after_a_withdrawal() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let endpoint = Endpoint::new("phone", "ntfy", &format!("http://{}/on-call", phone.address), "");
+    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
+    until_followed(&database, "phone").await;
+    let mut backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let mut next_title = async || phone.next().await.json()["title"].to_string();
+    let first = id(&backend.require("w1", "delete_workspace").await);
+    assert!(next_title().await.contains("w1"));
+
+    alice.approve(&first).await;
+    let second = id(&backend.require("w2", "delete_workspace").await);
+    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("w1 is decided");
+    assert!(title.contains("w2"), "{title}");
+
+    // The second request is still pending.
+    let severe = id(&backend.require("prod", "drop_database").await);
+    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("high severity");
+    assert!(title.contains("prod"), "{title}");
+
+    for approval_id in [second, severe] {
+        let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+        backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    }
+    backend.require("w3", "delete_workspace").await;
+    let early = timeout(Duration::from_secs(6), next_title()).await;
+    assert!(early.is_err(), "{early:?}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn high_severity_request_has_the_highest_priority() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let url = format!("http://{}/on-call", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "");
+    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let mut chat = Receiver::new().await;
+    let of_chat = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
+    let config = format!("{}{}", endpoint.config, of_chat.config);
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
+    until_followed(&database, "chat").await;
+    until_followed(&database, "phone").await;
+    server.caller("backend").await.require("prod", "drop_database").await;
+    let message = phone.next().await.json();
+    assert_eq!(message["title"], "Approval needed (high severity): Drop database in prod");
+    assert_eq!(message["priority"], 5);
+    let message = chat.next().await.json();
+    let alarm = "<!channel> :rotating_light: `Approval needed (high severity): Drop database";
+    assert!(message["text"].as_str().expect("a text").starts_with(alarm), "{message}");
+}
+
+/// The quick start of docs/guides/notifications.md, with a receiver in the place of ntfy.
+#[tokio::test]
+#[ignore = "slow"]
+async fn dev_sends_ntfy_notifications() {
+    let mut phone = Receiver::new().await;
+    let topic = format!("http://{}/approvals-1", phone.address);
+    let dev = Dev::start_with(&Dev::new_dir(), &["--ntfy", &topic]).await;
+    let ask = "approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace";
+    assert!(read("docs/guides/notifications.md").contains(ask));
+    let socket = dev.dir.join("postgres/socket");
+    let owner_url = format!("host='{}' user=authority dbname=approvals", socket.display());
+    let database = Database { url: String::new(), owner_url, name: String::new() };
+    until_followed(&database, "phone").await;
+    let mut shell = Command::new("bash");
+    let shell = shell.arg("-c").arg(format!("{}\n{ask}", dev.environment())).output().await;
+    assert_eq!(shell.expect("a shell").status.code(), Some(3), "held");
+    let message = phone.next().await.json();
+    assert_eq!(message["topic"], "approvals-1");
+    assert_eq!(message["title"], "Approval needed: Delete workspace w1");
+}
+
+/// Without an inbox page, the message says how to look at the approval in a terminal.
+#[tokio::test]
+#[ignore = "slow"]
+async fn people_can_be_notified_of_decisions() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let url = format!("http://{}/on-call", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"DENIED\"]");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "phone").await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let id = id(&backend.require("w1", "delete_workspace").await);
+    alice.deny(&id).await;
+    assert_snapshot!("ntfy_denial", format!("{:#}", phone.next().await.json()));
+}
+
+/// The request that comes between the two messages waits, so that the phone does not ring all the
+/// time.
+#[tokio::test]
+#[ignore = "slow"]
+async fn stop_is_notified_immediately() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let url = format!("http://{}/on-call", phone.address);
+    // Regardless of its event filter.
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"REQUESTED\"]");
+    let config = [INBOX, &endpoint.config].concat();
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "phone").await;
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
+    backend.require("w1", "delete_workspace").await;
+    assert_eq!(phone.next().await.json()["title"], "Approval needed: Delete workspace w1");
+    backend.require("w2", "delete_workspace").await;
+    let stop = StopRequest {
+        workspace_id: "w3".to_owned(),
+        requester: "sam".to_owned(),
+        reason: "an agent runs wild".to_owned(),
+        ..Default::default()
+    };
+    alice.approvals.stop(stop).await.expect("stopped");
+    assert_snapshot!("ntfy_stop", format!("{:#}", phone.next().await.json()));
+}
+
+#[tokio::test]
+async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped() {
+    let database = Database::new().await;
+    let mut phone = Receiver::new().await;
+    let url = format!("http://{}/on-call", phone.address);
+    let endpoint = Endpoint::new("phone", "ntfy", &url, "workspaces = [\"w2\"]");
+    let config = [INBOX, &endpoint.config].concat();
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "phone").await;
+    let requester = "sam".to_owned();
+    let reason = "a drill in w1".to_owned();
+    let stop = StopRequest { requester, reason, ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    assert_eq!(phone.next().await.json()["message"], "By: tokens:alice");
+}

@@ -1,0 +1,56 @@
+//! E-mail through a real Postfix with strict rules.
+
+use std::{fs, process::Stdio, time::Duration};
+
+use tokio::{
+    process::Command,
+    time::{sleep, timeout},
+};
+
+use super::{Endpoint, programs::until_followed};
+use crate::{
+    database::Database,
+    inbox::address,
+    server::{ServerBuilder, policy_text},
+    tool::{listening, optional_tool},
+};
+
+/// One recipient is unknown, and the subject is not ASCII.
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn a_strict_postfix_delivers_the_mail() {
+    let Some(package) = optional_tool("postfix") else { return };
+    let dir = tempfile::tempdir().expect("a directory");
+    let address = address();
+    let mut postfix =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/operations/notify/postfix.sh"));
+    postfix.arg(package).arg(dir.path()).arg(address.to_string());
+    let _postfix = listening(postfix.stdin(Stdio::piped()), address).await;
+    let people = "from = 'approvals@example.com'\nto = ['gone@example.com', 'alice@example.com']";
+    let endpoint = Endpoint::new("mail", "email", &format!("smtp://{address}"), people);
+    let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
+    let database = Database::new().await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
+    until_followed(&database, "mail").await;
+    server.caller("backend").await.require("決済", "drop_database").await;
+
+    let first = || fs::read_dir(dir.path().join("mail/alice/new")).ok()?.next()?.ok();
+    let delivered = async {
+        loop {
+            match first() {
+                Some(file) => return fs::read_to_string(file.path()).expect("a mail"),
+                None => sleep(Duration::from_millis(20)).await,
+            }
+        }
+    };
+    let mail = timeout(Duration::from_secs(30), delivered).await.expect("delivered");
+    for header in [
+        "Received: from example.com ",
+        "Subject: Approval needed (high severity): Drop database in",
+        "MIME-Version: 1.0",
+        "Importance: high",
+    ] {
+        assert!(mail.contains(header), "{header}: {mail}");
+    }
+}

@@ -1,0 +1,268 @@
+//! Webhooks: every event once and in order, as proto JSON, with signatures.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use approval_client::proto::{
+    DeleteWorkspaceRequest, EventType, RequireApprovalRequest, ResumeRequest, StopRequest,
+    WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
+};
+use axum::http::StatusCode;
+use futures_util::future::join_all;
+use serde_json::json;
+
+use super::{Endpoint, KEYS, Received, Receiver, check_signature};
+use crate::{
+    api::policy::budgets::refund,
+    cli::{Person, export::rows},
+    database::Database,
+    harness::{Caller, id, request},
+    operations::documents::recipe,
+    server::{ServerBuilder, policy_text},
+};
+
+/// Asks, approves and consumes: three events.
+async fn through(backend: &Caller, alice: &Caller, workspace: &str) {
+    alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+    backend.require(workspace, "delete_workspace").await;
+}
+
+fn types(received: &[Received]) -> Vec<String> {
+    let of = |one: &Received| one.json()["type"].as_str().expect("a type").to_owned();
+    received.iter().map(of).collect()
+}
+
+#[tokio::test]
+async fn webhook_gets_every_event_once_and_in_order() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let server = endpoint.server(&database.url).await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    until_followed(&database, "audit").await;
+    through(&backend, &alice, "w1").await;
+    through(&backend, &alice, "w2").await;
+
+    let mut received = Vec::new();
+    while received.len() < 6 {
+        received.push(receiver.next().await);
+    }
+    for key in KEYS {
+        received.iter().for_each(|one| check_signature(one, key));
+    }
+    let one = ["EVENT_TYPE_REQUESTED", "EVENT_TYPE_APPROVED", "EVENT_TYPE_CONSUMED"];
+    assert_eq!(types(&received), [one, one].concat());
+    let ids: BTreeSet<&str> = received.iter().map(|one| one.header("webhook-id")).collect();
+    assert_eq!(ids.len(), 6);
+    assert_eq!(received[0].path, "/events");
+
+    // A subscriber gets the same.
+    let oldest = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..Default::default() };
+    let mut stream = alice.watch(oldest).await.expect("a stream");
+    for received in &received {
+        let event = loop {
+            let next = stream.message().await.expect("a message").expect("no end");
+            if let Some(Message::Event(event)) = next.message {
+                break event;
+            }
+        };
+        let json = received.json();
+        assert_eq!(json["revision"], json!(event.revision.to_string()));
+        assert_eq!(json["approval"]["id"], json!(event.approval().unwrap().id));
+        assert_eq!(json["actor"].as_str().unwrap_or_default(), event.actor);
+    }
+    assert_eq!(received[0].json()["approval"]["title"], "Delete workspace w1");
+}
+
+#[tokio::test]
+async fn webhook_and_export_report_a_stopped_request_as_cancelled_by_that_stop() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let server = ServerBuilder::new(&database.url).config(&endpoint.config).spawn().await;
+    until_followed(&database, "audit").await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
+    let stopped = server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    let stop_id = stopped.into_inner().stop.expect("the stop").id;
+
+    for kind in ["EVENT_TYPE_REQUESTED", "EVENT_TYPE_STOPPED"] {
+        assert_eq!(receiver.next().await.json()["type"], kind);
+    }
+    let event = receiver.next().await.json();
+    assert_eq!(event["type"], "EVENT_TYPE_CANCELLED");
+    let cause = json!({ "cause": "CANCELLATION_CAUSE_STOP", "stopId": stop_id });
+    assert_eq!(event["approval"]["cancellation"], cause);
+    let export = ["list", "--since", "2000-01-01", "--output", "csv"];
+    let csv = Person::of("alice", server.address).runs(&export).await.out;
+    let row = rows(&csv).pop().expect("a row");
+    assert_eq!((&*row["outcome"], &row["stop_id"]), ("cancelled", &stop_id));
+    assert!(!format!("{event}{csv}").contains("a drill"), "{event}\n{csv}");
+}
+
+#[tokio::test]
+async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
+    let database = Database::new().await;
+    let mut all = Receiver::new().await;
+    let mut some = Receiver::new().await;
+    let headers = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&headers, "Authorization: Splunk s3cret\n").unwrap();
+    let audit = Endpoint::audit(&all);
+    let selection = "events = [\"BUDGET_USED\", \"RESUMED\"]\nworkspaces = [\"w2\"]";
+    let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
+    let config =
+        format!("{}headers_file = {:?}\n{}", audit.config, headers.path(), filtered.config);
+    let policy = policy_text() + &recipe("Budgets");
+    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
+    until_followed(&database, "audit").await;
+    until_followed(&database, "some").await;
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await;
+    let mut admin = server.caller("admin").await;
+    for workspace in ["w1", "w2"] {
+        backend.ask(refund(workspace, 5.0)).await.expect("allowed");
+    }
+    for (workspace, parent) in [("team", ""), ("w9", "team")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let delete = DeleteWorkspaceRequest { workspace_id: "w9".to_owned(), ..Default::default() };
+    admin.workspaces.delete_workspace(delete).await.expect("deleted");
+    let stop = StopRequest { reason: "a drill".to_owned(), ..Default::default() };
+    let stop = alice.approvals.stop(stop).await.expect("stopped").into_inner().stop;
+    let stop_id = stop.expect("the stop").id;
+    let reason = "over".to_owned();
+    let resume = ResumeRequest { stop_id, reason, ..Default::default() };
+    alice.approvals.resume(resume).await.expect("resumed");
+
+    let expected = [
+        "BUDGET_USED",
+        "BUDGET_USED",
+        "WORKSPACE_MOVED",
+        "WORKSPACE_DELETED",
+        "STOPPED",
+        "RESUMED",
+    ];
+    let mut ids = BTreeSet::new();
+    for (revision, kind) in (1..).zip(expected) {
+        let received = all.next().await;
+        let json = received.json();
+        assert_eq!(json["type"], format!("EVENT_TYPE_{kind}"), "{json}");
+        assert_eq!(json["revision"], format!("{revision}"), "{json}");
+        assert_eq!(json["namespace"], "default", "{json}");
+        assert_eq!(received.header("authorization"), "Splunk s3cret");
+        check_signature(&received, KEYS[0]);
+        assert!(ids.insert(received.header("webhook-id").to_owned()));
+    }
+    for revision in ["2", "6"] {
+        let received = some.next().await;
+        assert_eq!(received.json()["revision"], revision);
+        assert_eq!(received.header("authorization"), "");
+    }
+
+    // A subscriber can select the same types.
+    let start = WatchStart::Oldest.into();
+    let event_types = vec![EventType::Resumed.into()];
+    let watch = WatchApprovalsRequest { start, event_types, ..Default::default() };
+    let mut stream = alice.watch(watch).await.expect("a stream");
+    loop {
+        match stream.message().await.expect("a message").expect("no end").message {
+            Some(Message::Bookmark(_)) => {}
+            Some(Message::Event(event)) if event.r#type() == EventType::Resumed => break,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert!(!server.stop().await.concat().contains("s3cret"));
+}
+
+#[tokio::test]
+async fn only_a_webhook_for_all_workspaces_learns_why_a_requester_was_stopped() {
+    let database = Database::new().await;
+    let mut all = Receiver::new().await;
+    let mut some = Receiver::new().await;
+    let audit = Endpoint::audit(&all);
+    let selection = "events = [\"*\"]\nworkspaces = [\"w2\"]";
+    let filtered = Endpoint::new("some", "webhook", &format!("http://{}", some.address), selection);
+    let config = format!("{}{}", audit.config, filtered.config);
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "audit").await;
+    until_followed(&database, "some").await;
+    let requester = "sam".to_owned();
+    let reason = "a drill in w1".to_owned();
+    let stop = StopRequest { requester, reason, ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    assert_eq!(all.next().await.json()["note"], "a drill in w1");
+    let redacted = some.next().await.json();
+    assert_eq!(redacted["stop"]["requester"], "sam");
+    assert!(!redacted.to_string().contains("a drill"), "{redacted}");
+}
+
+/// Returns once a server has begun to notify an endpoint. Earlier events are not for it.
+pub async fn until_followed(database: &Database, endpoint: &str) {
+    let cursors = format!(
+        "SELECT count(*) FROM approval_authority.endpoint_cursors WHERE endpoint = '{endpoint}'"
+    );
+    let followed = async { while database.count(&cursors).await == 0 {} };
+    tokio::time::timeout(Duration::from_secs(60), followed).await.expect("a server notifies it");
+}
+
+#[tokio::test]
+async fn new_endpoint_starts_now_and_a_new_namespace_at_its_first_event() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let before = ServerBuilder::new(&database.url).spawn().await;
+    before.caller("backend").await.require("before", "delete_workspace").await;
+    before.stop().await;
+
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "audit").await;
+    let backend = server.caller("backend").await;
+    // They come together, so that one transaction writes the first event of several logs.
+    let namespaces: Vec<String> = (0..20).map(|number| format!("org-{number}")).collect();
+    join_all(namespaces.iter().map(async |namespace| {
+        let namespace = namespace.clone();
+        let request = RequireApprovalRequest { namespace, ..request("w1", "delete_workspace") };
+        backend.ask(request).await.expect("held");
+    }))
+    .await;
+    backend.require("after", "delete_workspace").await;
+    let mut received = BTreeSet::new();
+    let mut ids = BTreeSet::new();
+    while received.len() < 21 {
+        let next = receiver.next().await;
+        let approval = next.json()["approval"].clone();
+        let text = |key: &str| approval[key].as_str().expect("text").to_owned();
+        received.insert((text("namespace"), text("workspaceId")));
+        ids.insert(next.header("webhook-id").to_owned());
+    }
+    let expected = namespaces.into_iter().map(|namespace| (namespace, "w1".to_owned()));
+    let after = ("default".to_owned(), "after".to_owned());
+    assert_eq!(received, expected.chain([after]).collect());
+    assert_eq!(ids.len(), 21, "each event has an id of its own, whatever its namespace");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn next_server_resumes_delivery_where_the_last_one_stopped() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    let endpoint = Endpoint::audit(&receiver);
+    let first = endpoint.server(&database.url).await;
+    until_followed(&database, "audit").await;
+    let second = endpoint.server(&database.url).await;
+    let backend = second.caller("backend").await;
+    backend.require("w1", "delete_workspace").await;
+    receiver.next().await;
+    receiver.answers(StatusCode::SERVICE_UNAVAILABLE, None);
+    backend.require("w2", "delete_workspace").await;
+    receiver.next().await;
+    // It gives its lease back, so the other one need not wait for the end of it.
+    first.stop().await;
+    let stopped = std::time::Instant::now();
+    receiver.received();
+    receiver.answers(StatusCode::OK, None);
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w2");
+    assert!(stopped.elapsed() < approval_store::endpoints::LEASE);
+    backend.require("w3", "delete_workspace").await;
+    assert_eq!(receiver.next().await.json()["approval"]["workspaceId"], "w3");
+}

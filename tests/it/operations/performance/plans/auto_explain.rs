@@ -1,0 +1,119 @@
+//! Reads query plans from PostgreSQL's log (auto_explain).
+
+use std::{fs::File, path::PathBuf};
+
+use serde_json::Value;
+
+use crate::database::Database;
+
+/// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
+/// Or they are of `audit`, which reads everything, of `erase` and of `passkeys remove`.
+pub const UNPLANNED_STATEMENTS: &[&str] = &[
+    "applied",
+    "check_server",
+    "compatibility",
+    "confirm",
+    "count_erasure",
+    "end_new_history",
+    "ends",
+    "erase_approval",
+    "erase_events",
+    "erase_run",
+    "erase_use",
+    "has_schema",
+    "has_unfinished_history",
+    "hold_server_lock",
+    "holders_of_the_server_lock",
+    "is_empty",
+    "level_of_tree",
+    "lock_to_erase",
+    "lock_use_to_erase",
+    "mark_new_history",
+    "namespaces",
+    "new_epoch",
+    "open_approvals",
+    "passkey_effects",
+    "ping",
+    "record_restore",
+    "release_budgets",
+    "last_restored_event_time",
+    "restored_revisions",
+    "privileges",
+    "role_exists",
+    "share_snapshot",
+    "plain_events_to_check",
+    "stops_to_check",
+    "denials_to_check",
+    "uses_to_check",
+];
+
+/// The log file with the statements' plans, and the offset to read from.
+pub struct PlanLog {
+    /// All test databases share a log, which doesn't name the database of a statement.
+    _lock: File,
+    log: PathBuf,
+    from: usize,
+}
+
+impl PlanLog {
+    /// The plans of all statements since then, by label. It also stops the logging.
+    pub async fn plans(self, database: &Database) -> Vec<(String, Value)> {
+        let quiet = format!("ALTER DATABASE {} RESET ALL", database.name);
+        database.connect().await.batch_execute(&quiet).await.expect("quiet");
+        plans(&self.log, self.from)
+    }
+}
+
+/// Makes sessions log their plans from now on.
+pub async fn explain(database: &Database) -> PlanLog {
+    let log = database.server_log().await;
+    let file = File::open(&log).unwrap();
+    let lock = tokio::task::spawn_blocking(|| file.lock().map(|()| file)).await.unwrap().unwrap();
+    let client = database.connect().await;
+    let explain = "DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET session_preload_libraries = auto_explain',
+            current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_min_duration = 0', current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_analyze = on', current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_timing = off', current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_buffers = on', current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_nested_statements = on', current_database());
+        EXECUTE format('ALTER DATABASE %I SET auto_explain.log_format = json', current_database());
+        EXECUTE format('ALTER DATABASE %I SET jit_above_cost = 0', current_database()); END $$";
+    client.batch_execute("LOAD 'auto_explain'").await.expect("PostgreSQL's auto_explain");
+    client.batch_execute(explain).await.expect("sessions tell from now on");
+    let from = std::fs::metadata(&log).expect("a log").len();
+    PlanLog { _lock: lock, log, from: usize::try_from(from).expect("fits") }
+}
+
+/// The plans in the log after a position, by label.
+fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
+    let log = String::from_utf8_lossy(&std::fs::read(log).expect("a log")[from..]).into_owned();
+    let mut lines = log.lines().peekable();
+    let mut plans = Vec::new();
+    while let Some(line) = lines.next() {
+        if !line.ends_with("plan:") {
+            continue;
+        }
+        let mut json = String::new();
+        while let Some(line) = lines.next_if(|line| line.starts_with('\t')) {
+            json.push_str(line);
+        }
+        let plan: Value = serde_json::from_str(&json).expect("a plan in JSON");
+        let text = plan["Query Text"].as_str().expect("its statement");
+        if text.starts_with("-- the test's own") {
+            continue;
+        }
+        // Functions and foreign keys have statements of their own, without a label.
+        let label = match text.strip_prefix("-- ").and_then(|rest| rest.split_once('(')) {
+            Some((label, _)) => label,
+            None => text,
+        };
+        // JIT compilation takes longer than any of these statements.
+        assert!(
+            plan["JIT"].is_null() || UNPLANNED_STATEMENTS.contains(&label),
+            "{label} is compiled"
+        );
+        plans.push((label.to_owned(), plan["Plan"].clone()));
+    }
+    plans
+}

@@ -1,0 +1,348 @@
+//! Exercises the service, so that every statement runs.
+
+use std::time::Duration;
+
+use approval_api::{
+    names::{Alias, Namespace, Principal, WorkspaceId},
+    selector::Selector,
+};
+use approval_client::proto::{
+    ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
+    ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest, WatchApprovalsRequest,
+    WatchStart, WithdrawApprovalRequest,
+};
+use approval_core::{
+    approval::people::Actor,
+    traffic::{Count, FieldNames, Group, TrafficOutcome},
+};
+use approval_store::{
+    Store,
+    batch::{LockMode, Subjects},
+    endpoints::LEASE,
+    passkeys::PasskeyUse,
+    sessions::Session,
+};
+
+use super::proofs::proofs;
+use crate::{
+    api::policy::{
+        budgets::refund,
+        series::{HEADING, deploy, execute},
+    },
+    database::Database,
+    harness::{Caller, TestServer, id, request},
+    operations::documents::recipe,
+    server::{policy_text, tokens_text},
+    watch::{after, from},
+};
+
+/// Makes every kind of call at least once.
+pub async fn use_all(database: &Database, server: &TestServer, of_subtree: WatchStart) {
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let viewer = server.caller("viewer").await;
+    let admin = server.caller("admin").await;
+
+    let held = id(&backend.require("w7", "delete_workspace").await);
+    backend.require("w7", "delete_workspace").await;
+    alice.approve(&held).await;
+    let attempt = approval_client::proto::RequireApprovalRequest {
+        idempotency_key: uuid::Uuid::new_v4().to_string(),
+        ..request("w7", "delete_workspace")
+    };
+    backend.ask(attempt.clone()).await.expect("let through");
+    backend.ask(attempt).await.expect("again");
+    let report = ReportResultRequest {
+        approval_id: held.clone(),
+        result: approval_client::proto::OperationResult::Succeeded.into(),
+        ..Default::default()
+    };
+    backend.approvals.clone().report_result(report).await.expect("reported");
+    alice.deny(&id(&backend.require("w8", "delete_workspace").await)).await;
+    let approval_id = id(&backend.require("w9", "delete_workspace").await);
+    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+    backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");
+    let approval_id = id(&backend.require("w10", "delete_workspace").await);
+    alice.approve(&approval_id).await;
+    let reason = "changed my mind".to_owned();
+    let revoke = RevokeApprovalRequest { approval_id, reason, ..Default::default() };
+    alice.approvals.clone().revoke_approval(revoke).await.expect("revoked");
+    viewer.get(&held).await.unwrap();
+    for workspace in ["w11", "w12", "w80"] {
+        backend.require(workspace, "org_token_mint").await;
+    }
+
+    approve_locked(database, &alice, &id(&backend.require("w13", "delete_workspace").await)).await;
+
+    server.reload(&(policy_text() + &recipe("Budgets") + &recipe(HEADING)), &tokens_text()).await;
+    backend.ask(refund("w1", 5.0)).await.expect("a response");
+    // The first run revokes the approval of the second, which starts a block.
+    alice.approve(&id(&backend.ask(deploy("api", 2)).await.expect("held"))).await;
+    execute(&backend, &alice, deploy("api", 1)).await;
+    execute(&backend, &alice, deploy("api", 2)).await;
+    lists(&viewer).await;
+    periods(&viewer).await;
+    // After a restore, no budget allows anything, so no list has read a use.
+    let default = Namespace::default_namespace();
+    let unknown = uuid::Uuid::nil();
+    database.store().budget_use(&default, unknown).await.expect("looked up");
+    for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
+        let request = approval_api::proto::v1alpha::GetStatsRequest::default();
+        caller.reports.get_stats(request).await.expect("counted");
+    }
+    streams(&viewer, of_subtree).await;
+
+    admin.put_workspace("new", "w3").await.expect("put");
+    name_the_duplicate_of_a_denial(&backend, &alice).await;
+    move_with_a_locked_approval(database, &admin, &backend).await;
+    let delete = DeleteWorkspaceRequest { workspace_id: "new".to_owned(), ..Default::default() };
+    admin.workspaces.clone().delete_workspace(delete).await.expect("deleted");
+    for caller in [admin, server.caller("tree-approver").await] {
+        let list = ListWorkspacesRequest::default();
+        caller.workspaces.clone().list_workspaces(list).await.expect("a page");
+    }
+
+    stop_and_resume(database, &alice, &backend).await;
+    let alice = [crate::service::principal("alice")];
+    database.store().approved_by(&alice).await.expect("looked up");
+
+    notifications(&database.store()).await;
+    proofs(&database.store(), held.parse().expect("an id")).await;
+    sessions(database).await;
+    request_groups(&database.store()).await;
+    passkeys(database).await;
+
+    let lapsed = "-- the test's own
+        SELECT count(*) FROM approval_authority.approvals
+        WHERE namespace = 'default' AND state = 'PENDING' AND expire_time < clock_timestamp()";
+    while database.count(lapsed).await > 0 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn request_groups(store: &Store) {
+    let namespace = Namespace::default_namespace();
+    let now = jiff::Timestamp::now();
+    let counts =
+        [(Group::overflow(TrafficOutcome::Allowed), Count::once(now, FieldNames::default()))];
+    store.add_request_groups(&namespace, "shop", &counts).await.expect("added");
+    store.request_groups(&namespace, "shop", now).await.expect("read");
+    store.delete_old_request_groups(crate::server::RETENTION).await.expect("deleted");
+}
+
+/// The stop matches nobody, so later calls still succeed.
+async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) {
+    let vouched = Actor {
+        principal: Principal::parse("corp:7").expect("a name"),
+        alias: Alias::parse("sam@corp.example").ok(),
+    };
+    database.store().use_aliases(&vouched).expect("it is new").await.expect("stored");
+    let stop = StopRequest {
+        workspace_id: "w3".to_owned(),
+        requester: "nobody".to_owned(),
+        reason: "a test".to_owned(),
+        ..Default::default()
+    };
+    let stopped = alice.approvals.clone().stop(stop).await.expect("stopped").into_inner();
+    backend.require("w14", "delete_workspace").await;
+    let unswept = "-- the test's own
+        SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
+    while database.count(unswept).await > 0 {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    let stop_id = stopped.stop.expect("the stop").id;
+    let resume = ResumeRequest { stop_id, reason: "a test".to_owned(), ..Default::default() };
+    alice.approvals.clone().resume(resume).await.expect("lifted");
+}
+
+/// Approves what somebody else has locked: that batch waits.
+async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
+    let other = database.connect().await;
+    let lock = format!(
+        "-- the test's own
+        SELECT a.id FROM approval_authority.approvals AS a WHERE a.id = '{held}' FOR UPDATE"
+    );
+    for statement in ["BEGIN", &lock] {
+        other.batch_execute(statement).await.expect("locked");
+    }
+    let unlock = async {
+        let waiting = "-- the test's own
+            SELECT count(*) FROM pg_stat_activity
+            WHERE datname = current_database() AND wait_event_type = 'Lock'";
+        while database.count(waiting).await == 0 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        other.batch_execute("ROLLBACK").await.expect("unlocked");
+    };
+    tokio::join!(alice.approve(held), unlock);
+}
+
+/// A new endpoint, and one that is behind on all logs.
+async fn notifications(store: &Store) {
+    let all = Selector::All;
+    let lease = store.take_endpoint("new", false).await.expect("asked").expect("free");
+    let default = Selector::Some(vec![Namespace::default_namespace()]);
+    assert!(store.begin_cursors(&lease, &default).await.expect("begun"));
+    assert!(store.extend_lease(&lease, LEASE).await.expect("asked"));
+    let news = store.logs_with_undelivered_events(&lease, &all).await.expect("logs");
+    assert!(news.len() >= 1_000, "{}", news.len());
+    let workspace = WorkspaceId::parse("w1").expect("a name");
+    store.display_names(&Namespace::default_namespace(), &[workspace]).await.expect("names");
+}
+
+/// Somebody signs in, returns after a while and leaves.
+async fn sessions(database: &Database) {
+    let store = database.store();
+    let key = [7; 32];
+    let session = Session {
+        principal: crate::service::principal("alice"),
+        groups: Vec::new(),
+        alias: None,
+        may_approve: true,
+        login_time: None,
+        login_for: None,
+        passkey: None,
+        expire_time: jiff::Timestamp::MAX,
+    };
+    store.begin_session(&key, &session).await.expect("begun");
+    let earlier = "-- the test's own
+        UPDATE approval_authority.sessions SET use_time = use_time - interval '2 minutes'";
+    database.connect().await.execute(earlier, &[]).await.expect("changed");
+    assert!(store.session(&key, true).await.expect("looked up").is_some());
+    store.end_session(&key).await.expect("ended");
+    assert!(!store.namespaces_with_pending().await.expect("some").is_empty());
+}
+
+/// A passkey is registered, announced, used and removed.
+async fn passkeys(database: &Database) {
+    use sha2::{Digest, Sha256};
+    let owner = database.owners_store();
+    let store = database.store();
+    let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
+    store.take_endpoint("phone", true).await.unwrap();
+    let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
+    let credential = serde_json::json!({});
+    assert!(
+        store
+            .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
+            .await
+            .expect("done")
+    );
+    assert!(store.passkey(id).await.expect("read").is_some());
+    assert!(store.passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
+    assert!(!store.passkeys(Some(&alice)).await.expect("read").is_empty());
+    assert!(store.unannounced_passkey("phone").await.expect("read").is_some());
+    store.mark_passkey_announced(id, "phone").await.expect("marked");
+    let (_, now) = store.challenge_key().await.expect("a key");
+    let used = PasskeyUse {
+        passkey: id,
+        sign_count: 0,
+        challenge_hash: Sha256::digest(id).into(),
+        challenge_expire_time: now + Duration::from_mins(5),
+    };
+    store.use_passkey(&used).await.expect("used");
+    owner.remove_passkeys(&[id]).await.expect("removed");
+    let namespaces = [Namespace::default_namespace()].into();
+    let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };
+    let (tx, found) = store.lock_and_read(&subjects, LockMode::Wait).await.expect("locked");
+    assert!(found.snapshot.removed_passkeys.contains(&id));
+    tx.rollback().await.expect("rolled back");
+    owner.end_restored_logins().await.expect("ended");
+}
+
+async fn lists(viewer: &Caller) {
+    let [root, rarely, w80] = ["root", "rare", "w80"].map(|id| vec![id.to_owned()]);
+    let pending = vec![ApprovalState::Pending.into()];
+    let denied = vec![ApprovalState::Denied.into(), ApprovalState::Consumed.into()];
+    let deletions = vec!["delete_workspace".to_owned()];
+    let rare = vec!["org_token_mint".to_owned()];
+    for (workspace_ids, states, include_descendants, actions) in [
+        (vec![], vec![], false, vec![]),
+        (vec![], pending.clone(), false, vec![]),
+        (vec![], denied, false, vec![]),
+        (vec![], vec![], false, deletions.clone()),
+        (vec![], vec![], false, rare.clone()),
+        (w80.clone(), vec![], false, vec![]),
+        (w80.clone(), vec![], false, rare.clone()),
+        (w80.clone(), pending.clone(), false, vec![]),
+        (w80, vec![], true, deletions.clone()),
+        (rarely, pending.clone(), true, vec![]),
+        (root.clone(), pending.clone(), true, vec![]),
+        (root.clone(), vec![], true, vec![]),
+        (root, pending, true, deletions),
+    ] {
+        let list = ListApprovalsRequest {
+            workspace_ids,
+            states,
+            actions,
+            include_descendants,
+            page_size: 2,
+            ..Default::default()
+        };
+        let first = viewer.list(list.clone()).await.expect("a page");
+        // With millions of approvals, the search for a rare one takes several pages.
+        let goes_on = list.workspace_ids == ["rare"] && !first.next_page_token.is_empty();
+        assert!(!first.approvals.is_empty() || goes_on);
+        let page_token = first.next_page_token;
+        viewer.list(ListApprovalsRequest { page_token, ..list }).await.expect("another");
+    }
+}
+
+/// Reads the last ten minutes to their end, with budget uses.
+async fn periods(viewer: &Caller) {
+    let start_time = Some((std::time::SystemTime::now() - Duration::from_mins(10)).into());
+    for workspace_ids in [vec![], vec!["w1".to_owned()]] {
+        let list = ListApprovalsRequest {
+            workspace_ids,
+            start_time,
+            budget_uses: BudgetUses::Included.into(),
+            page_size: 500,
+            ..Default::default()
+        };
+        viewer.list(list).await.expect("a page");
+    }
+}
+
+async fn streams(viewer: &Caller, of_subtree: WatchStart) {
+    let subtree = WatchApprovalsRequest {
+        workspace_ids: vec!["w1".to_owned()],
+        include_descendants: true,
+        ..from(of_subtree)
+    };
+    for watch in [from(WatchStart::Oldest), from(WatchStart::Pending), subtree] {
+        let mut stream = viewer.watch(watch).await.expect("a stream");
+        let mut cursor = String::new();
+        for _ in 0..50 {
+            cursor = stream.message().await.expect("a message").expect("no end").cursor;
+        }
+        if !cursor.is_empty() {
+            let mut resumed = viewer.watch(after(&cursor)).await.expect("a stream");
+            resumed.message().await.expect("a message").expect("no end");
+        }
+    }
+}
+
+async fn name_the_duplicate_of_a_denial(backend: &Caller, approver: &Caller) {
+    let mut duplicate = request("new", "delete_workspace");
+    let denied = id(&backend.ask(duplicate.clone()).await.unwrap());
+    duplicate.on_behalf_of = "kim".to_owned();
+    duplicate.approval_id = id(&backend.ask(duplicate.clone()).await.unwrap());
+    approver.deny(&denied).await;
+    backend.ask(duplicate).await.unwrap();
+}
+
+/// The move's first attempt skips the approval, and its second waits for it.
+async fn move_with_a_locked_approval(database: &Database, admin: &Caller, backend: &Caller) {
+    let open = id(&backend.require("new", "org_token_mint").await);
+    let other = database.connect().await;
+    let lock = format!(
+        "-- the test's own
+        BEGIN; SELECT id FROM approval_authority.approvals WHERE namespace = 'default' AND id = '{open}' FOR UPDATE"
+    );
+    other.batch_execute(&lock).await.unwrap();
+    let unlock = async {
+        database.until_a_lock_is_waited_for().await;
+        other.batch_execute("COMMIT").await.unwrap();
+    };
+    tokio::join!(admin.put_workspace("new", "w4"), unlock).0.unwrap();
+}

@@ -1,0 +1,193 @@
+//! The Helm chart: the program runs with the variables and files that its pods have.
+
+use std::{net::SocketAddr, path::Path, process::Stdio, time::Duration};
+
+use approval_core::evidence::note::PrivateKey;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::{io::AsyncWriteExt, process::Command};
+
+use crate::{
+    certificates::Authority,
+    database::Database,
+    issuer::{Key, published},
+    operations::{production::deployment::free_address, telemetry::get},
+    server::{ServerBuilder, policy_text, program, start, tokens_text},
+    tool::tool,
+};
+
+/// The objects that `helm template` renders.
+async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
+    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/helm");
+    let mut command = Command::new(helm);
+    command.args(["template", "approvals", "--values", "-"]).arg(chart);
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");
+    let mut input = child.stdin.take().expect("piped");
+    input.write_all(values.to_string().as_bytes()).await.unwrap();
+    drop(input);
+    let output = child.wait_with_output().await.expect("ended");
+    serde_saphyr::from_multiple(&String::from_utf8_lossy(&output.stdout)).expect("objects")
+}
+
+fn find<'a>(objects: &'a [Value], kind: &str) -> &'a Value {
+    objects.iter().find(|object| object["kind"] == kind).expect(kind)
+}
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().expect("a list")
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a text")
+}
+
+/// A pod's only container, with its files in a directory instead of the root.
+struct Pod<'a> {
+    root: TempDir,
+    container: &'a Value,
+}
+
+impl<'a> Pod<'a> {
+    /// `secrets` are names of Secrets, with a file and its text each.
+    fn of(objects: &'a [Value], kind: &str, secrets: &[(&str, &str, &str)]) -> Self {
+        let spec = &find(objects, kind)["spec"]["template"]["spec"];
+        let root = tempfile::tempdir().expect("a directory");
+        let pod = Self { root, container: &spec["containers"][0] };
+        for mount in list(&pod.container["volumeMounts"]) {
+            let volume = list(&spec["volumes"]).iter().find(|one| one["name"] == mount["name"]);
+            let volume = volume.expect("a volume");
+            let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
+            let files: Vec<(&str, &str)> = match volume["secret"]["secretName"].as_str() {
+                None if claim.is_some() => Vec::new(),
+                Some(name) => {
+                    let files = secrets.iter().filter(|(secret, ..)| *secret == name);
+                    files.map(|(_, file, text)| (*file, *text)).collect()
+                }
+                None => {
+                    let mut maps = objects.iter().filter(|one| one["kind"] == "ConfigMap");
+                    let map =
+                        maps.find(|map| map["metadata"]["name"] == volume["configMap"]["name"]);
+                    let data = map.expect("a ConfigMap")["data"].as_object().expect("files");
+                    data.iter().map(|(file, data)| (file.as_str(), text(data))).collect()
+                }
+            };
+            assert_eq!(files.is_empty(), claim.is_some(), "the files of {volume}");
+            let dir = pod.root.path().join(text(&mount["mountPath"]).trim_start_matches('/'));
+            std::fs::create_dir_all(&dir).expect("made");
+            for (file, text) in files {
+                std::fs::write(dir.join(file), pod.moved(text)).unwrap();
+            }
+        }
+        pod
+    }
+
+    fn moved(&self, text: &str) -> String {
+        text.replace("/run/", &format!("{}/run/", self.root.path().display()))
+    }
+
+    fn command(&self) -> Command {
+        let mut command = program();
+        command.args(list(&self.container["args"]).iter().map(text));
+        for variable in list(&self.container["env"]) {
+            command.env(text(&variable["name"]), self.moved(text(&variable["value"])));
+        }
+        command
+    }
+
+    /// Checks that a listener uses the pod's port of that name, then moves it to a free loopback
+    /// port.
+    async fn listen(&self, command: &mut Command, key: &str, port: &str) -> SocketAddr {
+        let name = format!("APPROVAL_AUTHORITY_{key}__LISTEN");
+        let variables = list(&self.container["env"]);
+        let variable = variables.iter().find(|variable| variable["name"] == name.as_str());
+        let ports = list(&self.container["ports"]);
+        let port = ports.iter().find(|one| one["name"] == port).expect("a port");
+        let expected = format!("0.0.0.0:{}", port["containerPort"]);
+        assert_eq!(variable.expect("set")["value"], expected.as_str());
+        let address = free_address();
+        command.env(name, address.to_string());
+        address
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn the_chart_serves_callers_and_the_page() {
+    let helm = tool("helm");
+    let database = Database::new().await;
+    let certificate = tempfile::tempdir().expect("a directory");
+    Authority::new("theirs").certify(&["authority.test"]).write(certificate.path());
+    let certificate = |file| std::fs::read_to_string(certificate.path().join(file)).expect("text");
+    let config = "[auth.jwt.corp]\nissuer = \"https://login.test\"\naudience = \"a\"\njwks = \"/run/corp/keys\"\n\
+                  [inbox]\nlogin = \"corp\"\nclient_id = \"approvals\"\n";
+    let values = json!({
+        "image": {"repository": "registry.test/approval-authority"},
+        "policy": policy_text(),
+        "config": config,
+        "secrets": {"corp": "corp-keys"},
+        "evidence": {"secret": "signing", "claim": "heads"},
+        "inbox": {"host": "approvals.test"},
+    });
+    let objects = rendered(&helm, &values).await;
+    let secrets = [
+        ("approval-authority-database", "url", database.url.as_str()),
+        ("approval-authority-tokens", "tokens.toml", &tokens_text()),
+        ("approval-authority-tls", "tls.crt", &certificate("server.pem")),
+        ("approval-authority-tls", "tls.key", &certificate("server.key")),
+        ("corp-keys", "keys", &published(&[Key::ec().jwk("1")])),
+        ("signing", "evidence.key", &PrivateKey::new("authority.test", &[7; 32]).expect("a key").1),
+    ];
+    let pod = Pod::of(&objects, "Deployment", &secrets);
+    let mut command = pod.command();
+    // The image's directory.
+    command.current_dir(pod.root.path().join("etc/approval-authority"));
+    pod.listen(&mut command, "SERVER", "grpc").await;
+    let admin = pod.listen(&mut command, "ADMIN", "admin").await;
+    let inbox = pod.listen(&mut command, "INBOX", "inbox").await;
+    let (_child, _) = start(command).await;
+
+    for probe in ["readinessProbe", "livenessProbe"] {
+        let probe = &pod.container[probe]["httpGet"];
+        assert_eq!(probe["port"], "admin");
+        // It listens a moment before it is ready.
+        let good = async {
+            while get(admin, text(&probe["path"])).await.0 != 200 {
+                crate::poll::pause().await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(30), good).await.expect("a good probe");
+    }
+    let (status, page) = get(inbox, "/").await;
+    assert_eq!(status, 421, "{page}");
+    assert!(page.contains("answers only to approvals.test"), "{page}");
+    assert!(
+        pod.root.path().join("run/checkpoints/evidence.checkpoints").exists(),
+        "it remembers the heads"
+    );
+}
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn the_chart_migrates_as_the_owner() {
+    let helm = tool("helm");
+    let database = Database::new().await;
+    let drop = "DROP SCHEMA approval_authority CASCADE";
+    database.connect().await.batch_execute(drop).await.expect("dropped");
+    let values = |new_history: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "startStopped": true});
+    let objects = rendered(&helm, &values(false)).await;
+    let hook = &find(&objects, "Job")["metadata"]["annotations"]["helm.sh/hook"];
+    assert_eq!(hook, "pre-install,pre-upgrade");
+    let secrets = [("approval-authority-owner", "url", database.owner_url.as_str())];
+    let migrated = Pod::of(&objects, "Job", &secrets).command().output().await;
+    let migrated = migrated.expect("the program");
+    assert!(migrated.status.success(), "{migrated:?}");
+    database.count("SELECT count(*) FROM approval_authority.approvals").await;
+
+    let _server = ServerBuilder::new(&database.url).spawn().await;
+    let objects = rendered(&helm, &values(true)).await;
+    let job = &find(&objects, "Job")["spec"]["template"]["spec"]["containers"][0];
+    assert!(list(&job["args"]).contains(&json!("--stopped")), "{job}");
+    let refused = Pod::of(&objects, "Job", &secrets).command().output().await.expect("the program");
+    let why = String::from_utf8(refused.stderr).expect("text");
+    assert!(why.contains("stop the servers first"), "{why}");
+}

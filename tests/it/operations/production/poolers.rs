@@ -1,0 +1,134 @@
+//! PgBouncer between the servers and their database.
+
+use std::{net::SocketAddr, os::unix::fs::PermissionsExt, process::Stdio};
+
+use futures_util::future::join_all;
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+use super::processes::refuses;
+use crate::{
+    database::Database,
+    inbox::address,
+    operations::{documents::section, telemetry::until_failing},
+    server::{ServerBuilder, program, write_deployment},
+    tool::{listening, optional_tool, tool},
+};
+
+struct Pooler {
+    address: SocketAddr,
+    _dir: TempDir,
+    _child: Child,
+}
+
+impl Pooler {
+    async fn new(program: &str, database: &Database, settings: &str) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let address = address();
+        let socket = database.url.split('\'').nth(1).expect("a directory");
+        let users = dir.path().join("users");
+        let config = format!(
+            "[databases]\n* = host={socket}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\nunix_socket_dir =\n\
+             auth_type = trust\nauth_file = {}\n{settings}\n",
+            address.ip(),
+            address.port(),
+            users.display(),
+        );
+        std::fs::write(&users, "\"service\" \"\"\n\"authority\" \"\"\n").unwrap();
+        std::fs::write(dir.path().join("config"), config).unwrap();
+        // PgBouncer refuses to run as root, and PostgreSQL's socket is for its own user.
+        let readable = std::fs::Permissions::from_mode(0o755);
+        std::fs::set_permissions(dir.path(), readable).expect("changed");
+        let mut command = Command::new(program);
+        command.arg(dir.path().join("config")).stderr(Stdio::null());
+        if nix::unistd::geteuid().is_root() {
+            command.args(["--user", "postgres"]);
+        }
+        let child = listening(&mut command, address).await;
+        Self { address, _dir: dir, _child: child }
+    }
+
+    fn url(&self, database: &Database) -> String {
+        let host = self.address.ip();
+        let port = self.address.port();
+        format!("host={host} port={port} user=service dbname={}", database.name)
+    }
+}
+
+/// Whether it can keep prepared statements, as versions from 1.21 on can.
+async fn keeps_statements() -> bool {
+    let output = Command::new(tool("pgbouncer")).arg("--version").output().await;
+    let printed = String::from_utf8(output.expect("PgBouncer").stdout).expect("text");
+    let minor = printed.split('.').nth(1).and_then(|minor| minor.parse::<u32>().ok());
+    minor.expect("a version") >= 21
+}
+
+#[tokio::test]
+#[ignore = "needs PgBouncer"]
+async fn server_refuses_a_pooler_that_loses_session_state() {
+    let database = Database::new().await;
+    let is_new = keeps_statements().await;
+    let loses = if is_new { "max_prepared_statements = 0" } else { "" };
+    let pooler =
+        Pooler::new(&tool("pgbouncer"), &database, &format!("pool_mode = transaction\n{loses}"))
+            .await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let config = write_deployment(dir.path(), &pooler.url(&database), "");
+    let why = refuses(dir.path()).await;
+    assert!(why.contains("set database.notify_url"), "{why}");
+    let text = std::fs::read_to_string(&config).expect("text");
+    let notify_url = format!("[database]\nnotify_url = {}\n", toml::Value::from(&database.url[..]));
+    std::fs::write(&config, text.replace("[database]\n", &notify_url)).unwrap();
+    let why = refuses(dir.path()).await;
+    assert!(why.contains("PgBouncer 1.21"), "{why}");
+
+    let pooler = Pooler::new(&tool("pgbouncer"), &database, "pool_mode = session").await;
+    let server = ServerBuilder::new(&pooler.url(&database)).spawn().await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+}
+
+#[tokio::test]
+#[ignore = "needs PgBouncer"]
+async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
+    const TRANSACTION_POOLING: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
+    const LOST_SETTINGS_MESSAGE: &str = "the pooler does not keep session settings";
+    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let database = Database::new().await;
+    let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
+    let listens = [("DATABASE__NOTIFY_URL", &database.url[..])];
+    let mut server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;
+    until_failing(server.admin().await, "pooler_settings").await;
+    let log = server.logs(LOST_SETTINGS_MESSAGE).await;
+    let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
+    let guide = section("Reloads, restores and poolers").replace("approvals_server", "service");
+    assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
+    // Other tests share the login.
+    let give = advice.replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
+    database.connect().await.batch_execute(&give).await.expect("valid");
+
+    let pooler = Pooler::new(&pgbouncer, &database, TRANSACTION_POOLING).await;
+    let server = ServerBuilder::new(&pooler.url(&database)).settings(&listens).spawn().await;
+    let backend = server.caller("backend").await;
+    let ask = async |number| backend.require(&format!("w{number}"), "delete_workspace").await;
+    join_all((0..100).map(ask)).await;
+    let log = server.stop().await;
+    assert!(!log.iter().any(|line| line.contains(LOST_SETTINGS_MESSAGE)), "{log:?}");
+}
+
+/// Its lock would not keep it from running beside a server.
+#[tokio::test]
+#[ignore = "needs PgBouncer"]
+async fn a_new_history_does_not_begin_behind_a_pooler() {
+    let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
+    let database = Database::new().await;
+    let pooler = Pooler::new(&pgbouncer, &database, "pool_mode = transaction").await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let as_owner = pooler.url(&database).replace("user=service", "user=authority");
+    let config = write_deployment(dir.path(), &as_owner, "");
+    let mut migrate = program();
+    migrate.args(["migrate", "--new-history", "--config"]).arg(config);
+    migrate.env("APPROVAL_AUTHORITY_DATABASE__NOTIFY_URL", &database.url);
+    let output = migrate.output().await.expect("the program");
+    let why = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && why.contains("bypasses the pooler"), "{why}");
+}

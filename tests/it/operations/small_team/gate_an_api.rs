@@ -1,0 +1,199 @@
+//! Follows `docs/tutorials/gate-an-api.md` with a real Gitea, `tea` and `git`. Only the ports
+//! differ.
+
+use std::{fs, path::Path};
+
+use approval_client::proto::{ApprovalState, ListApprovalsRequest, RequireApprovalRequest};
+use tokio::process::Command;
+
+use super::{private_home, shell::Shell};
+use crate::{
+    cli::Terminal,
+    database::installation,
+    gitea::Gitea,
+    harness::{Caller, id, request},
+    operations::documents::read,
+    port::unused_address,
+    tool::tool,
+};
+
+/// Stands for the parts of an output that vary or are left out.
+const ELLIPSIS: &str = "…";
+
+/// The shell's output, in its home directory.
+const SCREEN: &str = "screen";
+
+/// A reader who follows the guide, block by block.
+struct Reader<'a> {
+    shell: Shell,
+    home: &'a Path,
+    /// The language and the content of each remaining block.
+    blocks: std::vec::IntoIter<(String, String)>,
+}
+
+impl Reader<'_> {
+    /// Follows the next blocks. Each command in an `sh` block must succeed.
+    async fn follow(&mut self, languages: &[&str]) {
+        for expected in languages {
+            let (language, block) = self.blocks.next().expect("another block");
+            assert_eq!(language, *expected, "{block}");
+            match language.as_str() {
+                "sh" => drop(self.shell.run(&block).await),
+                "console" => self.compare_output(&block).await,
+                "diff" => self.edit_policy(&block),
+                _ => assert!(self.policy().contains(&block), "the policy lacks {block}"),
+            }
+        }
+    }
+
+    async fn compare_output(&mut self, block: &str) {
+        let (command, shown) = block.split_once('\n').expect("a command and its output");
+        let command = command.strip_prefix("$ ").expect("a prompt");
+        let printed = if shown.ends_with("[y/N] y\n") {
+            self.confirm(command).await
+        } else {
+            self.shell.run(&format!("{command} || true")).await
+        };
+        let parts = shown.lines().flat_map(|line| line.split(ELLIPSIS));
+        let rest = parts
+            .map(str::trim)
+            .try_fold(&*printed, |rest, part| rest.find(part).map(|at| &rest[at + part.len()..]));
+        assert!(rest.is_some(), "{command} printed:\n{printed}");
+    }
+
+    /// Runs a command on a terminal, and answers its question with yes.
+    async fn confirm(&self, command: &str) -> String {
+        let mut bash = Command::new("bash");
+        bash.args(["-c", &format!(". gate/env; {command}")]).current_dir(self.home);
+        bash.env("NO_COLOR", "1").kill_on_drop(true);
+        let mut terminal = Terminal::start(bash);
+        terminal.shows("[y/N] ").await;
+        terminal.types("y\n");
+        terminal.ends().await.1
+    }
+
+    fn edit_policy(&self, diff: &str) {
+        let lines = |mark| diff.lines().filter_map(move |line| line.strip_prefix(mark));
+        let [old, new] =
+            ['-', '+'].map(|mark| lines(mark).map(|line| format!("{line}\n")).collect::<String>());
+        let policy = self.policy();
+        assert_eq!(policy.matches(&old).count(), 1, "{old}");
+        fs::write(self.home.join("gate/policy.toml"), policy.replace(&old, &new)).unwrap();
+    }
+
+    fn policy(&self) -> String {
+        fs::read_to_string(self.home.join("gate/policy.toml")).expect("written by dev")
+    }
+
+    async fn wait_until(&mut self, condition: &str) {
+        self.shell.run(&format!("until {condition}; do sleep 0.2; done")).await;
+    }
+}
+
+async fn states(approver: &Caller) -> Vec<ApprovalState> {
+    let all = approver.list(ListApprovalsRequest::default()).await.expect("a list");
+    all.approvals.iter().map(|approval| approval.state()).collect()
+}
+
+#[tokio::test]
+#[ignore = "needs Gitea"]
+async fn gate_an_api_guide_works() {
+    let [authority, inbox, proxy] = [(); 3].map(|()| unused_address());
+    let gitea = Gitea::start(proxy).await;
+    let home = private_home();
+    let guide = read("docs/tutorials/gate-an-api.md")
+        .replace("127.0.0.1:3000", &gitea.address.to_string())
+        .replace("127.0.0.1:8081", &proxy.to_string())
+        .replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
+    let blocks = guide.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+    let blocks: Vec<_> = blocks.map(|(kind, text)| (kind.to_owned(), text.to_owned())).collect();
+
+    let programs = [crate::program::ctl().display().to_string(), tool("tea")];
+    let dirs =
+        programs.map(|path| Path::new(&path).parent().expect("a file").display().to_string());
+    let path = format!("{}:{}", dirs.join(":"), std::env::var("PATH").expect("a PATH"));
+    let pg_bin = installation().bin().display().to_string();
+    let variables = [
+        ("PATH", path.as_str()),
+        ("PG_BIN", &pg_bin),
+        ("GITEA_TOKEN", &gitea.token),
+        ("GIT_AUTHOR_NAME", "Agent"),
+        ("GIT_COMMITTER_NAME", "Agent"),
+        ("EMAIL", "agent@example.com"),
+    ];
+    let shell = Shell::start(home.path(), &variables);
+    let mut reader = Reader { shell, home: home.path(), blocks: blocks.into_iter() };
+    let client = reqwest::Client::builder().no_proxy().build().expect("a client");
+    let repository = format!("http://{}/api/v1/repos/agent/demo", gitea.address);
+    let status = async || client.get(&repository).send().await.expect("Gitea").status();
+
+    reader.follow(&["sh"]).await;
+    reader.wait_until(&format!("grep -q ^Ctrl-C {SCREEN}")).await;
+    let token = fs::read_to_string(home.path().join("gate/alice.token")).expect("written by dev");
+    let alice = Caller::with_token(authority, token.trim()).await;
+    reader.follow(&["sh", "sh", "toml", "sh"]).await;
+    reader.wait_until(&format!("grep -q 'listening on {proxy}' {SCREEN}")).await;
+
+    // While the backend is observed, no call fails and nobody is asked.
+    reader.follow(&["sh"]).await;
+    assert_eq!(states(&alice).await, []);
+    reader.wait_until("approvalctl observed | grep -q '/issues: 1 request'").await;
+    reader.follow(&["console", "sh", "diff", "diff", "diff", "sh", "sh"]).await;
+    assert_eq!(states(&alice).await, []);
+
+    reader.follow(&["console"]).await;
+    assert_eq!(states(&alice).await, [ApprovalState::Pending]);
+    reader.follow(&["console"]).await;
+    assert_eq!(status().await, 200);
+    reader.follow(&["console"]).await;
+    assert_eq!(status().await, 404);
+    reader.shell.run("tea repo delete --owner agent --name demo --force || true").await;
+    assert_eq!(states(&alice).await, [ApprovalState::Pending, ApprovalState::Consumed]);
+
+    reader.follow(&["sh"]).await;
+    reader.wait_until(&format!("[ $(grep -c 'listening on {proxy}' {SCREEN}) = 2 ]")).await;
+    reader.follow(&["sh", "console"]).await;
+    assert_eq!(reader.blocks.next(), None);
+    let token = fs::read_to_string(home.path().join("agent.token")).unwrap();
+    let create = async |token: &str| {
+        let url = format!("http://{}/api/v1/user/repos", gitea.address);
+        let request =
+            client.post(url).bearer_auth(token).header("content-type", "application/json");
+        request.body(r#"{"name":"secret","private":true}"#).send().await.expect("Gitea").status()
+    };
+    assert_eq!(create(token.trim()).await, 401);
+    assert_eq!(create(&gitea.token).await, 201);
+    let clone =
+        |address| format!("git clone http://agent:$(cat agent.token)@{address}/agent/secret");
+    reader.shell.run(&format!("if {}; then false; fi", clone(gitea.address))).await;
+    reader.shell.run(&clone(proxy)).await;
+    reader.shell.run("kill $SERVER_PID; wait $SERVER_PID").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn owner_approves_a_drafted_request_of_the_agent_from_init() {
+    let installation = super::Installation::new(&[]).await;
+    let mut policy = installation.read("policy.toml");
+    // Alice approves with a passkey, for which a token stands in here.
+    policy += "[[bindings]]\nrole = \"approver\"\nprincipals = [\"tokens:viewer\"]\n\
+               workspaces = [\"*\"]\nactions = [\"*\"]\n";
+    policy = policy.replace("[\"passkeys:alice\"]", "[\"passkeys:alice\", \"tokens:viewer\"]");
+    let draft = ["policy", "draft", "--backend", "shop", "--workspace", "alice", "--self-approval"];
+    policy += &installation.ctl(&draft).await.out;
+    policy += &installation.ctl(&["policy", "draft", "--backend", "billing"]).await.out;
+    fs::write(installation.dir.join("policy.toml"), policy).unwrap();
+    let checked =
+        installation.ctl(&["policy", "check", "--config", "approval-authority.toml"]).await;
+    assert!(checked.code == Some(0) && !checked.out.contains("nobody may"), "{checked:?}");
+
+    let (_server, address) = installation.serve().await;
+    let deletion = RequireApprovalRequest {
+        on_behalf_of: "alice".to_owned(),
+        ..request("alice", "shop_delete")
+    };
+    let agent = installation.caller(address, "alice-agent").await;
+    let held = agent.ask(deletion).await.expect("held");
+    let approved = installation.caller(address, "viewer").await.approve(&id(&held)).await;
+    assert_eq!(approved.state(), ApprovalState::Approved);
+}

@@ -1,0 +1,118 @@
+//! Gated GraphQL mutations, with and without a budget.
+
+use approval_client::proto::ListApprovalsRequest;
+use serde_json::json;
+
+use super::{Answer, Backend, Envoy, Front, Scene, with_each_front};
+use crate::{
+    database::Database,
+    proxy::reverse_proxy::ReverseProxy,
+    server::{ServerBuilder, policy_text},
+};
+
+const RULES: &str = r#"
+[actions.refund]
+fields = { amount = "number" }
+[[actions.refund.cases]]
+when = "context.amount > 0 && context.amount <= 20"
+allow = true
+budget = { name = "small", sum = "amount", max_sum = 30, max_calls = 9, window = "1h" }
+
+[backends.shop.graphql]
+path = "/graphql"
+
+[[backends.shop.graphql.rules]]
+field = "query *"
+allow = true
+
+[[backends.shop.graphql.rules]]
+field = "mutation refund"
+action = "refund"
+workspace_id = "w1"
+context = { amount = "arguments:/amount" }
+"#;
+
+const REFUND: &str = "mutation ($amount: Int!) { refund(amount: $amount) }";
+
+async fn scene(front: Front) -> Scene {
+    let database = Database::new().await;
+    let backend = Backend::start().await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + RULES)).start().await;
+    let envoy = match front {
+        Front::Envoy => Envoy::for_backend("shop", server.address, backend.address).await,
+        Front::Builtin => {
+            let to = format!("http://{}", backend.address);
+            let arguments = ["--backend", "shop", "--to", to.as_str(), "--user", "agent"];
+            let ReverseProxy { address, child, dir, .. } =
+                ReverseProxy::with(server.address, &arguments).await;
+            Envoy { address, _child: child, _dir: dir }
+        }
+    };
+    let alice = server.caller("alice").await;
+    Scene { envoy, backend, server, alice, database }
+}
+
+async fn post(scene: &Scene, body: serde_json::Value) -> Answer {
+    let headers = [("content-type", "application/json")];
+    scene.envoy.send("POST /graphql", &headers, &body.to_string()).await
+}
+
+async fn refund(scene: &Scene, amount: u32) -> Answer {
+    post(scene, json!({ "query": REFUND, "variables": { "amount": amount } })).await
+}
+
+/// The message of a response's GraphQL error.
+#[track_caller]
+fn error(answer: &Answer) -> String {
+    let body = answer.json();
+    body["errors"][0]["message"].as_str().unwrap_or_else(|| panic!("{answer:?}")).to_owned()
+}
+
+/// The id of the request that a held operation's error names.
+async fn held(scene: &Scene, answer: Answer) -> String {
+    let message = error(&answer);
+    assert!(answer.status == 200 && message.contains("needs an approval"), "{answer:?}");
+    let listed = scene.alice.list(ListApprovalsRequest::default()).await.expect("a list");
+    let mut ids = listed.approvals.into_iter().map(|approval| approval.id);
+    ids.find(|id| message.contains(id.as_str())).expect("a request")
+}
+
+async fn mutation_is_held_with_a_graphql_error_and_runs_once(front: Front) {
+    let scene = scene(front).await;
+    assert_eq!(post(&scene, json!({ "query": "{ orders }" })).await.body, "done");
+    let id = held(&scene, refund(&scene, 500).await).await;
+    scene.alice.approve(&id).await;
+    assert_ne!(held(&scene, refund(&scene, 501).await).await, id);
+    assert_eq!(refund(&scene, 500).await.body, "done");
+    assert_ne!(held(&scene, refund(&scene, 500).await).await, id);
+
+    let executed = scene.backend.executed();
+    let approvals: Vec<_> = executed.into_iter().map(|one| one.approvals).collect();
+    assert_eq!(approvals, [vec![], vec![id]]);
+}
+
+async fn budget_counts_each_mutation_and_allows_no_unread_argument(front: Front) {
+    let scene = scene(front).await;
+    let send = async |document: &str| post(&scene, json!({ "query": document })).await;
+    for document in [
+        "mutation { refund(amount: 1, all: true) }",
+        "mutation { refund(amount: 2) { again(amount: 500) } }",
+    ] {
+        held(&scene, send(document).await).await;
+    }
+    let twice = send("mutation { a: refund(amount: 3) b: refund(amount: 3) }").await;
+    assert!(error(&twice).contains("only top-level field"), "{twice:?}");
+
+    assert_eq!(refund(&scene, 15).await.body, "done");
+    assert_eq!(send("mutation { other: refund(amount: 15) }").await.body, "done");
+    let id = held(&scene, refund(&scene, 4).await).await;
+    assert!(scene.alice.get(&id).await.expect("the approval").budget_excess.is_some());
+    assert_eq!(scene.backend.executed().len(), 2);
+    scene.alice.approve(&id).await;
+    assert_eq!(refund(&scene, 4).await.body, "done");
+}
+
+with_each_front!(
+    mutation_is_held_with_a_graphql_error_and_runs_once,
+    budget_counts_each_mutation_and_allows_no_unread_argument,
+);

@@ -1,0 +1,222 @@
+//! A real nginx and a real Caddy ask at `/check`, with the configurations of the examples. The
+//! backend's own log shows what was executed.
+
+use std::{
+    net::SocketAddr,
+    process::Stdio,
+    sync::{Arc, Mutex},
+};
+
+use http::{Request, Response};
+use http_body_util::BodyExt;
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use tempfile::TempDir;
+use tokio::{
+    net::{TcpListener, UnixStream},
+    process::{Child, Command},
+};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::codegen::Bytes;
+
+use crate::{
+    database::Database,
+    harness::Caller,
+    operations::documents::read,
+    proxy::envoy::{Answer, exchange},
+    server::{Process, ServerBuilder, log_of, policy_text, until},
+    tool::tool,
+};
+
+mod outages;
+mod outcomes;
+mod path_variants;
+mod protocol;
+mod waiting;
+
+const ROUTES: &str = r#"
+[[backends.api.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+
+[[backends.api.routes]]
+request = "POST /secrets/{workspace_id}"
+action = "secret_write"
+context = { name = "body:/name" }
+
+# The configurations of the proxies do not know this route.
+[[backends.api.routes]]
+request = "DELETE /projects/{workspace_id}"
+action = "delete_workspace"
+
+[[backends.api.routes]]
+request = "POST /uploads"
+allow = true
+
+[[backends.api.routes]]
+request = "GET /{rest...}"
+allow = true
+
+[[backends.files.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "deprovision_workspace"
+"#;
+
+const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\nrequest_id = \"X-Request-Id\"\n";
+
+const DELETE: &str = "DELETE /workspaces/w1";
+
+fn policy() -> String {
+    policy_text() + ROUTES
+}
+
+/// A backend that records each request and keeps its connections open. For the workspace `broken`,
+/// it closes the connection instead of responding.
+struct Backend {
+    address: SocketAddr,
+    executed: Arc<Mutex<Vec<Request<Bytes>>>>,
+    _serving: AbortOnDropHandle<()>,
+}
+
+impl Backend {
+    async fn start() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let address = listener.local_addr().expect("an address");
+        let executed = Arc::<Mutex<Vec<_>>>::default();
+        let log = executed.clone();
+        let service = service_fn(move |request: Request<Incoming>| {
+            let log = log.clone();
+            async move {
+                let (head, body) = request.into_parts();
+                let is_broken = head.uri.path().ends_with("/broken");
+                let body = body.collect().await.expect("a body").to_bytes();
+                log.lock().expect("the log").push(Request::from_parts(head, body));
+                if is_broken { Err("broken") } else { Ok(Response::new("done".to_owned())) }
+            }
+        });
+        let serving = AbortOnDropHandle::new(tokio::spawn(async move {
+            loop {
+                let connection = TokioIo::new(listener.accept().await.expect("a connection").0);
+                tokio::spawn(http1::Builder::new().serve_connection(connection, service.clone()));
+            }
+        }));
+        Self { address, executed, _serving: serving }
+    }
+
+    fn last(&self) -> Request<Bytes> {
+        self.executed.lock().expect("the log").last().expect("a request").clone()
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let executed = self.executed.lock().expect("the log");
+        executed.iter().map(|one| format!("{} {}", one.method(), one.uri())).collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+enum ProxyKind {
+    Nginx,
+    Caddy,
+}
+
+/// A running proxy. It listens on a Unix socket, because nginx cannot choose a free port.
+struct Proxy {
+    _child: Child,
+    dir: TempDir,
+}
+
+impl Proxy {
+    async fn send(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        let connection = UnixStream::connect(self.dir.path().join("socket")).await;
+        exchange(connection.expect("a proxy"), line, headers, body).await
+    }
+}
+
+/// A server and a backend.
+struct Scene {
+    backend: Backend,
+    server: Process,
+    alice: Caller,
+}
+
+impl Scene {
+    async fn new() -> (Database, Self) {
+        let database = Database::new().await;
+        let scene = Self::on(&database.url, CONFIG).await;
+        (database, scene)
+    }
+
+    async fn on(url: &str, config: &str) -> Self {
+        let server = ServerBuilder::new(url).policy(&policy()).config(config).spawn().await;
+        Self { backend: Backend::start().await, alice: server.caller("alice").await, server }
+    }
+
+    /// Starts an example, with parts of its configuration replaced.
+    async fn proxy(&self, kind: ProxyKind, edits: &[(&str, &str)]) -> Proxy {
+        let dir = tempfile::tempdir().expect("a directory");
+        let socket = dir.path().join("socket").display().to_string();
+        let (name, files, arguments, ready): (_, &[&str], &[&str], _) = match kind {
+            ProxyKind::Nginx => (
+                "nginx",
+                &["nginx.conf", "headers.conf", "no_body.conf"],
+                &["-p", ".", "-c", "nginx.conf", "-g", "master_process off;"],
+                "getrlimit",
+            ),
+            ProxyKind::Caddy => {
+                ("caddy", &["Caddyfile"], &["run"], "serving initial configuration")
+            }
+        };
+        let texts: Vec<_> =
+            files.iter().map(|file| read(&format!("examples/{name}/{file}"))).collect();
+        assert!(edits.iter().all(|(from, _)| texts.concat().contains(from)), "{edits:?}");
+        for (file, text) in files.iter().zip(texts) {
+            let text = edits.iter().fold(text, |text, (from, to)| text.replace(from, to));
+            let text = text
+                .replace("listen 127.0.0.1:10000", &format!("listen unix:{socket}"))
+                .replace("bind 127.0.0.1", &format!("bind unix/{socket}"))
+                .replace("127.0.0.1:50051", &self.server.address.to_string())
+                .replace("127.0.0.1:8081", &self.backend.address.to_string())
+                // The machine may be busy.
+                .replace("timeout 2s", "timeout 30s");
+            std::fs::write(dir.path().join(file), text).unwrap();
+        }
+        let token = "backend-token-for-tests";
+        let header = format!("proxy_set_header Authorization \"Bearer {token}\";");
+        std::fs::write(dir.path().join("token.conf"), header).unwrap();
+
+        let mut command = Command::new(tool(name));
+        // nginx reads the variable NGINX as a list of sockets.
+        command.env_clear().env("HOME", dir.path()).env("BACKEND", token);
+        command.args(arguments).current_dir(dir.path()).kill_on_drop(true);
+        let mut child = command.stderr(Stdio::piped()).spawn().expect("a proxy");
+        until(&mut log_of(&mut child), ready).await;
+        Proxy { _child: child, dir }
+    }
+
+    /// Sends a request that is held, and approves it.
+    async fn approve(&self, proxy: &Proxy, line: &str, headers: &[(&str, &str)]) -> String {
+        let held = proxy.send(line, headers, "").await;
+        assert_eq!(held.outcome(), "403 pending_approval", "{held:?}");
+        self.alice.approve(&held.id()).await.id
+    }
+}
+
+/// Makes two tests of a function, one for each proxy.
+macro_rules! with_each_proxy {
+    ($($name:ident),+ $(,)?) => {$(
+        mod $name {
+            #[tokio::test]
+            #[ignore = "needs nginx"]
+            async fn nginx() {
+                super::$name(super::ProxyKind::Nginx).await;
+            }
+
+            #[tokio::test]
+            #[ignore = "needs Caddy"]
+            async fn caddy() {
+                super::$name(super::ProxyKind::Caddy).await;
+            }
+        }
+    )+};
+}
+use with_each_proxy;

@@ -1,0 +1,40 @@
+//! The policy's `wait`.
+
+use nix::sys::signal::Signal;
+
+use super::{DELETE, ProxyKind, Scene, policy, with_each_proxy};
+use crate::proxy::reverse_proxy::waiting::{approvals, until_waiting};
+
+async fn waiter_passes_once_and_only_while_its_client_is_connected(kind: ProxyKind) {
+    let (_database, mut scene) = Scene::new().await;
+    let admin = scene.server.admin().await;
+    let route = "request = \"DELETE /workspaces/{workspace_id}\"\n";
+    scene
+        .server
+        .write("policy.toml", &policy().replace(route, &format!("{route}wait = \"50s\"\n")));
+    scene.server.signal(Signal::SIGHUP);
+    scene.server.logs("reloaded the policy").await;
+    let proxy = scene.proxy(kind, &[]).await;
+    let send = || proxy.send(DELETE, &[], "");
+    let approve = async || scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+
+    let (one, two, _) = tokio::join!(send(), send(), async {
+        until_waiting(admin, 2).await;
+        approve().await
+    });
+    let mut outcomes = [one.outcome(), two.outcome()];
+    outcomes.sort();
+    assert_eq!(outcomes, ["200", "403 repeated"]);
+    assert_eq!(approvals(&scene.alice).await.len(), 1);
+
+    tokio::select! {
+        answer = send() => panic!("it does not wait: {answer:?}"),
+        () = until_waiting(admin, 1) => {}
+    }
+    until_waiting(admin, 0).await;
+    approve().await;
+    assert_eq!(send().await.status, 200, "the approval is unused");
+    assert_eq!(scene.backend.lines(), [DELETE; 2]);
+}
+
+with_each_proxy!(waiter_passes_once_and_only_while_its_client_is_connected);

@@ -1,0 +1,133 @@
+//! The server's side, without a backend: the check of the headers alone, and reloads.
+
+use std::fs;
+
+use approval_api::ext_authz::Flag;
+use approval_client::proto::{
+    ApprovalState, GetPolicyRequest, ListApprovalsRequest,
+    envoy::{self, AttributeContext, CheckRequest, CheckResponse},
+};
+use nix::sys::signal::Signal;
+
+use super::{Scene, etcd_descriptors};
+use crate::{
+    cli::{bare, run},
+    operations::documents::read,
+};
+
+const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
+
+async fn scene() -> Scene {
+    Scene::new("etcd", &read("examples/envoy/etcd.toml"), &etcd_descriptors()).await
+}
+
+/// Checks a call whose message has only a short `key`. The body is sent with `headers_only`, too.
+async fn check(scene: &Scene, path: &str, key: &str, headers_only: bool) -> CheckResponse {
+    let length = key.len() as u8;
+    let http = envoy::HttpRequest {
+        method: "POST".to_owned(),
+        path: path.to_owned(),
+        headers: vec![envoy::Header {
+            key: "content-type".into(),
+            value: "application/grpc".into(),
+        }],
+        raw_body: [&[0, 0, 0, 0, length + 2, 0x0a, length][..], key.as_bytes()].concat().into(),
+        ..Default::default()
+    };
+    let extensions = [("backend", "etcd".to_owned()), ("headers_only", headers_only.to_string())];
+    let attributes = AttributeContext {
+        request: Some(envoy::Request { http: Some(http) }),
+        context_extensions: extensions.map(|(key, value)| (key.to_owned(), value)).into(),
+        ..Default::default()
+    };
+    let mut proxy = scene.server.caller("backend").await.authorization;
+    proxy.check(CheckRequest { attributes: Some(attributes) }).await.expect("answered").into_inner()
+}
+
+fn outcome(response: CheckResponse) -> &'static str {
+    match (Flag::NeedsBody.is_set(&response), response.status.expect("a status").code) {
+        (false, 0) => "passes",
+        (false, _) => "rejected",
+        (true, 0) => "passes, but needs the body",
+        (true, _) => "needs the body",
+    }
+}
+
+#[tokio::test]
+async fn check_of_headers_creates_and_consumes_nothing_and_applies_no_case() {
+    let scene = scene().await;
+    let approvals =
+        async || scene.alice.list(ListApprovalsRequest::default()).await.expect("a list").approvals;
+    for (path, key, expected) in [
+        ("/etcdserverpb.Watch/Watch", "", "passes"),
+        ("/etcdserverpb.KV/Txn", "", "rejected"),
+        (DELETE, "/prod", "needs the body"),
+        (DELETE, "/lock", "needs the body"),
+    ] {
+        assert_eq!(outcome(check(&scene, path, key, true).await), expected, "{path} {key}");
+    }
+    assert_eq!(outcome(check(&scene, DELETE, "/lock", false).await), "passes");
+    assert!(approvals().await.is_empty());
+
+    assert_eq!(outcome(check(&scene, DELETE, "/prod", false).await), "rejected");
+    scene.alice.approve(&approvals().await[0].id).await;
+    assert_eq!(outcome(check(&scene, DELETE, "/prod", true).await), "needs the body");
+    assert_eq!(approvals().await[0].state(), ApprovalState::Approved);
+    assert_eq!(outcome(check(&scene, DELETE, "/prod", false).await), "passes");
+}
+
+#[tokio::test]
+async fn descriptors_are_reloaded_with_the_policy() {
+    let mut scene = scene().await;
+    let mut approvals = scene.alice.approvals.clone();
+    let mut digest = async || {
+        approvals.get_policy(GetPolicyRequest {}).await.expect("answered").into_inner().digest
+    };
+    let first = digest().await;
+    let file = scene.server.file("etcd.binpb");
+
+    fs::write(&file, "not descriptors").unwrap();
+    scene.server.signal(Signal::SIGHUP);
+    let log = scene.server.logs("kept the old policy").await.concat();
+    assert!(log.contains("is not a binary descriptor set"), "{log}");
+    assert_eq!(digest().await, first);
+
+    // An unknown field changes the file, but not what it describes.
+    fs::write(&file, [etcd_descriptors(), vec![0x78, 1]].concat()).unwrap();
+    scene.server.signal(Signal::SIGHUP);
+    scene.server.logs("reloaded the policy").await;
+    let second = digest().await;
+    assert_ne!(second, first);
+    let policy = scene.server.file("policy.toml");
+    let checked = run(bare(&["policy", "check", policy.to_str().expect("UTF-8")])).await;
+    assert!(checked.out.contains(&second), "{checked:?}");
+}
+
+/// Older clients, such as grpcurl 1.8.6, know only this version of reflection.
+#[tokio::test]
+async fn server_answers_v1alpha_reflection() {
+    use tonic_reflection::pb::v1alpha::{
+        ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
+        server_reflection_request::MessageRequest,
+    };
+
+    let (_database, server) = crate::server::TestServer::new().await;
+    let endpoint = tonic::transport::Endpoint::try_from(format!("http://{}", server.address));
+    let mut client = ServerReflectionClient::new(endpoint.unwrap().connect_lazy());
+    let message_request = Some(MessageRequest::ListServices(String::new()));
+    let request = ServerReflectionRequest { message_request, ..Default::default() };
+    let responses = client.server_reflection_info(tokio_stream::once(request)).await.unwrap();
+    let services = responses.into_inner().message().await.unwrap();
+    assert!(format!("{services:?}").contains("approvals.v1.ApprovalService"), "{services:?}");
+}
+
+/// grpcurl tries the older reflection service only after this code.
+#[tokio::test]
+async fn method_that_the_descriptors_lack_is_unimplemented() {
+    let policy = "[backends.etcd]\ndescriptors = 'etcd.binpb'\n\
+        routes = [{ request = 'POST /{rest...}', action = 'secret_write', workspace_id = 'etcd' }]\n";
+    let scene = Scene::new("etcd", policy, &etcd_descriptors()).await;
+    let reflection = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+    let response = format!("{:?}", check(&scene, reflection, "", true).await);
+    assert!(response.contains(r#""grpc-status", value: "12""#), "{response}");
+}

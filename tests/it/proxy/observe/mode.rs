@@ -1,0 +1,153 @@
+//! Requests that pass in observe mode, and the places that report the mode.
+
+use approval_authority::proto::envoy::check_response::HttpResponse;
+use approval_client::proto::ApprovalState;
+use nix::sys::signal::Signal;
+
+use super::{
+    DELETE, check, check_with, enforcing, forward_auth, observing, outcome, outcomes, start,
+    traffic,
+};
+use crate::{
+    cli::{Person, bare, run},
+    database::Database,
+    guarantees::fail_closed::stops::{resume, stop},
+    operations::telemetry::numbers,
+    poll,
+    server::{ServerBuilder, tokens_text},
+};
+
+#[tokio::test]
+async fn observed_requests_pass_without_an_approval_an_event_or_a_budget() {
+    let (database, server, proxy) = start(&observing()).await;
+    let refund = "POST /refunds/w1?amount=5";
+    let others = ["POST /refunds/w1?amount=1", "POST /refunds/w1", "POST /other", "DELETE //a"];
+    for line in [DELETE, refund, refund].into_iter().chain(others) {
+        assert_eq!(check(&proxy, line).await, "pass", "{line}");
+    }
+    let waiting = check_with(&proxy, DELETE, &[], &[("consume", "false")]).await;
+    assert_eq!(outcome(&waiting), "pass");
+    let forged = [("x-approval-id", "7"), ("x-envoy-retry-on", "5xx")];
+    for line in [DELETE, "POST /other"] {
+        let response = check_with(&proxy, line, &forged, &[]).await;
+        let HttpResponse::OkResponse(changes) = response else { panic!("{response:?}") };
+        assert_eq!(changes.headers_to_remove, forged.map(|(name, _)| name));
+        assert!(changes.headers.is_empty());
+    }
+    assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
+    let expected = [
+        "1 exempt",
+        "1 would_refuse ambiguous_path",
+        "1 would_refuse invalid_operation",
+        "2 would_refuse unlisted_route",
+        "2 would_use_budget",
+        "3 would_hold",
+    ];
+    assert_eq!(outcomes(&traffic(&server.caller("viewer").await).await), expected);
+
+    server.reload(&enforcing(), &tokens_text()).await;
+    assert_eq!(check(&proxy, DELETE).await, "pending_approval");
+    assert_eq!(check(&proxy, refund).await, "pass", "the budget is unused");
+    assert_eq!(check(&proxy, refund).await, "pending_approval");
+}
+
+#[tokio::test]
+async fn stop_applies_to_every_path_variant() {
+    let (_database, server, proxy) = start(&observing()).await;
+    let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
+    admin.put_workspace("team", "").await.expect("a root");
+    admin.put_workspace("w1", "team").await.expect("a child");
+    let lines = [DELETE, "DELETE //workspaces/w1", "DELETE /workspaces/w2", "GET /workspaces/w1"];
+    for (workspace, requester, expected) in [
+        ("team", "", ["stopped", "stopped", "pass", "pass"]),
+        ("*", "sam", ["stopped"; 4]),
+        ("*", "tokens:backend", ["stopped"; 4]),
+        ("w1", "sam", ["stopped", "stopped", "pass", "pass"]),
+    ] {
+        let id = stop(&alice, workspace, requester).await.expect("stopped");
+        while check(&proxy, DELETE).await == "pass" {
+            poll::pause().await;
+        }
+        for (line, expected) in lines.into_iter().zip(expected) {
+            assert_eq!(check(&proxy, line).await, expected, "{workspace} {requester} {line}");
+        }
+        assert_eq!(check(&proxy, "DELETE /workspaces/w1.json").await, "stopped", "{workspace}");
+        let of_kim = outcome(&check_with(&proxy, DELETE, &[], &[("user", "kim")]).await);
+        assert_eq!(of_kim == "pass", requester == "sam", "{workspace} {requester}");
+        resume(&alice, &id).await.expect("resumed");
+        while check(&proxy, DELETE).await == "stopped" {
+            poll::pause().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
+    let policy = observing().replace("/{workspace_id}\"", "/{id}\"\nworkspace_id = \"shop\"");
+    let (_database, server, proxy) = start(&policy).await;
+    let alice = server.caller("alice").await;
+    stop(&alice, "elsewhere", "").await.expect("stopped");
+    stop(&alice, "shop", "sam").await.expect("stopped");
+    while check(&proxy, "POST /other").await == "pass" {
+        poll::pause().await;
+    }
+    assert_eq!(outcome(&check_with(&proxy, "POST /other", &[], &[("user", "kim")]).await), "pass");
+}
+
+#[tokio::test]
+async fn approval_that_a_check_names_is_consumed_after_a_switch_to_observe_mode() {
+    let (_database, server, proxy) = start(&enforcing()).await;
+    let alice = server.caller("alice").await;
+    assert_eq!(check(&proxy, DELETE).await, "pending_approval");
+    let id = alice.list(Default::default()).await.expect("a list").approvals.remove(0).id;
+    alice.approve(&id).await;
+    server.reload(&observing(), &tokens_text()).await;
+    assert_eq!(outcome(&check_with(&proxy, DELETE, &[], &[("approval_id", &id)]).await), "pass");
+    assert_eq!(alice.get(&id).await.expect("the approval").state(), ApprovalState::Consumed);
+    assert_eq!(outcomes(&traffic(&server.caller("admin").await).await), ["1 approved", "1 held"]);
+}
+
+#[tokio::test]
+async fn log_status_metrics_and_policy_check_name_the_observed_backend() {
+    let database = Database::new().await;
+    let policy = observing().replace("= \"secret_write\"", "= \"secret_write\"\nenforce = true");
+    let config = "[proxy]\non_behalf_of = \"header:x-user\"\n";
+    let mut process =
+        ServerBuilder::new(&database.url).policy(&policy).config(config).spawn().await;
+    let address = process.address;
+    let admin = process.admin().await;
+    for (line, user, status) in [
+        (DELETE, "sam", 200),
+        (DELETE, "", 200),
+        ("POST /hooks/Secret1?token=Secret2", "sam", 200),
+        ("POST /hooks/Secret3", "sam", 200),
+        ("DELETE /secrets/w1", "sam", 403),
+        ("DELETE //secrets/w1", "sam", 403),
+    ] {
+        assert_eq!(forward_auth(address, line, user).await, status, "{line} {user}");
+    }
+    let gauge = "approval_authority_backend_observed{backend=\"shop\"}";
+    let metrics = numbers(admin).await;
+    assert_eq!(metrics[gauge], 1.0);
+    for (outcome, count) in [("would_hold", 1), ("would_refuse", 3), ("held", 1), ("refused", 1)] {
+        let name = format!("approval_authority_proxy_requests_total{{outcome=\"{outcome}\"}}");
+        assert_eq!(metrics[&name], f64::from(count), "{outcome}");
+    }
+    let status = Person::of("alice", address).runs(&["status"]).await;
+    assert!(status.out.contains("shop: requests pass without an approval"), "{status:?}");
+    let warning = "the backend shop is only observed";
+    let file = process.file("policy.toml");
+    let checked = run(bare(&["policy", "check", file.to_str().expect("UTF-8")])).await;
+    assert!(checked.out.contains(warning), "{checked:?}");
+
+    process.write("policy.toml", &enforcing());
+    process.signal(Signal::SIGHUP);
+    let log = process.logs("reloaded the policy").await.join("\n");
+    assert_eq!(log.matches("/hooks/{id}").count(), 1, "{log}");
+    assert!(log.contains("unknown_user") && !log.contains("Secret"), "{log}");
+    assert!(!numbers(admin).await.contains_key(gauge));
+    process.write("policy.toml", &policy);
+    process.signal(Signal::SIGHUP);
+    process.logs(warning).await;
+}

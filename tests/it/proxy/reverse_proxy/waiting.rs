@@ -1,0 +1,229 @@
+//! The policy's `wait`, behind the built-in proxy and Envoy. `forward_auth` has nginx and Caddy.
+
+use std::net::SocketAddr;
+
+use approval_client::proto::{self, Approval, ApprovalState};
+use nix::sys::signal::Signal;
+use tokio::{io::AsyncWriteExt, task::JoinHandle};
+
+use super::{DELETE, ReverseProxy, Scene, read_to_close, request};
+use crate::{
+    guarantees::fail_closed::stops::stop,
+    harness::Caller,
+    operations::telemetry::until_page,
+    proxy::envoy::{Answer, Envoy, Front, HELD, send},
+    server::policy_text,
+};
+
+const ROUTES: &str = r#"
+[[backends.api.routes]]
+request = "DELETE /workspaces/{workspace_id}"
+action = "delete_workspace"
+wait = "50s"
+
+[[backends.api.routes]]
+request = "DELETE /brief/{workspace_id}"
+action = "delete_workspace"
+wait = "100ms"
+
+[[backends.api.routes]]
+request = "POST /tokens/{workspace_id}"
+action = "org_token_mint"
+wait = "100ms"
+
+[[backends.api.routes]]
+request = "POST /rpc"
+action = "delete_workspace"
+workspace_id = "rpc"
+wait = "50s"
+
+[[backends.api.routes]]
+request = "GET /{rest...}"
+allow = true
+
+[backends.api.mcp]
+path = "/mcp"
+
+[[backends.api.tools]]
+tool = "*"
+allow = true
+"#;
+
+/// With two places for waiters.
+const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
+    [limits]\ncalls_per_principal = 20\n";
+
+/// A scene, and the address of its metrics.
+async fn scene() -> (Scene, SocketAddr) {
+    let mut scene = Scene::with(&(policy_text() + ROUTES), CONFIG).await;
+    let admin = scene.server.admin().await;
+    (scene, admin)
+}
+
+/// Waits until exactly so many checks are waiting on a server.
+pub async fn until_waiting(admin: SocketAddr, count: u8) {
+    until_page(admin, |page| page["approval_authority_waiting_checks"] == f64::from(count)).await;
+}
+
+/// The newest first.
+pub async fn approvals(approver: &Caller) -> Vec<Approval> {
+    approver.list(Default::default()).await.expect("a list").approvals
+}
+
+/// Aborting the task disconnects the client.
+fn in_background(proxy: SocketAddr, line: &'static str) -> JoinHandle<Answer> {
+    tokio::spawn(send(proxy, line, &[], ""))
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn one_of_two_equal_waiters_passes_and_nobody_is_asked_again() {
+    for front in [Front::Envoy, Front::Builtin] {
+        let (scene, admin) = scene().await;
+        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let [one, two] = [(); 2].map(|()| in_background(proxy.address, DELETE));
+        until_waiting(admin, 2).await;
+        let third = proxy.delete("w1").await;
+        assert_eq!(third.outcome(), HELD, "there is no third place");
+        assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
+
+        scene.alice.approve(&third.id()).await;
+        let mut outcomes = [one.await, two.await].map(|answer| answer.expect("done").outcome());
+        outcomes.sort();
+        assert_eq!(outcomes, ["200", "409 repeated"], "{front:?}");
+        assert_eq!(scene.backend.count(), 2);
+        assert_eq!(scene.backend.last().headers()["x-approval-id"], third.id());
+        assert_eq!(approvals(&scene.alice).await.len(), 1);
+        until_waiting(admin, 0).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn approval_is_not_consumed_for_a_client_that_has_gone() {
+    for front in [Front::Envoy, Front::Builtin] {
+        let (scene, admin) = scene().await;
+        let proxy = Envoy::or_builtin(front, scene.server.address, scene.backend.address).await;
+        let client = in_background(proxy.address, DELETE);
+        until_waiting(admin, 1).await;
+        client.abort();
+        until_waiting(admin, 0).await;
+        let id = approvals(&scene.alice).await.remove(0).id;
+        scene.alice.approve(&id).await;
+        assert_eq!(proxy.delete("w1").await.status, 200, "{front:?}");
+        assert_eq!(scene.backend.count(), 1);
+    }
+}
+
+#[tokio::test]
+async fn disconnect_ends_the_wait_whatever_follows_the_request() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    for more in ["\r\n".to_owned(), request("GET /"), "x".repeat(300_000)] {
+        for (at_once, later) in [(&*more, ""), ("", &*more)] {
+            let mut client = proxy.open(&(request(DELETE) + at_once)).await;
+            until_waiting(admin, 1).await;
+            client.write_all(later.as_bytes()).await.expect("sent");
+            drop(client);
+            until_waiting(admin, 0).await;
+        }
+    }
+    // A client that stays gets its response, and has to send the pipelined request again.
+    let mut client = proxy.open(&(request(DELETE) + "\r\n")).await;
+    until_waiting(admin, 1).await;
+    client.write_all(request("GET /").as_bytes()).await.expect("sent");
+    scene.alice.approve(&approvals(&scene.alice).await[0].id).await;
+    let response = read_to_close(&mut client).await;
+    assert!(response.starts_with("HTTP/1.1 200") && response.contains("connection: close"));
+    assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
+async fn waiter_is_counted_as_held_when_its_client_gives_up() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    client.abort();
+    let held = "approval_authority_proxy_requests_total{outcome=\"held\"}";
+    until_page(admin, |page| page[held] >= 1.0).await;
+}
+
+#[tokio::test]
+async fn result_of_a_waiter_is_reported_and_a_denial_or_a_stop_ends_the_wait() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let waiter = async |line| {
+        let client = in_background(proxy.address, line);
+        until_waiting(admin, 1).await;
+        (client, approvals(&scene.alice).await.remove(0).id)
+    };
+    let (client, id) = waiter(DELETE).await;
+    scene.alice.approve(&id).await;
+    assert_eq!(client.await.expect("done").status, 200);
+    assert_eq!(scene.result(&id).await, proto::OperationResult::Succeeded);
+
+    let (client, id) = waiter(DELETE).await;
+    scene.alice.deny(&id).await;
+    assert_eq!(client.await.expect("done").outcome(), "403 denied");
+
+    let (client, _) = waiter("DELETE /workspaces/w2").await;
+    stop(&scene.alice, "", "").await.expect("stopped");
+    let answer = client.await.expect("done");
+    assert_eq!(answer.outcome(), "403 refused");
+    assert!(answer.body.contains("stopped"), "{answer:?}");
+    assert_eq!(scene.backend.count(), 1);
+}
+
+#[tokio::test]
+async fn shutdown_of_the_proxy_or_the_authority_ends_the_wait() {
+    let (scene, admin) = scene().await;
+    let mut proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    proxy.signal(Signal::SIGTERM);
+    assert_eq!(client.await.expect("done").outcome(), "503 unavailable");
+    assert!(proxy.child.wait().await.expect("an exit").success());
+    until_waiting(admin, 0).await;
+    assert_eq!(approvals(&scene.alice).await[0].state(), ApprovalState::Pending);
+
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let client = in_background(proxy.address, DELETE);
+    until_waiting(admin, 1).await;
+    scene.server.stop().await;
+    assert_eq!(client.await.expect("done").outcome(), HELD);
+}
+
+#[tokio::test]
+#[ignore = "needs Envoy"]
+async fn request_is_held_when_its_wait_is_over_or_the_deadline_is_near() {
+    let (scene, _) = scene().await;
+    let short = [("timeout: 55s", "timeout: 3s")];
+    let envoy = Envoy::with(scene.server.address, scene.backend.address, &short).await;
+    assert_eq!(envoy.send("DELETE /brief/w1", &[], "").await.outcome(), HELD);
+    assert_eq!(envoy.delete("w1").await.outcome(), HELD, "Envoy's timeout would give 503");
+}
+
+#[tokio::test]
+async fn tool_call_does_not_wait_on_a_route_that_does() {
+    let (scene, admin) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
+    tokio::select! {
+        held = proxy.send("POST /rpc", &[("content-type", "application/json")], call) => {
+            assert!(held.body.contains("is pending"), "{held:?}");
+        }
+        () = until_waiting(admin, 1) => panic!("it waits"),
+    }
+}
+
+#[tokio::test]
+async fn held_request_says_how_many_approvals_it_has() {
+    let (scene, _) = scene().await;
+    let proxy = ReverseProxy::start(scene.server.address, scene.backend.address).await;
+    let first = proxy.send("POST /tokens/w1", &[], "").await;
+    assert!(!first.body.contains("of 2 approvals"), "{first:?}");
+    scene.alice.approve(&first.id()).await;
+    let second = proxy.send("POST /tokens/w1", &[], "").await;
+    assert!(second.body.contains("an approval. It has 1 of 2 approvals. Repeat"), "{second:?}");
+}
