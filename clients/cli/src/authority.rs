@@ -221,7 +221,8 @@ impl Authority {
     where
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
-        let response = self.gate.call(request, call).await;
+        let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
+        let response = self.gate.call_service(Duration::ZERO, |_| request.clone(), call).await;
         response.map_err(|error| CommandFailure::from(error).at(&self.server))
     }
 

@@ -84,10 +84,7 @@ impl ConsumedApproval {
             result: result.into(),
             detail: detail.to_owned(),
         };
-        let reported = authority.gate.call(request, |mut approvals, request| async move {
-            approvals.report_result(request).await
-        });
-        reported.await.map(drop)
+        authority.gate.report_result(request).await.map(drop)
     }
 }
 

@@ -1,7 +1,55 @@
 //! The errors of a call.
 
+use std::time::Duration;
+
 use tonic::Status;
 use tonic_types::StatusExt;
+
+use crate::proto::{self, Approval, Decision};
+
+/// Why an operation must not be executed. Tell the requester about `Pending` and `Denied`, and
+/// treat `Call` like your other errors.
+#[derive(Debug, thiserror::Error)]
+pub enum ApprovalError {
+    /// The approval is pending. Retry the same operation later.
+    #[error("approval {} is pending", .0.approval.id)]
+    Pending(Pending),
+    /// An approver denied the request.
+    #[error("approval {} was denied", .0.approval.id)]
+    Denied(Denied),
+    /// The call failed. The variant tells a refusal, such as a stop, from an outage.
+    #[error(transparent)]
+    Call(#[from] Error),
+}
+
+/// A request that waits for its approvers.
+#[derive(Debug)]
+pub struct Pending {
+    /// The request that the call created or joined.
+    pub approval: Box<Approval>,
+    /// Its page in the inbox, or empty if the authority has no inbox. The link grants no access.
+    pub url: String,
+    /// Why it cannot be approved, such as too few approvers. Empty if the authority knows of no
+    /// obstacle.
+    pub blocked_reason: String,
+}
+
+/// The denial of a request.
+#[derive(Debug)]
+pub struct Denied {
+    /// The denied approval. Another user may have requested it.
+    pub approval: Box<Approval>,
+    /// How long the same request stays denied.
+    pub retry_after: Duration,
+}
+
+impl Denied {
+    /// The reason that the approver gave.
+    pub fn reason(&self) -> &str {
+        let is_denial = |verdict: &&proto::Verdict| verdict.decision() == Decision::Deny;
+        self.approval.verdicts.iter().find(is_denial).map_or("", |verdict| &verdict.reason)
+    }
+}
 
 /// Why a call has no valid response. Decide by the variant and [`Error::reason`], never by the
 /// message.

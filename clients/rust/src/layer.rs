@@ -5,7 +5,7 @@
 //!
 //! | status | body | when |
 //! |---|---|---|
-//! | 202 | `{"status":"pending_approval","approval_id","action","reason"}` | the approval is pending; the reason is the requester's |
+//! | 202 | `{"status":"pending_approval","approval_id","action","reason"}`, with `url` and `blocked_reason` unless they are empty | the approval is pending; the reason is the requester's |
 //! | 403 | `{"status":"denied","approval_id","action","reason"}` and `Retry-After` | an approver denied it; the reason is theirs |
 //! | 403 | `{"status":"refused","reason"}` | the authority refused the call; the reason is its `ErrorReason`, such as `STOPPED` |
 //! | 400 | `{"status":"invalid","reason"}` | the operation is invalid |
@@ -37,7 +37,7 @@ use tower_layer::Layer;
 use tower_service::Service;
 use tracing::Instrument;
 
-use super::{Approval, Error, Gate, Held, Operation, OperationResult, Permit, RequireOutcome};
+use super::{Approval, ApprovalError, Error, Gate, Operation, OperationResult, Permit};
 
 /// The operation of a request.
 #[derive(Clone, Debug)]
@@ -127,7 +127,7 @@ where
             Gating::Ungated => return Box::pin(inner.call(Request::from_parts(parts, body))),
             Gating::Gated(operation) => operation,
             Gating::Invalid(why) => {
-                let held = Held::Error(Error::InvalidOperation(why));
+                let held = ApprovalError::Call(Error::InvalidOperation(why));
                 return Box::pin(async move { Ok(response(&held)) });
             }
         };
@@ -135,9 +135,9 @@ where
         let (caller, waiting) = oneshot::channel::<()>();
         let allow_and_execute = async move {
             let is_abandoned = || caller.is_closed();
-            let permit = match gate.require_unless(operation, "", is_abandoned).await {
-                RequireOutcome::Permitted(permit) => permit,
-                RequireOutcome::Held(held) => return Ok(response(&held)),
+            let permit = match gate.require(operation).send(is_abandoned).await {
+                Ok(permit) => permit,
+                Err(held) => return Ok(response(&held)),
             };
             let operation = permit.operation().clone();
             let permitted = PermittedOperation { operation, approval: permit.approval().cloned() };
@@ -197,7 +197,7 @@ impl Drop for ReportGuard {
 }
 
 /// The HTTP response for a held operation. Handlers that call a [`Gate`] themselves can use it too.
-pub fn response<Body: From<String>>(held: &Held) -> Response<Body> {
+pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
     let with_approval = |status: &str, approval: &Approval, reason: &str| {
         serde_json::json!({
             "status": status,
@@ -209,21 +209,30 @@ pub fn response<Body: From<String>>(held: &Held) -> Response<Body> {
     let plain =
         |status: &str, reason: &str| serde_json::json!({"status": status, "reason": reason});
     let (code, body) = match held {
-        Held::Pending(approval) => {
-            (StatusCode::ACCEPTED, with_approval("pending_approval", approval, &approval.reason))
+        ApprovalError::Pending(pending) => {
+            let approval = &*pending.approval;
+            let mut body = with_approval("pending_approval", approval, &approval.reason);
+            for (name, value) in
+                [("url", &pending.url), ("blocked_reason", &pending.blocked_reason)]
+            {
+                if !value.is_empty() {
+                    body[name] = value.as_str().into();
+                }
+            }
+            (StatusCode::ACCEPTED, body)
         }
-        Held::Denied(denied) => {
+        ApprovalError::Denied(denied) => {
             (StatusCode::FORBIDDEN, with_approval("denied", &denied.approval, denied.reason()))
         }
-        Held::Error(Error::InvalidOperation(why)) => {
+        ApprovalError::Call(Error::InvalidOperation(why)) => {
             (StatusCode::BAD_REQUEST, plain("invalid", why))
         }
         // The message stays in the log, because it can contain a stop's reason.
-        Held::Error(error @ Error::Refused(_)) => {
+        ApprovalError::Call(error @ Error::Refused(_)) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is refused");
             (StatusCode::FORBIDDEN, plain("refused", &error.reason()))
         }
-        Held::Error(error @ (Error::Unavailable(_) | Error::InvalidResponse(_))) => {
+        ApprovalError::Call(error @ (Error::Unavailable(_) | Error::InvalidResponse(_))) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is held");
             let why = "the approval authority is unavailable";
             (StatusCode::SERVICE_UNAVAILABLE, plain("unavailable", why))
@@ -233,7 +242,7 @@ pub fn response<Body: From<String>>(held: &Held) -> Response<Body> {
     *response.status_mut() = code;
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    if let Held::Denied(denied) = held {
+    if let ApprovalError::Denied(denied) = held {
         // Rounded up, because a client that returns too early is refused again.
         let seconds =
             denied.retry_after.as_secs() + u64::from(denied.retry_after.subsec_nanos() > 0);

@@ -112,6 +112,7 @@ impl Operation {
     /// # Errors
     ///
     /// One error that names every invalid field.
+    #[doc(hidden)]
     pub fn validate(&self) -> Result<ValidOperation, Error> {
         let namespace = self
             .namespace

@@ -3,6 +3,7 @@
 use std::{
     error::Error as _,
     fmt,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -12,6 +13,7 @@ use std::{
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic::{
     Code, Request, Response, Status,
     transport::{Channel, Endpoint},
@@ -22,7 +24,7 @@ use super::{
     Error, reason,
     token::{Credential, Token},
 };
-use crate::proto::{NAMESPACE_KEY, Namespaced, approval_service_client::ApprovalServiceClient};
+use crate::proto::{NAMESPACE_KEY, Namespaced};
 
 /// The shortest timeout of an attempt, unless the deadline is nearer.
 const MIN_ATTEMPT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -37,6 +39,22 @@ pub struct Servers {
     token: Option<Arc<Token>>,
     pub(super) deadline: Duration,
     pub(super) wait: Duration,
+    /// Cancelled when the gate is closed.
+    pub(super) closed: CancellationToken,
+}
+
+/// Runs the tasks of a connection until a token is cancelled. Otherwise they, and the socket, would
+/// last as long as anyone holds a channel or a stream.
+struct CancellableExecutor(CancellationToken);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for CancellableExecutor {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
+fn connect(endpoint: &Endpoint, closed: &CancellationToken) -> Channel {
+    endpoint.clone().executor(CancellableExecutor(closed.clone())).connect_lazy()
 }
 
 impl Servers {
@@ -46,7 +64,8 @@ impl Servers {
         deadline: Duration,
         wait: Duration,
     ) -> Self {
-        let channels = endpoints.iter().map(Endpoint::connect_lazy).collect();
+        let closed = CancellationToken::new();
+        let channels = endpoints.iter().map(|endpoint| connect(endpoint, &closed)).collect();
         let token = token.map(Arc::new);
         Self {
             endpoints: endpoints.into(),
@@ -55,12 +74,13 @@ impl Servers {
             token,
             deadline,
             wait,
+            closed,
         }
     }
 
     /// The same connections with another token.
     pub(super) fn with_token(&self, token: Token) -> Self {
-        Self { token: Some(Arc::new(token)), ..self.clone() }
+        Self { token: Some(Arc::new(token)), closed: self.closed.child_token(), ..self.clone() }
     }
 
     /// Retries a call until it gets a response, hits a permanent error or runs out of time.
@@ -68,22 +88,7 @@ impl Servers {
     /// `message` builds the request for each attempt, given how long it may still wait for a
     /// decision. An attempt without an answer may have succeeded, so requests need an idempotency
     /// key, or a caller that checks the state after an error.
-    pub async fn call<Req, Resp, Fut>(
-        &self,
-        wait: Duration,
-        message: impl Fn(Duration) -> Req,
-        call: impl Fn(ApprovalServiceClient<Channel>, Request<Req>) -> Fut,
-    ) -> Result<Resp, Error>
-    where
-        Req: Namespaced,
-        Fut: Future<Output = Result<Response<Resp>, Status>>,
-    {
-        let call = |channel, request| call(ApprovalServiceClient::new(channel), request);
-        self.call_channel(wait, self.deadline, message, call).await
-    }
-
-    /// [`Self::call`] for any service, with its own deadline.
-    pub(super) async fn call_channel<Req, Resp, Fut>(
+    pub(super) async fn call<Req, Resp, Fut>(
         &self,
         wait: Duration,
         deadline: Duration,
@@ -116,7 +121,13 @@ impl Servers {
                 call(channel.clone(), request)
             };
             let attempt = async { self.attempt(self.credential().await?, send).await };
-            let status = match timeout(attempt_timeout, attempt).await {
+            // Pinned here, so that the wrappers hold no copies of this large future.
+            let attempt = pin!(timeout(attempt_timeout, attempt));
+            let Some(result) = self.closed.run_until_cancelled(attempt).await else {
+                let closed = Status::unavailable("the gate is closed");
+                return Err(Error::Unavailable(unknown_outcome.unwrap_or(closed)));
+            };
+            let status = match result {
                 Ok(Ok(answer)) => {
                     self.preferred.store(server, Ordering::Relaxed);
                     return Ok(answer.into_inner());
@@ -141,7 +152,7 @@ impl Servers {
             if !is_temporary(&status) || Instant::now() + delay >= end {
                 return Err(Error::Unavailable(unknown_outcome.unwrap_or(status)));
             }
-            sleep(delay).await;
+            self.closed.run_until_cancelled(sleep(delay)).await;
         }
     }
 
@@ -222,9 +233,10 @@ impl Servers {
         request
     }
 
-    /// A new connection to one of the servers, in rotation.
-    pub(super) fn connection(&self, server: usize) -> Channel {
-        self.endpoints[server % self.endpoints.len()].connect_lazy()
+    /// A new connection to one of the servers, in rotation. Dropping the guard closes it.
+    pub(super) fn connection(&self, server: usize) -> (Channel, DropGuard) {
+        let closed = self.closed.child_token();
+        (connect(&self.endpoints[server % self.endpoints.len()], &closed), closed.drop_guard())
     }
 }
 
@@ -247,8 +259,18 @@ pub fn is_temporary(status: &Status) -> bool {
 
 /// Whether the server rejected the call. A server failure is an outage, although not retried.
 fn is_refusal(status: &Status) -> bool {
-    !is_temporary(status)
-        && !matches!(status.code(), Code::Internal | Code::Unknown | Code::DataLoss)
+    let is_failure = matches!(status.code(), Code::Internal | Code::Unknown | Code::DataLoss);
+    has_oversized_headers(status) || !(is_temporary(status) || is_failure)
+}
+
+/// Whether the response was HTTP 431, usually because the token is too long. tonic reports the HTTP
+/// status only in its message, which depends on whether the response has a body.
+pub(super) fn has_oversized_headers(status: &Status) -> bool {
+    match status.code() {
+        Code::Unknown => status.message().ends_with("mapped from HTTP status code 431"),
+        Code::Internal => status.message().contains("receiving response with status: 431"),
+        _ => false,
+    }
 }
 
 /// The retry delay that the server asks for, at most a minute.

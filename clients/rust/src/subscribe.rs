@@ -28,14 +28,16 @@
 //! # }
 //! ```
 
-use std::{fmt, pin::Pin, sync::Arc, time::Duration};
+use std::{fmt, pin::Pin, time::Duration};
 
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio_util::sync::DropGuard;
 use tonic::{Code, Status, Streaming};
 
 use super::{
     Gate, reason,
-    servers::{Backoff, Servers, server_retry_delay},
+    servers::{Backoff, has_oversized_headers, server_retry_delay},
+    testing::unsupported,
 };
 pub use crate::proto::{
     Bookmark, Event, EventType, WatchApprovalsRequest, WatchStart, event::Subject,
@@ -50,6 +52,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// this.
 const MAX_RECONNECT_JITTER: Duration = Duration::from_secs(1);
 
+/// How long a bad token is retried. A key rotation can cause one for a while.
+const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A token function that takes longer has failed.
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Why a subscription ended. Subscriptions recover from all other errors.
 #[derive(Debug, thiserror::Error)]
 pub enum SubscriptionError {
@@ -63,17 +71,21 @@ pub enum SubscriptionError {
     /// [`WatchStart::Pending`].
     #[error("the log's history has changed; restart from the pending approvals")]
     HistoryChanged,
-    /// The authority refuses this request permanently.
+    /// The gate was closed, or the subscription had already ended.
+    #[error("the subscription is closed")]
+    Closed,
+    /// The request is invalid, or the caller has no role for it. The code is `Unauthenticated` if,
+    /// for two minutes, every token was rejected or the token function failed.
     #[error("cannot subscribe: {}", .0.message())]
-    InvalidRequest(Status),
+    Refused(Status),
 }
 
-/// A subscription to the events of approvals.
+/// A subscription to the events of approvals. Drop it to cancel it and close its connection.
 ///
 /// Its state is here and not in the futures of its methods, so a dropped future loses nothing.
 #[derive(Debug)]
 pub struct Subscription {
-    servers: Arc<Servers>,
+    gate: Gate,
     /// The request that continues the stream.
     request: WatchApprovalsRequest,
     stream: StreamState,
@@ -85,14 +97,22 @@ pub struct Subscription {
     /// Attempts so far. Each uses the next server.
     attempts: usize,
     snapshot_count: usize,
+    /// Whether the current stream has delivered a message, which means that its token was accepted.
+    has_received: bool,
+    /// Since when every attempt has failed for lack of a valid token.
+    unauthenticated_since: Option<Instant>,
 }
 
 enum StreamState {
     Closed,
-    Opening(
-        Pin<Box<dyn Future<Output = Result<Streaming<WatchApprovalsResponse>, Status>> + Send>>,
-    ),
-    Open(Box<Streaming<WatchApprovalsResponse>>),
+    Opening(Pin<Box<dyn Future<Output = Result<OpenStream, Status>> + Send>>),
+    Open(Box<OpenStream>),
+    Ended,
+}
+
+struct OpenStream {
+    messages: Streaming<WatchApprovalsResponse>,
+    _connection: DropGuard,
 }
 
 impl fmt::Debug for StreamState {
@@ -101,15 +121,17 @@ impl fmt::Debug for StreamState {
             Self::Closed => "Closed",
             Self::Opening(_) => "Opening",
             Self::Open(_) => "Open",
+            Self::Ended => "Ended",
         })
     }
 }
 
 impl Gate {
-    /// Streams the requested events on a dedicated connection.
+    /// Streams the requested events on a dedicated connection, until you drop the subscription or
+    /// close the gate. Outages are logged and retried without a limit.
     pub fn subscribe(&self, from: WatchApprovalsRequest) -> Subscription {
         Subscription {
-            servers: self.servers.clone(),
+            gate: self.clone(),
             request: from,
             stream: StreamState::Closed,
             last_received: Instant::now(),
@@ -117,6 +139,8 @@ impl Gate {
             not_before: None,
             attempts: 0,
             snapshot_count: 0,
+            has_received: false,
+            unauthenticated_since: None,
         }
     }
 }
@@ -133,7 +157,8 @@ impl Subscription {
     ///
     /// # Errors
     ///
-    /// If the subscription cannot continue from its cursor, or the authority refuses it.
+    /// If the cursor is unusable, the authority refuses the subscription, or the gate is closed.
+    /// The subscription has then ended.
     pub async fn next(&mut self) -> Result<(Message, String), SubscriptionError> {
         loop {
             match self.next_or_interruption().await? {
@@ -154,12 +179,22 @@ impl Subscription {
     ///
     /// # Errors
     ///
-    /// If the subscription cannot continue from its cursor, or the authority refuses it.
+    /// If the cursor is unusable, the authority refuses the subscription, or the gate is closed.
+    /// The subscription has then ended.
     pub async fn next_or_interruption(
         &mut self,
     ) -> Result<Result<(Message, String), Status>, SubscriptionError> {
+        let closed = self.gate.servers.closed.clone();
         loop {
-            let failure = match self.receive().await {
+            let received = closed.run_until_cancelled(self.receive()).await;
+            if closed.is_cancelled() {
+                self.stream = StreamState::Ended;
+            }
+            let Some(received) = received.filter(|_| !matches!(self.stream, StreamState::Ended))
+            else {
+                return Err(SubscriptionError::Closed);
+            };
+            let failure = match received {
                 Ok(WatchApprovalsResponse { message: Some(message), cursor }) => {
                     self.backoff = Backoff::default();
                     if !cursor.is_empty() {
@@ -173,11 +208,33 @@ impl Subscription {
                 Err(status) => status,
             };
             self.stream = StreamState::Closed;
-            if let Some(error) = terminal_error(&failure) {
+            if let Some(error) = self.terminal_error(&failure) {
+                self.stream = StreamState::Ended;
                 return Err(error);
             }
             self.not_before = Some(Instant::now() + reconnect_delay(&mut self.backoff, &failure));
             return Ok(Err(failure));
+        }
+    }
+
+    /// Records a failure, and returns an error if it ends the subscription.
+    fn terminal_error(&mut self, status: &Status) -> Option<SubscriptionError> {
+        let since = self.unauthenticated_since.take().filter(|_| !self.has_received);
+        let refused = || SubscriptionError::Refused(status.clone());
+        match (status.code(), reason(status).as_str()) {
+            (Code::InvalidArgument, "CURSOR_INVALID") => Some(SubscriptionError::CursorInvalid),
+            (Code::OutOfRange, "CURSOR_EXPIRED") => Some(SubscriptionError::CursorExpired),
+            (Code::FailedPrecondition, "HISTORY_CHANGED") => {
+                Some(SubscriptionError::HistoryChanged)
+            }
+            (Code::InvalidArgument | Code::Unimplemented, _) => Some(refused()),
+            // A running stream has an old token, and the next one may have the role.
+            (Code::PermissionDenied, _) => (!self.has_received).then(refused),
+            (Code::Unauthenticated, _) => {
+                let since = self.unauthenticated_since.insert(since.unwrap_or_else(Instant::now));
+                (since.elapsed() >= AUTHENTICATION_TIMEOUT).then(refused)
+            }
+            _ => has_oversized_headers(status).then(refused),
         }
     }
 
@@ -189,14 +246,16 @@ impl Subscription {
         loop {
             let idle_deadline = self.last_received + IDLE_TIMEOUT;
             match &mut self.stream {
+                StreamState::Ended => return Err(Status::cancelled("the subscription has ended")),
                 StreamState::Closed => {
-                    let servers = self.servers.clone();
+                    self.has_received = false;
+                    let gate = self.gate.clone();
                     let request = self.request.clone();
                     if request.start() == WatchStart::Pending {
                         self.snapshot_count += 1;
                     }
                     self.stream =
-                        StreamState::Opening(Box::pin(open(servers, self.attempts, request)));
+                        StreamState::Opening(Box::pin(open(gate, self.attempts, request)));
                     self.attempts += 1;
                     self.last_received = Instant::now();
                 }
@@ -208,9 +267,10 @@ impl Subscription {
                     self.last_received = Instant::now();
                 }
                 StreamState::Open(stream) => {
-                    let message = timeout_at(idle_deadline, stream.message()).await;
+                    let message = timeout_at(idle_deadline, stream.messages.message()).await;
                     let message = message.unwrap_or_else(|_| Err(idle_timeout_error()))?;
                     self.last_received = Instant::now();
+                    self.has_received |= message.is_some();
                     return message.ok_or_else(|| Status::unavailable("the stream was closed"));
                 }
             }
@@ -219,13 +279,22 @@ impl Subscription {
 }
 
 async fn open(
-    servers: Arc<Servers>,
+    gate: Gate,
     server: usize,
     request: WatchApprovalsRequest,
-) -> Result<Streaming<WatchApprovalsResponse>, Status> {
-    let request = servers.request(request, servers.credential().await?);
-    let mut approvals = ApprovalServiceClient::new(servers.connection(server));
-    Ok(approvals.watch_approvals(request).await?.into_inner())
+) -> Result<OpenStream, Status> {
+    if gate.fake.is_some() {
+        return Err(unsupported("subscriptions"));
+    }
+    let credential = match timeout(TOKEN_TIMEOUT, gate.servers.credential()).await {
+        Ok(Ok(credential)) => credential,
+        Ok(Err(failure)) => return Err(Status::unauthenticated(failure.message())),
+        Err(_) => return Err(Status::unauthenticated("the token function timed out")),
+    };
+    let request = gate.servers.request(request, credential);
+    let (channel, connection) = gate.servers.connection(server);
+    let response = ApprovalServiceClient::new(channel).watch_approvals(request).await?;
+    Ok(OpenStream { messages: response.into_inner(), _connection: connection })
 }
 
 fn reconnect_delay(backoff: &mut Backoff, failure: &Status) -> Duration {
@@ -236,25 +305,30 @@ fn idle_timeout_error() -> Status {
     Status::deadline_exceeded("the stream timed out")
 }
 
-/// Whether an error ends the subscription. A missing credential or role does not: people renew them
-/// while subscribers run.
-fn terminal_error(status: &Status) -> Option<SubscriptionError> {
-    match (status.code(), reason(status).as_str()) {
-        (Code::InvalidArgument, "CURSOR_INVALID") => Some(SubscriptionError::CursorInvalid),
-        (Code::OutOfRange, "CURSOR_EXPIRED") => Some(SubscriptionError::CursorExpired),
-        (Code::FailedPrecondition, "HISTORY_CHANGED") => Some(SubscriptionError::HistoryChanged),
-        (Code::InvalidArgument | Code::Unimplemented, _) => {
-            Some(SubscriptionError::InvalidRequest(status.clone()))
-        }
-        _ => None,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tonic_types::{ErrorDetails, StatusExt};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn outage_or_message_restarts_the_time_limit_of_a_bad_token() {
+        let gate = Gate::builder("http://127.0.0.1:1").connect().await.unwrap();
+        let mut subscription = gate.subscribe(WatchApprovalsRequest::default());
+        for (code, has_received, ends) in [
+            (Code::Unauthenticated, false, false),
+            (Code::Unavailable, false, false),
+            (Code::Unauthenticated, false, false),
+            (Code::Unauthenticated, false, false),
+            (Code::Unauthenticated, true, false),
+            (Code::Unauthenticated, false, false),
+            (Code::Unauthenticated, false, true),
+        ] {
+            subscription.has_received = has_received;
+            assert_eq!(subscription.terminal_error(&Status::new(code, "")).is_some(), ends);
+            tokio::time::advance(AUTHENTICATION_TIMEOUT / 2).await;
+        }
+    }
 
     #[test]
     fn subscribers_that_were_told_the_same_delay_reconnect_at_different_times() {

@@ -109,7 +109,8 @@ impl Watch {
 impl From<SubscriptionError> for CommandFailure {
     fn from(error: SubscriptionError) -> Self {
         match error {
-            SubscriptionError::InvalidRequest(status) => status.into(),
+            SubscriptionError::Refused(status) => status.into(),
+            SubscriptionError::Closed => Self::new(Exit::Failure, error),
             SubscriptionError::CursorInvalid => Self::new(Exit::Usage, error),
             SubscriptionError::CursorExpired | SubscriptionError::HistoryChanged => {
                 Self::new(Exit::StateChanged, error)

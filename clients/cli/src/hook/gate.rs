@@ -7,7 +7,7 @@ use std::{
 };
 
 use approval_client::{
-    Held, Operation, RequireOutcome, User,
+    ApprovalError, Operation, User,
     answer::{self, Answer},
     proto::{Approval, ApprovalState},
 };
@@ -240,14 +240,10 @@ async fn consume(
     operation: Operation,
     id: &str,
 ) -> Result<Answer, CommandFailure> {
-    match authority.gate.require_approval(operation, id).await {
-        RequireOutcome::Permitted(permit) => {
-            Ok(Answer::Permitted(permit.approval().cloned().map(Box::new)))
-        }
-        RequireOutcome::Held(Held::Pending(approval)) => Ok(Answer::Pending(approval)),
-        RequireOutcome::Held(Held::Denied(denied)) => Ok(Answer::Denied(denied)),
-        RequireOutcome::Held(Held::Error(error)) => {
-            Err(CommandFailure::from(error).at(&authority.server))
-        }
+    match authority.gate.require(operation).approval_id(id).await {
+        Ok(permit) => Ok(Answer::Permitted(permit.approval().cloned().map(Box::new))),
+        Err(ApprovalError::Pending(pending)) => Ok(Answer::Pending(pending.approval)),
+        Err(ApprovalError::Denied(denied)) => Ok(Answer::Denied(denied)),
+        Err(ApprovalError::Call(error)) => Err(CommandFailure::from(error).at(&authority.server)),
     }
 }

@@ -10,10 +10,7 @@ use std::{
     time::Duration,
 };
 
-use approval_client::{
-    Held, RequireOutcome,
-    proto::{DecideRequest, Decision, UnlistedActions},
-};
+use approval_client::{ApprovalError, ShownApproval, Verdict, proto::UnlistedActions};
 use approval_command::{Program, shell};
 use clap::Args;
 use serde_json::json;
@@ -145,8 +142,8 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             return Err(CommandFailure::new(Exit::Refused, why));
         }
         let operation = gate.operation(authority, action)?.context(context).reason("a test");
-        let outcome = authority.gate.require_approval(operation, &unknown_id).await;
-        if let RequireOutcome::Held(Held::Error(error)) = outcome
+        let outcome = authority.gate.require(operation).approval_id(&unknown_id).await;
+        if let Err(ApprovalError::Call(error)) = outcome
             && error.reason() != "APPROVAL_NOT_FOUND"
         {
             let what = format!("cannot request {action} in {}", gate.workspace);
@@ -159,15 +156,14 @@ pub(super) async fn check(gate: &GateArgs, authority: &Authority) -> Result<(), 
             ));
         }
     }
-    let denial = DecideRequest {
+    let unknown = ShownApproval {
         namespace: authority.namespace.clone(),
-        approval_id: unknown_id,
-        decision: Decision::Deny.into(),
-        reason: "a test".to_owned(),
-        ..Default::default()
+        id: unknown_id,
+        request_hash: String::new(),
+        last_run_id: String::new(),
     };
-    let denied =
-        authority.gate.call(denial, async |mut approvals, request| approvals.decide(request).await);
+    let denial = Verdict::Deny { reason: "a test".to_owned(), allow_retry: false };
+    let denied = authority.gate.decide(unknown, denial);
     if denied.await.is_err_and(|error| error.reason() == "APPROVAL_NOT_FOUND") {
         let why = "this credential has the approver role, and the agent could read it; use one that \
              has only the requester role";

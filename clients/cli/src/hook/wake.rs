@@ -14,7 +14,7 @@ use super::{
     BLOCKING_EXIT, agent::Agent, changes::Changes, ignore, message, payload, session::Session,
 };
 use crate::{
-    authority::{Authority, ConnectionArgs, expect_approval},
+    authority::{Authority, ConnectionArgs},
     exit::{CommandFailure, Exit},
     output::{plain, print_stderr},
     runtime::on_this_thread,
@@ -120,11 +120,8 @@ impl Wake {
 async fn find(authority: &Authority, id: &str) -> Result<Option<Approval>, CommandFailure> {
     let request =
         GetApprovalRequest { namespace: authority.namespace.clone(), approval_id: id.to_owned() };
-    let response = authority
-        .gate
-        .call(request, async |mut approvals, request| approvals.get_approval(request).await);
-    match response.await {
-        Ok(response) => expect_approval(response.approval).map(Some),
+    match authority.gate.get_approval(request).await {
+        Ok(approval) => Ok(Some(approval)),
         Err(error) if error.reason() == "APPROVAL_NOT_FOUND" => Ok(None),
         Err(error) => Err(CommandFailure::from(error).at(&authority.server)),
     }

@@ -3,7 +3,7 @@
 use approval_api::escape::quoted;
 use approval_client::proto::{
     DeleteWorkspaceRequest, ListWorkspacesRequest, ListWorkspacesResponse, PutWorkspaceRequest,
-    Workspace,
+    Workspace, workspace_service_client::WorkspaceServiceClient,
 };
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
@@ -109,9 +109,9 @@ impl Put {
         };
         let text = describe_change(old.as_ref(), &new);
         let request = PutWorkspaceRequest { workspace: Some(new) };
-        let put = authority
-            .gate
-            .call_workspaces(request, async |mut api, it| api.put_workspace(it).await);
+        let put = authority.gate.call(request, async |channel, it| {
+            WorkspaceServiceClient::new(channel).put_workspace(it).await
+        });
         let put = put.await.map_err(|error| match error.reason().as_str() {
             "ROLE_MISSING" => CommandFailure::new(
                 Exit::Refused,
@@ -163,9 +163,9 @@ impl Delete {
             workspace_id: self.id,
             force: self.force,
         };
-        let deleted = authority
-            .gate
-            .call_workspaces(request, async |mut api, it| api.delete_workspace(it).await);
+        let deleted = authority.gate.call(request, async |channel, it| {
+            WorkspaceServiceClient::new(channel).delete_workspace(it).await
+        });
         let deleted = deleted.await.map_err(|error| match error.reason().as_str() {
             "WORKSPACE_HAS_CHILDREN" => CommandFailure::new(
                 Exit::StateChanged,
@@ -193,9 +193,9 @@ impl Authority {
         loop {
             let namespace = self.namespace.clone();
             let request = ListWorkspacesRequest { namespace, page_size: PAGE_SIZE, page_token };
-            let page = self
-                .gate
-                .call_workspaces(request, async |mut api, it| api.list_workspaces(it).await);
+            let page = self.gate.call(request, async |channel, it| {
+                WorkspaceServiceClient::new(channel).list_workspaces(it).await
+            });
             let page = page.await.map_err(|error| CommandFailure::from(error).at(&self.server))?;
             workspaces.extend(page.workspaces);
             if page.next_page_token.is_empty() {

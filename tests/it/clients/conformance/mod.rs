@@ -17,6 +17,7 @@ use crate::{
 
 mod endpoints;
 mod rust;
+mod rust_endings;
 mod script;
 
 /// The exit code of a suite whose language is not available on this machine.

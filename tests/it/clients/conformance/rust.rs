@@ -2,7 +2,9 @@
 
 use std::{cell::Cell, path::Path, time::Duration};
 
-use approval_client::{Error, Held, Operation, RequireOutcome, User, subscribe::SubscriptionError};
+use approval_client::{
+    ApprovalError, Error, Operation, Permit, User, subscribe::SubscriptionError,
+};
 use futures_util::future::join_all;
 use serde_json::Value;
 use tokio::time::timeout;
@@ -30,14 +32,14 @@ fn operation(gates: &Gates, case: &GateCase) -> Operation {
 }
 
 /// The outcome, the reason and the seconds of a denial, as the cases write them.
-fn describe_outcome(outcome: RequireOutcome) -> (&'static str, String, Option<u64>) {
+fn describe_outcome(outcome: Result<Permit, ApprovalError>) -> (&'static str, String, Option<u64>) {
     match outcome {
-        RequireOutcome::Permitted(_) => ("permitted", String::new(), None),
-        RequireOutcome::Held(Held::Pending(_)) => ("pending", String::new(), None),
-        RequireOutcome::Held(Held::Denied(denied)) => {
+        Ok(_) => ("permitted", String::new(), None),
+        Err(ApprovalError::Pending(_)) => ("pending", String::new(), None),
+        Err(ApprovalError::Denied(denied)) => {
             ("denied", denied.reason().to_owned(), Some(denied.retry_after.as_secs()))
         }
-        RequireOutcome::Held(Held::Error(error)) => {
+        Err(ApprovalError::Call(error)) => {
             let kind = match error {
                 Error::InvalidOperation(_) => "invalid_operation",
                 Error::Refused(_) => "refused",
@@ -57,10 +59,24 @@ async fn gate_passes_every_case() {
         let servers: Vec<_> = case.endpoints.iter().map(|name| endpoints.address(name)).collect();
         let deadline = Duration::from_secs(case.deadline.unwrap_or(gates.deadline));
         let gate = gate_of("backend", &servers, |gate| gate.deadline(deadline)).await;
-        for _ in 0..case.attempts {
-            let (kind, reason, seconds) = describe_outcome(
-                gate.require_approval(operation(&gates, case), &case.approval_id).await,
-            );
+        let key = uuid::Uuid::new_v4().to_string();
+        for attempt in 0..case.attempts {
+            let mut require = gate.require(operation(&gates, case));
+            if !case.approval_id.is_empty() {
+                require = require.approval_id(&case.approval_id);
+            }
+            if case.own_key {
+                require = require.idempotency_key(&key);
+            }
+            let outcome = require.await;
+            if let (Ok(permit), Some(replayed)) = (&outcome, &case.replayed) {
+                assert_eq!(permit.replayed(), replayed[attempt], "{}", case.name);
+            }
+            if let Err(ApprovalError::Pending(pending)) = &outcome {
+                assert_eq!(pending.url, case.url, "{}", case.name);
+                assert_eq!(pending.blocked_reason, case.blocked_reason, "{}", case.name);
+            }
+            let (kind, reason, seconds) = describe_outcome(outcome);
             assert_eq!(kind, case.gate, "{}: {reason}", case.name);
             assert_eq!(seconds, case.retry_after, "{}", case.name);
             let expected = case.reason.as_ref().unwrap_or(&reason);
@@ -88,7 +104,8 @@ async fn follow(endpoints: &Endpoints, case: &SubscriptionCase) {
         SubscriptionError::CursorInvalid => "CURSOR_INVALID".to_owned(),
         SubscriptionError::CursorExpired => "CURSOR_EXPIRED".to_owned(),
         SubscriptionError::HistoryChanged => "HISTORY_CHANGED".to_owned(),
-        SubscriptionError::InvalidRequest(status) => approval_client::reason(&status),
+        SubscriptionError::Closed => panic!("{}: closed", case.name),
+        SubscriptionError::Refused(status) => approval_client::reason(&status),
     };
     assert_eq!(&reason, expected, "{}", case.name);
 }
@@ -108,18 +125,18 @@ async fn resumed_call_consumes_only_its_approval() {
     let operation = || Operation::new("w1", "delete_workspace", User::nobody());
     let asked = gate.prepare_approval(&operation()).await.expect("asked").approval;
     let id = asked.expect("gated").id;
-    let require = async || gate.require_approval(operation(), &id).await;
+    let require = async || gate.require(operation()).approval_id(&id).await;
     assert_eq!(describe_outcome(require().await).0, "pending");
     server.caller("alice").await.approve(&id).await;
     assert_eq!(describe_outcome(require().await).0, "permitted");
-    let RequireOutcome::Held(Held::Error(error)) = require().await else { panic!("used twice") };
+    let Err(ApprovalError::Call(error)) = require().await else { panic!("used twice") };
     assert_eq!(error.state().as_deref(), Some("CONSUMED"));
 }
 
 /// The example of the README.
 #[rustfmt::skip]
 async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(), ()>) -> Result<(), Box<dyn std::error::Error>> {
-    use approval_client::{Gate, Held, Operation, OperationResult, RequireOutcome, User};
+    use approval_client::{ApprovalError, Gate, Operation, OperationResult, User};
 
     // Connect once, at startup. The authority need not be running yet.
     let gate = Gate::connect(url, token).await?;
@@ -128,15 +145,16 @@ async fn example(url: &str, token: &Path, delete: impl AsyncFn(&str) -> Result<(
         .context(serde_json::json!({"with_backups": true}))
         .reason("nobody has used it since May");
     match gate.require(operation).await {
-        RequireOutcome::Permitted(permit) => {
+        Ok(permit) => {
             let result = match delete("w1").await {
                 Ok(_) => OperationResult::Succeeded,
                 Err(_) => OperationResult::Unknown,
             };
             permit.report(result).await?;
         }
-        RequireOutcome::Held(Held::Pending(approval)) => println!("{} is pending", approval.id),
-        RequireOutcome::Held(held) => println!("held: {held}"),
+        Err(ApprovalError::Pending(pending)) => println!("{} is pending", pending.approval.id),
+        Err(ApprovalError::Denied(denied)) => println!("denied: {}", denied.reason()),
+        Err(ApprovalError::Call(error)) => return Err(error.into()),
     }
     Ok(())
 }

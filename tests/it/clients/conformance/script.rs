@@ -45,6 +45,13 @@ pub struct GateCase {
     pub approval_id: String,
     #[serde(default = "default_attempts")]
     pub attempts: usize,
+    #[serde(default)]
+    pub own_key: bool,
+    pub replayed: Option<Vec<bool>>,
+    #[serde(default)]
+    pub url: String,
+    #[serde(default)]
+    pub blocked_reason: String,
 }
 
 /// `subscription.json`: what a subscriber must receive.

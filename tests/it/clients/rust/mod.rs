@@ -4,7 +4,7 @@
 use std::{net::SocketAddr, os::unix::fs::PermissionsExt, path::PathBuf, time::Duration};
 
 use approval_client::{
-    Builder, Error, Gate, Held, Operation, OperationResult, Permit, RequireOutcome, User,
+    ApprovalError, Builder, Error, Gate, Operation, OperationResult, Permit, User,
     proto::{self, Decision},
 };
 use tempfile::TempDir;
@@ -20,6 +20,7 @@ use crate::{
 mod errors;
 pub mod fake;
 mod http;
+mod methods;
 mod platform;
 mod retries;
 mod secured;
@@ -84,41 +85,35 @@ fn operation_for(user: User, workspace: &str) -> Operation {
 }
 
 #[track_caller]
-pub fn permitted(outcome: RequireOutcome) -> Permit {
-    match outcome {
-        RequireOutcome::Permitted(permit) => permit,
-        RequireOutcome::Held(held) => panic!("held: {held:?}"),
-    }
+pub fn permitted(outcome: Result<Permit, ApprovalError>) -> Permit {
+    outcome.expect("permitted")
 }
 
 /// Expects the operation to be allowed, and returns the id of the consumed approval.
 #[track_caller]
-pub fn let_through(outcome: RequireOutcome) -> String {
+pub fn let_through(outcome: Result<Permit, ApprovalError>) -> String {
     permitted(outcome).approval().expect("consumed").id.clone()
 }
 
 #[track_caller]
-pub fn held(outcome: RequireOutcome) -> Held {
-    match outcome {
-        RequireOutcome::Held(held) => held,
-        RequireOutcome::Permitted(permit) => panic!("let through: {permit:?}"),
-    }
+pub fn held(outcome: Result<Permit, ApprovalError>) -> ApprovalError {
+    outcome.expect_err("held")
 }
 
 /// The id of a pending approval.
 #[track_caller]
-pub fn pending(outcome: RequireOutcome) -> String {
+pub fn pending(outcome: Result<Permit, ApprovalError>) -> String {
     match held(outcome) {
-        Held::Pending(approval) => approval.id,
+        ApprovalError::Pending(pending) => pending.approval.id,
         other => panic!("not pending: {other:?}"),
     }
 }
 
 /// Why an operation is held, if the call failed.
 #[track_caller]
-pub fn call_error(outcome: RequireOutcome) -> Error {
+pub fn call_error(outcome: Result<Permit, ApprovalError>) -> Error {
     match held(outcome) {
-        Held::Error(error) => error,
+        ApprovalError::Call(error) => error,
         other => panic!("an answer: {other:?}"),
     }
 }
@@ -151,7 +146,9 @@ async fn denied_operations_are_held_and_ungated_ones_are_not() {
     let gate = gate(server.address).await;
     let alice = server.caller("alice").await;
     alice.deny(&pending(gate.require(operation("w1")).await)).await;
-    let Held::Denied(denied) = held(gate.require(operation("w1")).await) else { panic!("denied") };
+    let ApprovalError::Denied(denied) = held(gate.require(operation("w1")).await) else {
+        panic!("denied")
+    };
     assert_eq!(denied.reason(), "as discussed");
     assert!(denied.retry_after > Duration::from_secs(600), "{denied:?}");
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use approval_client::{
-    Error, Gate, Operation, RequireOutcome, Token, User, proto, secret_digest, subscribe::Message,
+    Error, Gate, Operation, Parent, Token, User, Verdict, WorkspaceSpec, proto, secret_digest,
+    subscribe::Message,
 };
 use serde_json::{Value, json};
 
@@ -18,10 +19,11 @@ async fn backend(server: &TestServer, deadline: Duration) -> Gate {
 #[tokio::test]
 async fn readme_approves_a_secret_in_a_tenant() -> Result<(), Box<dyn std::error::Error>> {
     let readme = read("clients/rust/README.md");
-    let snippet = readme.split("```").nth(3).unwrap().strip_prefix("rust").unwrap();
-    let [snippet, this_test] =
-        [snippet, include_str!("platform.rs")].map(|code| code.replace(' ', ""));
-    assert!(this_test.contains(&snippet));
+    let this_file = include_str!("platform.rs").replace(' ', "");
+    for index in [3, 5] {
+        let snippet = readme.split("```").nth(index).unwrap().strip_prefix("rust").unwrap();
+        assert!(this_file.contains(&snippet.replace(' ', "")), "{snippet}");
+    }
     let (_database, server) = TestServer::new().await;
     let gate = backend(&server, Duration::from_secs(30)).await;
     let admin_token = "admin-token-for-tests";
@@ -30,16 +32,9 @@ async fn readme_approves_a_secret_in_a_tenant() -> Result<(), Box<dyn std::error
 
     // Keep the tree up to date, so that the approvers of a team also decide for its workspaces.
     let admin = gate.with_token(Token::fixed(admin_token)?);
-    for (id, parent_id, name) in [("team", "", "Team"), ("w1", "team", "Payments")] {
-        let workspace = Some(proto::Workspace {
-            namespace: "acme".into(),
-            id: id.into(),
-            parent_id: parent_id.into(),
-            display_name: name.into(),
-        });
-        let put = proto::PutWorkspaceRequest { workspace };
-        admin.call_workspaces(put, async |mut tree, put| tree.put_workspace(put).await).await?;
-    }
+    admin.put_workspace(WorkspaceSpec::new("team", Parent::Root).namespace("acme")).await?;
+    let payments = WorkspaceSpec::new("w1", Parent::Id("team")).display_name("Payments");
+    admin.put_workspace(payments.namespace("acme")).await?;
 
     let digest = secret_digest(key, "acme", "w1", "DB_PASSWORD", b"the new password")?;
     let write = Operation::new("w1", "secret_write", User::named("user_17"))
@@ -55,19 +50,25 @@ async fn readme_approves_a_secret_in_a_tenant() -> Result<(), Box<dyn std::error
         ..Default::default()
     });
     if let (Message::PendingApproval(shown), _) = subscription.next().await? {
-        // When they approve, send the hash that they saw.
-        let verdict = proto::DecideRequest {
-            namespace: shown.namespace,
-            approval_id: shown.id,
-            request_hash: shown.request_hash,
-            decision: proto::Decision::Approve.into(),
-            ..Default::default()
-        };
-        user.call(verdict, async |mut approvals, verdict| approvals.decide(verdict).await).await?;
+        // When they approve, pass the approval that they saw.
+        user.decide(&shown, Verdict::Approve { reason: None }).await?;
     }
 
-    assert!(matches!(gate.require(write).await, RequireOutcome::Permitted(_)));
+    let permit = gate.require(write).await?;
+    let json: Value = serde_json::from_str(&to_json(permit.approval().unwrap())?)?;
+    assert_eq!(json["workspaceId"], "w1");
+    assert_eq!(json["state"], "APPROVAL_STATE_CONSUMED");
+    assert_eq!(json["context"]["name"], "DB_PASSWORD");
     Ok(())
+}
+
+fn to_json(approval: &proto::Approval) -> Result<String, Box<dyn std::error::Error>> {
+    // In a server, decode the descriptors once.
+    let pool = prost_reflect::DescriptorPool::decode(proto::DESCRIPTORS)?;
+    let descriptor = pool.get_message_by_name("approvals.v1.Approval").ok_or("no descriptor")?;
+    let mut message = prost_reflect::DynamicMessage::new(descriptor);
+    message.transcode_from(approval)?;
+    Ok(serde_json::to_string(&message)?)
 }
 
 #[tokio::test]

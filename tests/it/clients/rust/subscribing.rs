@@ -112,7 +112,7 @@ async fn a_subscription_ends_only_with_a_permanent_error() {
     };
     assert!(matches!(ended(after("no cursor")).await, SubscriptionError::CursorInvalid));
     let both = WatchApprovalsRequest { start: WatchStart::Oldest.into(), ..after(&cursors[0]) };
-    assert!(matches!(ended(both).await, SubscriptionError::InvalidRequest(_)));
+    assert!(matches!(ended(both).await, SubscriptionError::Refused(_)));
     let client = database.connect().await;
     let cut = "DELETE FROM approval_authority.events WHERE revision <= 2;
         UPDATE approval_authority.logs SET floor_revision = 2";

@@ -9,7 +9,7 @@ use std::{
 };
 
 use approval_client::{
-    Builder, Gate, Held, Operation, RequireOutcome, User,
+    ApprovalError, Builder, Gate, Operation, User,
     proto::{WatchApprovalsResponse, WatchStart},
     subscribe::{EventType, Message},
 };
@@ -216,11 +216,11 @@ async fn work(worker: usize, gate: Gate, recorder: Arc<Recorder>, over: watch::R
             let asked = Operation::new(&operation.workspace, ACTION, User::nobody());
             let outcome = gate.require(asked).await;
             let answer = match &outcome {
-                RequireOutcome::Permitted(permit) => {
-                    Answer::LetThrough { seen: seen(permit.approval()), replayed: false }
+                Ok(permit) => Answer::LetThrough { seen: seen(permit.approval()), replayed: false },
+                Err(ApprovalError::Pending(pending)) => {
+                    Answer::Held(seen(Some(&*pending.approval)))
                 }
-                RequireOutcome::Held(Held::Pending(approval)) => Answer::Held(seen(Some(approval))),
-                RequireOutcome::Held(held) => recorder.record_error(held),
+                Err(held) => recorder.record_error(held),
             };
             recorder.write(
                 began,
@@ -228,7 +228,7 @@ async fn work(worker: usize, gate: Gate, recorder: Arc<Recorder>, over: watch::R
                 Ask::Require { operation: operation.clone(), key: None },
                 answer,
             );
-            if let RequireOutcome::Permitted(permit) = outcome {
+            if let Ok(permit) = outcome {
                 break permit;
             }
         };

@@ -1,0 +1,257 @@
+//! The fake's approvals.
+
+use std::collections::HashMap;
+
+use tonic::{Code, Status};
+use tonic_types::{ErrorDetails, StatusExt};
+use uuid::Uuid;
+
+use super::{State, or_default, refusal, truncate_to_page, unsupported};
+use crate::{
+    ValidOperation,
+    answer::matches_operation,
+    proto::{self, Approval, ApprovalState, CancellationCause, Decision, OperationResult, Outcome},
+};
+
+impl State {
+    pub(crate) fn prepare(
+        &mut self,
+        operation: &ValidOperation,
+    ) -> Result<proto::PrepareApprovalResponse, Status> {
+        let index = self.join_or_create(operation)?;
+        let approval = Some(self.approvals[index].clone());
+        Ok(proto::PrepareApprovalResponse { approval, ..Default::default() })
+    }
+
+    pub(crate) fn require(
+        &mut self,
+        operation: &ValidOperation,
+        key: &str,
+    ) -> Result<proto::RequireApprovalResponse, Status> {
+        let index = match operation.message.approval_id.as_str() {
+            "" => self.join_or_create(operation)?,
+            id => self.named(operation, id)?,
+        };
+        let approval = &mut self.approvals[index];
+        let consumed = self.keys.get(key).copied();
+        let outcome = match (consumed, approval.state()) {
+            (Some(consumed), _) if consumed != index => {
+                return Err(refusal(Code::Aborted, "IDEMPOTENCY_KEY_REUSED"));
+            }
+            (Some(_), _) if approval.result() != OperationResult::Unspecified => {
+                return Err(refusal(Code::Aborted, "IDEMPOTENCY_KEY_SPENT"));
+            }
+            (Some(_), _) | (None, ApprovalState::Approved) => {
+                approval.set_state(ApprovalState::Consumed);
+                self.keys.insert(key.to_owned(), index);
+                Outcome::Approved
+            }
+            (None, ApprovalState::Pending) => Outcome::Pending,
+            (None, ApprovalState::Denied) => Outcome::Denied,
+            (None, _) => return Err(wrong_state("NOT_APPROVED", approval)),
+        };
+        Ok(proto::RequireApprovalResponse {
+            outcome: outcome.into(),
+            approval: Some(approval.clone()),
+            replayed: consumed.is_some(),
+            ..Default::default()
+        })
+    }
+
+    pub(super) fn get(
+        &self,
+        request: &proto::GetApprovalRequest,
+    ) -> Result<proto::GetApprovalResponse, Status> {
+        let index = self.find(&request.namespace, &request.approval_id)?;
+        Ok(proto::GetApprovalResponse { approval: Some(self.approvals[index].clone()) })
+    }
+
+    pub(super) fn list(
+        &self,
+        request: &proto::ListApprovalsRequest,
+    ) -> Result<proto::ListApprovalsResponse, Status> {
+        if !request.person.is_empty() || request.start_time.is_some() || request.end_time.is_some()
+        {
+            return Err(unsupported("filters by person or time"));
+        }
+        let end = match [&request.page_token, &request.before_id].iter().find(|id| !id.is_empty()) {
+            Some(id) => self.find(&request.namespace, id)?,
+            None => self.approvals.len(),
+        };
+        let is_listed = |approval: &&Approval| {
+            let is_in = |id: &String| {
+                approval.workspace_id == *id
+                    || request.include_descendants && self.is_in_subtree(approval, id)
+            };
+            approval.namespace == or_default(&request.namespace)
+                && request.budget_uses() != proto::BudgetUses::Only
+                && (request.workspace_ids.is_empty() || request.workspace_ids.iter().any(is_in))
+                && (request.states.is_empty() || request.states.contains(&approval.state))
+                && (request.actions.is_empty() || request.actions.contains(&approval.action))
+        };
+        let mut approvals: Vec<Approval> =
+            self.approvals[..end].iter().rev().filter(is_listed).cloned().collect();
+        let next_page_token =
+            truncate_to_page(&mut approvals, request.page_size, |last| last.id.clone());
+        Ok(proto::ListApprovalsResponse { approvals, next_page_token, ..Default::default() })
+    }
+
+    pub(super) fn decide(
+        &mut self,
+        request: &proto::DecideRequest,
+    ) -> Result<proto::DecideResponse, Status> {
+        let state = match request.decision() {
+            Decision::Approve => ApprovalState::Approved,
+            Decision::Deny if !request.reason.trim().is_empty() => ApprovalState::Denied,
+            Decision::Deny | Decision::Unspecified => {
+                return Err(refusal(Code::InvalidArgument, "FIELD_INVALID"));
+            }
+        };
+        let index = self.find(&request.namespace, &request.approval_id)?;
+        let approval = &mut self.approvals[index];
+        if !request.request_hash.is_empty() && request.request_hash != approval.request_hash {
+            return Err(refusal(Code::Aborted, "HASH_MISMATCH"));
+        }
+        if approval.state() == ApprovalState::Pending {
+            approval.set_state(state);
+            approval.verdicts.push(proto::Verdict {
+                decision: request.decision,
+                reason: request.reason.clone(),
+                ..Default::default()
+            });
+            if state == ApprovalState::Denied {
+                self.apply_denial(index, !request.allow_retry);
+            }
+        } else if approval.state() != state {
+            return Err(wrong_state("NOT_PENDING", approval));
+        }
+        Ok(proto::DecideResponse { approval: Some(self.approvals[index].clone()) })
+    }
+
+    pub(super) fn withdraw(
+        &mut self,
+        request: &proto::WithdrawApprovalRequest,
+    ) -> Result<proto::WithdrawApprovalResponse, Status> {
+        let index = self.find(&request.namespace, &request.approval_id)?;
+        let approval = &mut self.approvals[index];
+        if is_open(approval) {
+            approval.set_state(ApprovalState::Withdrawn);
+            approval.close_reason.clone_from(&request.reason);
+        } else if approval.state() != ApprovalState::Withdrawn {
+            return Err(wrong_state("NOT_PENDING", approval));
+        }
+        Ok(proto::WithdrawApprovalResponse { approval: Some(approval.clone()) })
+    }
+
+    pub(super) fn report(
+        &mut self,
+        request: &proto::ReportResultRequest,
+    ) -> Result<proto::ReportResultResponse, Status> {
+        let index = self.find(&request.namespace, &request.approval_id)?;
+        let approval = &mut self.approvals[index];
+        if approval.state() != ApprovalState::Consumed {
+            return Err(wrong_state("NOT_CONSUMED", approval));
+        }
+        let replaceable =
+            [OperationResult::Unspecified, OperationResult::Unknown, request.result()];
+        if !replaceable.contains(&approval.result()) {
+            return Err(refusal(Code::FailedPrecondition, "RESULT_RECORDED"));
+        }
+        approval.result = request.result;
+        Ok(proto::ReportResultResponse { approval: Some(approval.clone()) })
+    }
+
+    /// Closes the duplicates of a denied request.
+    fn apply_denial(&mut self, index: usize, has_cooldown: bool) {
+        self.denials.extend(has_cooldown.then_some(index));
+        let denied = self.approvals[index].clone();
+        let duplicates = self.approvals.iter_mut().filter(|approval| {
+            approval.namespace == denied.namespace && approval.request_hash == denied.request_hash
+        });
+        for duplicate in duplicates {
+            if duplicate.state() == ApprovalState::Approved {
+                duplicate.set_state(ApprovalState::Revoked);
+            } else if has_cooldown {
+                cancel_if_open(duplicate, CancellationCause::Denial, &denied.id);
+            }
+        }
+    }
+
+    fn find(&self, namespace: &str, id: &str) -> Result<usize, Status> {
+        let mut approvals = self.approvals.iter();
+        approvals
+            .position(|approval| approval.id == id && approval.namespace == or_default(namespace))
+            .ok_or_else(|| refusal(Code::NotFound, "APPROVAL_NOT_FOUND"))
+    }
+
+    /// The approval that a call names, or the denial that cancelled it.
+    fn named(&self, operation: &ValidOperation, id: &str) -> Result<usize, Status> {
+        let index = self.find(operation.namespace.as_str(), id)?;
+        let approval = &self.approvals[index];
+        if !is_own(approval, operation) {
+            return Err(refusal(Code::Aborted, "OPERATION_MISMATCH"));
+        }
+        match &approval.cancellation {
+            Some(cancellation) if cancellation.cause() == CancellationCause::Denial => {
+                self.find(&approval.namespace, &cancellation.denial_id)
+            }
+            _ => Ok(index),
+        }
+    }
+
+    fn join_or_create(&mut self, operation: &ValidOperation) -> Result<usize, Status> {
+        let request = operation.message.clone();
+        self.tree(&request.namespace).check_not_deleted(&request.workspace_id)?;
+        let mut denials = self.denials.iter().copied();
+        let denied = denials.find(|index| matches_operation(&self.approvals[*index], operation));
+        let open = self.approvals.iter().position(|one| is_open(one) && is_own(one, operation));
+        if let Some(index) = denied.or(open) {
+            return Ok(index);
+        }
+        self.approvals.push(Approval {
+            id: Uuid::new_v4().to_string(),
+            state: ApprovalState::Pending.into(),
+            namespace: request.namespace,
+            workspace_id: request.workspace_id,
+            action: request.action,
+            context: request.context,
+            request_hash: operation.hash.to_string(),
+            on_behalf_of: request.on_behalf_of,
+            reason: request.reason,
+            approvals_required: 1,
+            ..Default::default()
+        });
+        Ok(self.approvals.len() - 1)
+    }
+}
+
+pub(super) fn cancel_if_open(approval: &mut Approval, cause: CancellationCause, denial_id: &str) {
+    if is_open(approval) {
+        approval.set_state(ApprovalState::Cancelled);
+        approval.cancellation = Some(proto::Cancellation {
+            cause: cause.into(),
+            denial_id: denial_id.to_owned(),
+            ..Default::default()
+        });
+    }
+}
+
+fn is_open(approval: &Approval) -> bool {
+    matches!(approval.state(), ApprovalState::Pending | ApprovalState::Approved)
+}
+
+fn is_own(approval: &Approval, operation: &ValidOperation) -> bool {
+    matches_operation(approval, operation)
+        && approval.on_behalf_of == operation.message.on_behalf_of
+}
+
+fn wrong_state(reason: &str, approval: &Approval) -> Status {
+    let state = approval.state().as_str_name().trim_start_matches("APPROVAL_STATE_");
+    let metadata = HashMap::from([("state".to_owned(), state.to_owned())]);
+    let details = ErrorDetails::with_error_info(reason, "approvals.v1", metadata);
+    Status::with_error_details(
+        Code::FailedPrecondition,
+        format!("the approval is {state}"),
+        details,
+    )
+}
