@@ -75,7 +75,7 @@ COMMENT ON TABLE approval_authority.log_locks IS
     'A transaction locks this row to append to the log. The row never changes: dead versions would slow the lock down';
 COMMENT ON COLUMN approval_authority.log_locks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.log_locks.lockable IS
-    'Always true. FOR UPDATE needs the right to update a column, and the service has it for this column';
+    'Always true. FOR UPDATE needs the privilege to update a column, and the service has it for this column';
 
 CREATE TABLE approval_authority.approvals (
     namespace          text COLLATE "C" NOT NULL,

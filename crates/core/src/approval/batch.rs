@@ -249,7 +249,14 @@ impl Batch {
         let series = series.entry((call.namespace.clone(), membership.series)).or_default();
         let open = open_approvals(approvals, &call.namespace)
             .filter(|open| open.request.series == Some(membership.series));
-        let events = series.record_run(call, &membership.title, approval_id, open, *now);
+        let events = series.record_run(
+            &call.operation,
+            call.is_plain(),
+            &membership.title,
+            approval_id,
+            open,
+            *now,
+        );
         self.record(events);
     }
 

@@ -19,7 +19,6 @@ use uuid::Uuid;
 
 use super::{
     Approval, Event, EventKind, Operation, State,
-    gate::Require,
     transition::{after, change, expire, revoke_by},
 };
 pub use crate::model::series::{Membership, Run};
@@ -149,16 +148,17 @@ impl Series {
     }
 
     /// Records that an operation runs, and returns the events that make the other requests stale.
-    /// `open` must have all open approvals of the series.
+    /// `open` must have all open approvals of the series. `is_plain`: the call contains nothing
+    /// beyond what its denial hash covers.
     pub(super) fn record_run<'a>(
         &mut self,
-        call: &Require,
+        operation: &Operation,
+        is_plain: bool,
         title: &str,
         approval_id: Option<Uuid>,
         open: impl Iterator<Item = &'a Approval>,
         now: Timestamp,
     ) -> Vec<Event> {
-        let operation = &call.operation;
         let previous = self.last_run.take();
         let time =
             previous.as_ref().map_or(now, |run| now.max(after(run.time, TIMESTAMP_RESOLUTION)));
@@ -174,7 +174,7 @@ impl Series {
             },
         };
         let first = self.first_requests.get(&operation.denial_hash);
-        if call.is_plain() || first.is_some_and(|first| first.request_hash == run.operation) {
+        if is_plain || first.is_some_and(|first| first.request_hash == run.operation) {
             self.first_requests.remove(&operation.denial_hash);
         }
         let mut events = Vec::new();
