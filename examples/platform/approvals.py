@@ -24,7 +24,7 @@ router = APIRouter(prefix="/approvals")
 
 
 async def permit(actor: Actor, workspace_id: str, action: str, **context: object):
-    """Raises Held unless a person is acting, or has approved exactly this."""
+    """Raises ApprovalError unless a person is acting, or has approved exactly this."""
     if not actor.is_agent:
         return nullcontext()
     user = actor.user

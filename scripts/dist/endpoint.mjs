@@ -2,7 +2,7 @@
 // usage: endpoint.mjs PORT FOLDER AUTHORITY TOKEN_FILE
 import { rmdir } from "node:fs/promises";
 import { createServer } from "node:http";
-import { Gate, Held, NOBODY, Pending } from "approval-client";
+import { ApprovalError, Gate, NOBODY, Pending } from "approval-client";
 
 const [port, folder, authority, tokenFile] = process.argv.slice(2);
 const gate = new Gate(authority, tokenFile);
@@ -20,7 +20,7 @@ createServer(async (request, response) => {
     response.writeHead(200).end("deleted");
   } catch (error) {
     if (error instanceof Pending) response.writeHead(202).end(error.approval.id);
-    else if (error instanceof Held) response.writeHead(503).end(error.message);
+    else if (error instanceof ApprovalError) response.writeHead(503).end(error.message);
     else throw error;
   }
 }).listen(Number(port), "127.0.0.1");

@@ -7,7 +7,7 @@ import http.server
 import os
 import sys
 
-from approval_client import NOBODY, Gate, Held, Operation, Pending
+from approval_client import NOBODY, ApprovalError, Gate, Operation, Pending
 
 port, folder, authority, token_file = sys.argv[1:]
 gate = Gate(authority, token_file)
@@ -24,7 +24,7 @@ class Endpoint(http.server.BaseHTTPRequestHandler):
             self.answer(200, "deleted")
         except Pending as pending:
             self.answer(202, pending.approval.id)
-        except Held as held:
+        except ApprovalError as held:
             self.answer(503, str(held))
 
     def answer(self, status, text):

@@ -6,7 +6,19 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import pages
-from approval_client import NOBODY, AsyncGate, Closed, Gate, Held, Operation, Pending, Refused, Tls, Unavailable, proto
+from approval_client import (
+    NOBODY,
+    ApprovalError,
+    AsyncGate,
+    Closed,
+    Gate,
+    Operation,
+    Pending,
+    Refused,
+    Tls,
+    Unavailable,
+    proto,
+)
 from approval_client.tools import gated
 
 
@@ -128,7 +140,7 @@ def test_unverified_server_is_not_called(run):
     trusted = {"ca_certificates": secure["ca_certificates"].encode(), "server_name": secure["name"]}
 
     def outcome(deadline=2, **tls):
-        with pytest.raises(Held) as held:
+        with pytest.raises(ApprovalError) as held:
             Gate(secure["url"], tls=Tls(**own, **tls), deadline=deadline).require(operation("python-5"))
         return held.value
 

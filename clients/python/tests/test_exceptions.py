@@ -7,9 +7,9 @@ import pytest
 
 import approval_client
 from approval_client import (
+    ApprovalError,
     Closed,
     Denied,
-    Held,
     InvalidOperation,
     InvalidResponse,
     Pending,
@@ -23,7 +23,7 @@ APPROVAL = proto.Approval(
     id="a1", context={"card": "4111"}, verdicts=[proto.Verdict(decision=proto.DECISION_DENY, reason="too much")]
 )
 MESSAGES = {
-    Held("not now"): "not now",
+    ApprovalError("not now"): "not now",
     Pending(APPROVAL, url="https://approvals.example.com/approvals/a1"): "approval a1 is pending",
     Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
     InvalidOperation("no user"): "no user",

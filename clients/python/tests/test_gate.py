@@ -7,10 +7,10 @@ import pytest
 
 from approval_client import (
     NOBODY,
+    ApprovalError,
     AsyncGate,
     Denied,
     Gate,
-    Held,
     InvalidOperation,
     InvalidResponse,
     Operation,
@@ -67,7 +67,7 @@ def failures_with_threads(run):
             try:
                 gate.require(operation(case), case.get("approval_id", ""))
                 outcomes.append(describe_outcome(None))
-            except Held as held:
+            except ApprovalError as held:
                 outcomes.append(describe_outcome(held))
         gate.close()
         return check(case, outcomes)
@@ -84,7 +84,7 @@ def failures_with_asyncio(run):
             try:
                 await gate.require(operation(case), case.get("approval_id", ""))
                 outcomes.append(describe_outcome(None))
-            except Held as held:
+            except ApprovalError as held:
                 outcomes.append(describe_outcome(held))
         await gate.close()
         return check(case, outcomes)

@@ -10,7 +10,7 @@ from fastapi import Depends, FastAPI
 from fastapi.responses import JSONResponse
 from fastapi.testclient import TestClient
 
-from approval_client import AsyncGate, AsyncPermit, Held, Operation, proto
+from approval_client import ApprovalError, AsyncGate, AsyncPermit, Operation, proto
 from approval_client.asgi import HeldMiddleware
 from approval_client.fastapi import gated
 
@@ -56,7 +56,7 @@ def test_authority_is_not_asked_after_the_response(run, approver):
         return replay_and_continue
 
     executed = []
-    with pytest.raises(Held, match="already been sent"):
+    with pytest.raises(ApprovalError, match="already been sent"):
         TestClient(application(run, replaying, executed)).post("/replayed")
     assert not executed and not approver.approvals("replayed")
 

@@ -4,8 +4,8 @@
  */
 
 import type { ModelMessage, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolModelMessage, ToolSet } from "ai";
+import { ApprovalError, messageForModel } from "./errors.js";
 import type { Gate } from "./gate.js";
-import { Held, messageForModel } from "./held.js";
 import type { Operation } from "./operation.js";
 import { ApprovalState } from "./proto.js";
 
@@ -48,7 +48,7 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
         if (approval?.state !== ApprovalState.PENDING) return undefined;
         return { type: "user-approval", reason: approval.id };
       } catch (error) {
-        if (error instanceof Held) return undefined; // The tool below tells the model why.
+        if (error instanceof ApprovalError) return undefined; // The tool below tells the model why.
         throw error;
       }
     };
@@ -57,9 +57,9 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
       ...tool,
       execute: async (input: unknown, options: ToolExecutionOptions<unknown>) => {
         const permit = await gate
-          .require(operation(input), resumedApprovalId(options.messages, options.toolCallId))
+          .require(operation(input), { approvalId: resumedApprovalId(options.messages, options.toolCallId) })
           .catch((error: unknown) => {
-            throw error instanceof Held ? new Error(messageForModel(error), { cause: error }) : error;
+            throw error instanceof ApprovalError ? new Error(messageForModel(error), { cause: error }) : error;
           });
         return permit.run(async () => last(await execute(input as never, options)));
       },

@@ -2,12 +2,12 @@
 // matches the request.
 
 import { durationMs } from "@bufbuild/protobuf/wkt";
-import { Denied, InvalidResponse, Pending } from "./held.js";
+import { Denied, InvalidResponse, Pending } from "./errors.js";
 import type { ValidOperation } from "./operation.js";
 import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./proto.js";
 
 /**
- * The consumed approval, or undefined if the policy requires none. Throws `Held` for every other
+ * The consumed approval, or undefined if the policy requires none. Throws `ApprovalError` for every other
  * response.
  */
 export function validateResponse(

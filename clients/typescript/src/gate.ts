@@ -105,7 +105,7 @@ export class Gate {
   }
 
   /**
-   * Resolves if the operation may be executed now, once. Throws `Held`, which says why, if it must
+   * Resolves if the operation may be executed now, once. Throws `ApprovalError`, which says why, if it must
    * not be executed.
    *
    * Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
@@ -117,7 +117,10 @@ export class Gate {
    *
    * If `signal` aborts the call, the approval may be consumed even though nothing was executed.
    */
-  async require(operation: Operation, approvalId = "", signal?: AbortSignal): Promise<Permit> {
+  async require(
+    operation: Operation,
+    { approvalId = "", signal }: { approvalId?: string; signal?: AbortSignal } = {},
+  ): Promise<Permit> {
     const { request, hash } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: randomUUID() });
     const response = await this.#servers.call(
@@ -131,7 +134,7 @@ export class Gate {
   }
 
   /**
-   * Requests approval for an operation that you want to execute later. Throws `Held`.
+   * Requests approval for an operation that you want to execute later. Throws `ApprovalError`.
    *
    * This alone never permits the operation: call `require` with the approval's id first. The
    * response has no approval if none is needed.

@@ -2,8 +2,8 @@
 // responds to a held request.
 
 import type { ServerResponse } from "node:http";
+import { ApprovalError, Denied, InvalidOperation, Pending, Refused } from "./errors.js";
 import type { Gate, Permit } from "./gate.js";
-import { Denied, Held, InvalidOperation, Pending, Refused } from "./held.js";
 import type { Operation } from "./operation.js";
 
 const permits = new WeakMap<object, Permit>();
@@ -26,7 +26,7 @@ export async function authorize(
   request: object,
   response: ServerResponse,
   operation: () => Operation | Promise<Operation>,
-): Promise<Permit | Held | undefined> {
+): Promise<Permit | ApprovalError | undefined> {
   if (response.headersSent) return undefined;
   // A timeout middleware can respond at any time.
   const sent = new AbortController();
@@ -34,7 +34,7 @@ export async function authorize(
   try {
     const resolved = await operation();
     if (response.headersSent) return undefined;
-    const permit = await gate.require(resolved, "", sent.signal);
+    const permit = await gate.require(resolved, { signal: sent.signal });
     if (response.headersSent) {
       void permit.tryReport("failed");
       return undefined;
@@ -42,7 +42,7 @@ export async function authorize(
     attachPermit(request, response, permit);
     return permit;
   } catch (error) {
-    if (error instanceof Held) return response.headersSent ? undefined : error;
+    if (error instanceof ApprovalError) return response.headersSent ? undefined : error;
     // Given anything but an `Error`, such as `undefined`, the frameworks continue to the handler.
     throw error instanceof Error ? error : new Error("cannot determine the operation", { cause: error });
   }
@@ -67,7 +67,7 @@ function resultFor(status: number): "succeeded" | "failed" | "unknown" {
 }
 
 /** The response to a request whose operation is held. */
-export function responseFor(held: Held): { status: number; headers: Record<string, string>; body: object } {
+export function responseFor(held: ApprovalError): { status: number; headers: Record<string, string>; body: object } {
   if (held instanceof Pending) {
     const { id, action, reason } = held.approval;
     return { status: 202, headers: {}, body: { status: "pending_approval", approval_id: id, action, reason } };

@@ -1,18 +1,18 @@
 /** Executes a destructive operation only after a person has approved it. */
 
 export { canonical, requestHash } from "./context.js";
-export { Gate, Permit } from "./gate.js";
 export {
+  ApprovalError,
   Closed,
   Denied,
-  Held,
   InvalidOperation,
   InvalidResponse,
   messageForModel,
   Pending,
   Refused,
   Unavailable,
-} from "./held.js";
+} from "./errors.js";
+export { Gate, Permit } from "./gate.js";
 export { NOBODY, type Operation } from "./operation.js";
 export * from "./proto.js";
 export { type Secret, secretDigest } from "./secret.js";

@@ -2,7 +2,7 @@
 
 import { create } from "@bufbuild/protobuf";
 import { canonical, requestHash } from "./context.js";
-import { InvalidOperation } from "./held.js";
+import { InvalidOperation } from "./errors.js";
 import { type RequireApprovalRequest, RequireApprovalRequestSchema } from "./proto.js";
 
 /** In place of a user: the backend acts for itself. */

@@ -7,8 +7,8 @@ import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { Backoff } from "./backoff.js";
+import { Closed, InvalidOperation, Refused, Unavailable } from "./errors.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
-import { Closed, InvalidOperation, Refused, Unavailable } from "./held.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
 import { credential, type Token } from "./token.js";
 

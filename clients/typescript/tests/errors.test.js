@@ -11,7 +11,7 @@ const {
   Closed,
   Decision,
   Denied,
-  Held,
+  ApprovalError,
   InvalidOperation,
   InvalidResponse,
   Pending,
@@ -31,7 +31,7 @@ const json = {
 };
 const options = { cause: new ConnectError("refused") };
 const examples = [
-  [new Held("not now"), {}],
+  [new ApprovalError("not now"), {}],
   [new Pending(approval, "https://approvals.example.com"), { approval: json, url: "https://approvals.example.com" }],
   [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
   [new InvalidOperation("no user"), { reason: "" }],

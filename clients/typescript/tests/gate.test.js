@@ -28,7 +28,7 @@ function operation({ name, operation }) {
 /** What a gate did, in the terms of the conformance cases. */
 async function describeOutcome(gate, asked, approvalId) {
   try {
-    await gate.require(asked, approvalId);
+    await gate.require(asked, { approvalId });
     return { gate: "permitted" };
   } catch (held) {
     if (held instanceof Pending) return { gate: "pending" };

@@ -48,7 +48,7 @@ test("the fake holds, approves once and denies", async () => {
   for (const other of [{ context: { count: 2 } }, { onBehalfOf: "kim" }, { namespace: "acme" }]) await held(other);
   await (await gate.require(deletion)).run(() => {});
   assert.equal(gate.approvals[0].result, OperationResult.SUCCEEDED);
-  await assert.rejects(gate.require(deletion, first), Closed);
+  await assert.rejects(gate.require(deletion, { approvalId: first }), Closed);
   gate.deny(await held(), "not now");
   await assert.rejects(gate.require(deletion), { name: "Denied", reason: "not now" });
 });

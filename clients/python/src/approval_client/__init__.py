@@ -2,8 +2,8 @@
 
 from . import proto
 from .context import request_hash
+from .errors import ApprovalError, Closed, Denied, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
 from .gate import AsyncGate, AsyncPermit, Gate, OperationResult, Permit
-from .held import Closed, Denied, Held, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
 from .operation import NOBODY, Nobody, Operation
 from .secret import secret_digest
 from .servers import Tls
@@ -17,7 +17,7 @@ __all__ = [
     "Closed",
     "Denied",
     "Gate",
-    "Held",
+    "ApprovalError",
     "InvalidOperation",
     "InvalidResponse",
     "Message",

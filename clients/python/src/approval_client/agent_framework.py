@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable, Mapping
 
 from agent_framework import Content, FunctionInvocationContext, FunctionMiddleware, MiddlewareFailure
 
+from .errors import ApprovalError, Pending
 from .gate import AsyncGate
-from .held import Held, Pending
 from .operation import Operation
 from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
 
@@ -50,7 +50,7 @@ class Gated(FunctionMiddleware):
             context.result = Content.from_function_approval_request(
                 occurrence, call, additional_properties=pending_details(held)
             )
-        except Held as held:
+        except ApprovalError as held:
             context.result = message_for_model(held)
         else:
             async with permit:

@@ -3,13 +3,13 @@ matches the request.
 """
 
 from . import proto
-from .held import Denied, InvalidResponse, Pending
+from .errors import Denied, InvalidResponse, Pending
 
 
 def validate_response(
     request: proto.RequireApprovalRequest, request_hash: str, response: proto.RequireApprovalResponse
 ) -> proto.Approval | None:
-    """The consumed approval, or None if the policy requires none. Raises Held for every other
+    """The consumed approval, or None if the policy requires none. Raises ApprovalError for every other
     response.
     """
     outcome = response.outcome

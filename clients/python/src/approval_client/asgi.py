@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, MutableMapping
 from typing import Any
 
 from . import proto
-from .held import Denied, Held, InvalidOperation, Pending, Refused
+from .errors import ApprovalError, Denied, InvalidOperation, Pending, Refused
 
 log = logging.getLogger(__package__)
 
@@ -20,7 +20,7 @@ _SCOPE_KEY = "approval_client.response_started"
 
 
 class HeldMiddleware:
-    """Turns `Held` into an HTTP response: 202 if the operation is pending, 403 if it was denied
+    """Turns `ApprovalError` into an HTTP response: 202 if the operation is pending, 403 if it was denied
     or refused, 400 if it is invalid, and otherwise 503.
 
     Put it outside any idempotency middleware, which then sees an exception and releases its key.
@@ -44,7 +44,7 @@ class HeldMiddleware:
         scope[_SCOPE_KEY] = lambda: started
         try:
             await self.app(scope, receive, send_and_record)
-        except Held as held:
+        except ApprovalError as held:
             if started:
                 raise
             status, fields = _status_and_fields(held)
@@ -62,7 +62,7 @@ def response_started(scope: _Scope) -> bool:
     return _SCOPE_KEY in scope and bool(scope[_SCOPE_KEY]())
 
 
-def _status_and_fields(held: Held) -> tuple[int, dict[str, str]]:
+def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
     match held:
         case Pending():
             return 202, _approval_fields("pending_approval", held.approval, held.approval.reason)

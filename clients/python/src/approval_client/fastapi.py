@@ -6,8 +6,8 @@ from typing import Annotated, Any
 from fastapi import Depends, HTTPException, Request
 
 from .asgi import response_started
+from .errors import ApprovalError
 from .gate import AsyncGate, AsyncPermit
-from .held import Held
 from .operation import Operation
 
 
@@ -26,7 +26,7 @@ def gated(gate: AsyncGate, operation: Callable[..., Any]) -> Callable[..., Async
         request: Request, resolved: Annotated[Operation, Depends(operation)]
     ) -> AsyncIterator[AsyncPermit]:
         if response_started(request.scope):
-            raise Held("the response has already been sent")
+            raise ApprovalError("the response has already been sent")
         async with await gate.require(resolved) as permit:
             try:
                 yield permit

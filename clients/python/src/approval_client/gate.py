@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 
 from . import proto, tokens
 from .answer import check_operation, validate_response
-from .held import Held
+from .errors import ApprovalError
 from .operation import Operation, approval_request_for, request_for
 from .servers import METHODS, Attempts, Servers, Tls
 from .subscription import AsyncSubscription, Subscription
@@ -137,7 +137,7 @@ class Permit(_Permit):
         try:
             if request := self._exit_report(kind):
                 self._gate.call(request)
-        except Held as error:
+        except ApprovalError as error:
             log.warning("cannot report the result of an operation: %s", error)
 
 
@@ -163,7 +163,7 @@ class AsyncPermit(_Permit):
         try:
             if request := self._exit_report(kind):
                 await self._gate.call(request)
-        except Held as error:
+        except ApprovalError as error:
             log.warning("cannot report the result of an operation: %s", error)
 
 
@@ -171,7 +171,7 @@ class Gate(_Gate):
     """A synchronous gate for threads. One per process is enough."""
 
     def require(self, operation: Operation, approval_id: str = "") -> Permit:
-        """Returns if the operation may be executed now, once. Raises Held, which says why, if it
+        """Returns if the operation may be executed now, once. Raises ApprovalError, which says why, if it
         must not be executed.
 
         Each call is a new attempt with its own idempotency key. If a response is lost, it
@@ -187,7 +187,7 @@ class Gate(_Gate):
         return Permit(self, operation, validate_response(request, request_hash, response))
 
     def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
-        """Requests approval for an operation that you want to execute later. Raises Held.
+        """Requests approval for an operation that you want to execute later. Raises ApprovalError.
 
         This alone never permits the operation: call `require` with the approval's id first. The
         response has no approval if none is needed.
@@ -200,7 +200,7 @@ class Gate(_Gate):
 
     def call(self, request: Message) -> Any:
         """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        Held.
+        ApprovalError.
 
         It retries temporary errors. An attempt that got no response may still have succeeded.
         """
@@ -249,7 +249,7 @@ class AsyncGate(_Gate):
 
     async def call(self, request: Message) -> Any:
         """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        Held.
+        ApprovalError.
 
         It retries temporary errors. An attempt that got no response may still have succeeded.
         """

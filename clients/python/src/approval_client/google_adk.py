@@ -10,8 +10,8 @@ from google.adk.sessions import Session
 from google.adk.tools.tool_context import ToolContext
 from google.genai import types
 
+from .errors import Pending
 from .gate import AsyncGate, AsyncPermit
-from .held import Pending
 from .operation import Operation
 from .tools import (
     check_async_gate,

@@ -6,8 +6,8 @@ from typing import Any
 from langgraph.func import task
 from langgraph.types import interrupt
 
+from .errors import Closed, Pending
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
-from .held import Closed, Pending
 from .operation import Operation
 from .tools import gated_with, message_for_model, pending_details
 

@@ -8,8 +8,8 @@ from mcp.server.mcpserver import Context
 from mcp.types import CallToolResult, ElicitRequest, ElicitRequestURLParams, ElicitResult, InputRequiredResult
 
 from .arguments import is_declared
+from .errors import ApprovalError, Closed, Pending
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
-from .held import Closed, Held, Pending
 from .operation import Operation
 from .tools import gated_with, message_for_model, require_after_pause, with_context
 
@@ -49,7 +49,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
         # The server supports only one way of asking its client per tool.
         has_own_elicitation = any(is_declared(("mcp", "Resolve"), declared) for declared in types.values())
 
-        def held_result(held: Held) -> object:
+        def held_result(held: ApprovalError) -> object:
             page = None if has_own_elicitation or not isinstance(held, Pending) else _page(held)
             return page or _refusal(held)
 
@@ -60,11 +60,11 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
 
 
 def _elicited_approval_id() -> str:
-    """The approval whose page the client has shown, or "". Raises Held if the user declined it."""
+    """The approval whose page the client has shown, or "". Raises ApprovalError if the user declined it."""
     for name, answer in (_CALL.get().input_responses or {}).items():
         if name.startswith(ELICITATION_KEY_PREFIX):
             if not isinstance(answer, ElicitResult) or answer.action != "accept":
-                raise Held("the user declined to open the approval's page")
+                raise ApprovalError("the user declined to open the approval's page")
             return name.removeprefix(ELICITATION_KEY_PREFIX)
     return ""
 
@@ -81,7 +81,7 @@ def _page(held: Pending) -> InputRequiredResult | None:
     return InputRequiredResult(input_requests={ELICITATION_KEY_PREFIX + held.approval.id: request})
 
 
-def _refusal(held: Held) -> CallToolResult:
+def _refusal(held: ApprovalError) -> CallToolResult:
     # Text alone would break the output schema of a tool with a typed result, and the model would
     # read only that error.
     return CallToolResult.model_validate(

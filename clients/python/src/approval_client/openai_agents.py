@@ -14,8 +14,8 @@ from agents.tool_context import ToolContext
 from pydantic import ValidationError
 
 from . import proto
+from .errors import ApprovalError
 from .gate import AsyncGate, AsyncPermit
-from .held import Held
 from .operation import Operation
 from .tools import check_async_gate, gated_with, is_decided, message_for_model, operation_builder
 
@@ -87,7 +87,7 @@ def gated(
                 response = await gate.prepare_approval(
                     build_operation(*([context] if schema.takes_context else []), *args, **kwargs)
                 )
-            except (Held, ValidationError, ModelBehaviorError):
+            except (ApprovalError, ValidationError, ModelBehaviorError):
                 return False  # The call below tells the model why.
             pending_approvals[call_id] = response.approval.id
             return response.approval.state == proto.APPROVAL_STATE_PENDING

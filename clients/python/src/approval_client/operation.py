@@ -9,7 +9,7 @@ from google.protobuf import json_format
 
 from . import proto
 from .context import canonical, request_hash
-from .held import InvalidOperation
+from .errors import InvalidOperation
 
 
 class Nobody(enum.Enum):

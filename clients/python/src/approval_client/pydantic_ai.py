@@ -19,8 +19,8 @@ from pydantic_ai.toolsets import (
     WrapperToolset,
 )
 
+from .errors import ApprovalError, Pending
 from .gate import AsyncGate
-from .held import Held, Pending
 from .operation import Operation
 from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
 
@@ -89,7 +89,7 @@ class _GatedToolset(WrapperToolset[Any]):
             permit = await require_after_pause(self.gate, operation, approval_id)
         except Pending as held:
             raise ApprovalRequired(pending_details(held)) from held
-        except Held as held:
+        except ApprovalError as held:
             raise ToolFailed(message_for_model(held)) from held
         async with permit:
             return await super().call_tool(name, tool_args, ctx, tool)

@@ -15,7 +15,7 @@ from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import proto, tokens
-from .held import Closed, InvalidOperation, Refused, Unavailable
+from .errors import Closed, InvalidOperation, Refused, Unavailable
 from .proto import approval_service_pb2, workspaces_pb2
 
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
@@ -151,7 +151,7 @@ class Attempts:
         self.servers.preferred.index = self.server
 
     def failed(self, error: grpc.RpcError) -> float:
-        """The delay before the next attempt, in seconds. Raises Held if there will be none."""
+        """The delay before the next attempt, in seconds. Raises ApprovalError if there will be none."""
         code, details, (reason, state, retry_after) = error.code(), error.details(), error_details(error)
         if code == grpc.StatusCode.UNAUTHENTICATED and not self.has_renewed_token:
             # Only once, because a function may sign a new token every time.

@@ -7,8 +7,8 @@ from typing import Any
 from strands import ToolContext, tool
 
 from .arguments import is_declared
+from .errors import Pending
 from .gate import AsyncGate, AsyncPermit
-from .held import Pending
 from .operation import Operation
 from .tools import check_async_gate, gated_with, message_for_model, pending_details, require_after_pause, with_context
 

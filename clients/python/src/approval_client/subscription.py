@@ -12,7 +12,7 @@ import grpc
 import grpc.aio
 
 from . import proto
-from .held import Unavailable
+from .errors import Unavailable
 from .servers import METHODS, Backoff, Servers, error_details
 
 log = logging.getLogger(__package__)

@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 
 from . import proto
 from .context import request_hash
+from .errors import Closed, Refused
 from .gate import AsyncGate, Gate, _Gate
-from .held import Closed, Refused
 
 _Request = proto.RequireApprovalRequest | proto.PrepareApprovalRequest
 

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from pathlib import Path
 
-from .held import Unavailable
+from .errors import Unavailable
 
 Token = str | Callable[[], str]
 """A token, or a function that returns the current one. It is called for each attempt, and must not

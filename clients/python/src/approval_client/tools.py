@@ -10,12 +10,12 @@ from typing import Any, get_type_hints
 
 from . import proto
 from .arguments import is_declared, model_arguments
+from .errors import ApprovalError, Closed, InvalidOperation, Pending, Refused
 from .gate import AsyncGate, AsyncPermit, Gate
-from .held import Closed, Held, InvalidOperation, Pending, Refused
 from .operation import Operation
 
 
-def message_for_model(held: Held) -> str:
+def message_for_model(held: ApprovalError) -> str:
     """The message that a model reads instead of a tool's result."""
     was_used = isinstance(held, Closed) and held.state == "CONSUMED"
     reason = held.reason if isinstance(held, Refused) else ""
@@ -42,7 +42,7 @@ def pending_details(held: Pending) -> dict[str, str]:
 def gated(
     gate: Gate | AsyncGate,
     operation: Callable[..., Operation],
-    held_result: Callable[[Held], object] = message_for_model,
+    held_result: Callable[[ApprovalError], object] = message_for_model,
 ) -> Callable[[Callable[..., Any]], Any]:
     """Decorates a tool, which then runs only with an approval. If it is held, the model reads why
     instead of a result.
@@ -67,7 +67,7 @@ def gated(
 def gated_with(
     gate: Gate | AsyncGate,
     operation: Callable[..., Operation],
-    held_result: Callable[[Held], object],
+    held_result: Callable[[ApprovalError], object],
     require: Callable[[Operation], Any] | None = None,
 ) -> Callable[[Callable[..., Any]], Any]:
     """Like `gated`, with a custom result for held calls and a custom replacement for
@@ -93,7 +93,7 @@ def gated_with(
             async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
                 try:
                     permit = await get_permit(build_operation(*args, **kwargs))
-                except Held as held:
+                except ApprovalError as held:
                     return held_result(held)
                 async with permit:
                     result = tool(*args, **kwargs)
@@ -104,7 +104,7 @@ def gated_with(
         def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             try:
                 permit = get_permit(build_operation(*args, **kwargs))
-            except Held as held:
+            except ApprovalError as held:
                 return held_result(held)
             with permit:
                 return _complete(name, tool(*args, **kwargs))

@@ -3,7 +3,7 @@
 from . import proto
 
 
-class Held(Exception):
+class ApprovalError(Exception):
     """Do not execute the operation.
 
     `args` are the arguments of the constructor, because pickle, copy and workflow engines rebuild
@@ -15,7 +15,7 @@ class Held(Exception):
         return f"{type(self).__name__}({str(self)!r})"
 
 
-class Pending(Held):
+class Pending(ApprovalError):
     """Approval has been requested. Retry the same operation later."""
 
     def __init__(self, approval: proto.Approval, url: str = "") -> None:
@@ -28,7 +28,7 @@ class Pending(Held):
         return f"approval {self.approval.id} is pending"
 
 
-class Denied(Held):
+class Denied(ApprovalError):
     """An approver denied the request."""
 
     def __init__(self, approval: proto.Approval, retry_after: float) -> None:
@@ -45,7 +45,7 @@ class Denied(Held):
         return f"approval {self.approval.id} was denied: {self.reason}"
 
 
-class _CallError(Held):
+class _CallError(ApprovalError):
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message, reason)
         self._message = message

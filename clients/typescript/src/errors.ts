@@ -4,8 +4,8 @@ import { type JsonObject, toJson } from "@bufbuild/protobuf";
 import { type Approval, ApprovalSchema, Decision } from "./proto.js";
 
 /** Do not execute the operation. */
-export class Held extends Error {
-  override readonly name: string = "Held";
+export class ApprovalError extends Error {
+  override readonly name: string = "ApprovalError";
 
   /**
    * The name, the message and the fields, for `JSON.stringify`. An approval is in protobuf JSON,
@@ -18,7 +18,7 @@ export class Held extends Error {
 }
 
 /** Approval has been requested. Retry the same operation later. */
-export class Pending extends Held {
+export class Pending extends ApprovalError {
   override readonly name = "Pending";
 
   constructor(
@@ -31,7 +31,7 @@ export class Pending extends Held {
 }
 
 /** An approver denied the request. */
-export class Denied extends Held {
+export class Denied extends ApprovalError {
   override readonly name = "Denied";
   /** The approver's reason. */
   readonly reason: string;
@@ -48,7 +48,7 @@ export class Denied extends Held {
   }
 }
 
-abstract class CallError extends Held {
+abstract class CallError extends ApprovalError {
   constructor(
     message: string,
     /**
@@ -104,7 +104,7 @@ export class InvalidResponse extends CallError {
 }
 
 /** The message that a model reads instead of a tool's result. */
-export function messageForModel(held: Held): string {
+export function messageForModel(held: ApprovalError): string {
   const state = held instanceof Closed ? held.state : "";
   const reason = held instanceof Refused ? held.reason : "";
   if (state === "CONSUMED" || reason === "STOPPED_AFTER_USE" || reason === "REFUSED_AFTER_USE") {
