@@ -386,7 +386,7 @@ impl FieldValue {
 fn request_is_accepted_or_all_invalid_fields_are_reported() {
     let harness = Harness::new();
     let calls = calls();
-    assert_eq!(calls.len(), 20);
+    assert_eq!(calls.len(), 21);
     for call in &calls {
         assert_eq!(
             harness.invalid_fields(&call.path, &call.valid_request).unwrap(),

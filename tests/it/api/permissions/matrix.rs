@@ -395,12 +395,13 @@ async fn every_rpc_is_checked_for_every_role_and_scope() {
     let database = Database::new().await;
     let (_server, actors) = scene(&database.url).await;
     let before = versions(&database).await;
-    // Another requester's approval, which only awaits a result.
-    let anothers = |index: usize| actors[(index + 1) % actors.len()].own_consumed.clone();
-    let cells = join_all(actors.iter().enumerate().map(async |(index, actor)| {
+    // Another requester's approval, which only awaits a result. That requester has no role, so it
+    // cannot report first, after which an approver's identical report would succeed.
+    let anothers = &actors.iter().find(|actor| actor.bound == Nowhere).unwrap().own_consumed;
+    let cells = join_all(actors.iter().map(async |actor| {
         let mut cells = Vec::new();
         for call in CALLS {
-            cells.push((call, actor, attempt(call, actor, &anothers(index)).await));
+            cells.push((call, actor, attempt(call, actor, anothers).await));
         }
         cells
     }));
