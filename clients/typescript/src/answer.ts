@@ -22,7 +22,7 @@ export function validateResponse(
   checkOperation({ request, hash }, approval);
   switch (outcome) {
     case Outcome.PENDING:
-      throw new Pending(approval, response.url);
+      throw new Pending(approval, response.url, response.blockedReason);
     case Outcome.DENIED:
       throw new Denied(approval, response.retryAfter ? durationMs(response.retryAfter) / 1000 : 0);
     case Outcome.APPROVED:
@@ -48,6 +48,16 @@ export function checkOperation({ request, hash }: ValidOperation, approval: Appr
     approval.action === request.action &&
     approval.requestHash === hash;
   if (!matches) throw invalid("its approval is for another operation");
+}
+
+/** A field that every valid response has. Throws `InvalidResponse` if it is missing. */
+export function fieldOf<Response, Name extends keyof Response & string>(
+  response: Response,
+  name: Name,
+): NonNullable<Response[Name]> {
+  const value = response[name];
+  if (!value) throw invalid(`it has no ${name}`);
+  return value;
 }
 
 function invalid(why: string): InvalidResponse {

@@ -1,9 +1,12 @@
-// Why an operation must not be executed.
+// The errors of the client.
 
 import { type JsonObject, toJson } from "@bufbuild/protobuf";
 import { type Approval, ApprovalSchema, Decision } from "./proto.js";
 
-/** Do not execute the operation. */
+/**
+ * The base of all errors. After any of them, do not execute the operation. It includes outages and
+ * wrong tokens, so catch `Pending` and `Denied`, and handle the rest like your other failures.
+ */
 export class ApprovalError extends Error {
   override readonly name: string = "ApprovalError";
 
@@ -25,6 +28,8 @@ export class Pending extends ApprovalError {
     readonly approval: Approval,
     /** The approval's page, for people. Empty if the authority has no inbox page. */
     readonly url = "",
+    /** Why nobody can approve it, such as too few approvers. Empty if no obstacle is known. */
+    readonly blockedReason = "",
   ) {
     super(`approval ${approval.id} is pending`);
   }

@@ -1,20 +1,23 @@
 // The gate.
 
 import { randomUUID } from "node:crypto";
-import type { MessageInitShape } from "@bufbuild/protobuf";
+import type { MessageInitShape as Fields } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { CallOptions, Client } from "@connectrpc/connect";
-import { checkOperation, validateResponse } from "./answer.js";
+import { checkOperation, fieldOf, validateResponse } from "./answer.js";
+import { Closed, InvalidOperation } from "./errors.js";
+import { Listing } from "./listing.js";
 import { type Operation, requestFor } from "./operation.js";
+import type * as proto from "./proto.js";
+import { type Approval, OperationResult } from "./proto.js";
 import {
-  type Approval,
-  type ApprovalService,
-  OperationResult,
-  type PrepareApprovalResponse,
-  type WatchApprovalsRequestSchema,
-  type WorkspaceService,
-} from "./proto.js";
-import { type GateOptions, Servers } from "./servers.js";
+  type DecideOptions,
+  decideRequest,
+  type ShownApproval,
+  type WorkspaceInput,
+  workspaceFor,
+} from "./requests.js";
+import { type Attempt, type GateOptions, Servers } from "./servers.js";
 import { Subscription } from "./subscription.js";
 import { checked, fromFile, type Token } from "./token.js";
 
@@ -24,9 +27,29 @@ const RESULTS = {
   unknown: OperationResult.UNKNOWN,
 };
 
+/** The options of `Gate.require`. */
+export interface RequireOptions {
+  /**
+   * After a pause, the approval that you waited for. The call then consumes only that approval, and
+   * never creates a new request. If it is closed, the error is `Closed`, with its state.
+   */
+  readonly approvalId?: string | undefined;
+  /**
+   * Your own key of at most 128 bytes, so that a worker can repeat the call after a crash. It needs
+   * `approvalId`, and works until the result is reported, for at most ten minutes.
+   *
+   * **Two calls with one key are both allowed**, so hold a lock until you have recorded that the
+   * operation ran. A key must be random, and must never come from an agent.
+   */
+  readonly idempotencyKey?: string | undefined;
+  /** Cancels the call. The approval may then be consumed even though nothing was executed. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** Permission to execute one operation, once. */
 export class Permit {
   readonly #gate: Gate;
+  #hasRun = false;
   #reported = false;
 
   /** @internal */
@@ -35,6 +58,11 @@ export class Permit {
     readonly operation: Operation,
     /** The approval that was used. Undefined if the policy requires none. */
     readonly approval: Approval | undefined,
+    /**
+     * Whether the authority had already allowed a call with this idempotency key. If the key is
+     * your own, the operation may have run. Otherwise, only a response was lost.
+     */
+    readonly replayed: boolean,
   ) {
     this.#gate = gate;
   }
@@ -43,8 +71,14 @@ export class Permit {
    * Executes the operation and reports that it succeeded. Returns what `execute` returns. If it
    * throws, for example after a timeout, the operation may have taken effect, so the result is
    * "unknown". If you know that it failed, call `report` there.
+   *
+   * A permit works once: after `run` or `report`, this throws `Closed` and executes nothing.
    */
   async run<Value>(execute: () => Value | Promise<Value>): Promise<Value> {
+    if (this.#hasRun || this.#reported) {
+      throw new Closed("this permit was already used: call require for each attempt", "NOT_APPROVED", "CONSUMED");
+    }
+    this.#hasRun = true;
     let result: keyof typeof RESULTS = "unknown";
     try {
       const value = await execute();
@@ -68,12 +102,17 @@ export class Permit {
     this.#reported = true;
     if (!this.approval) return;
     const { namespace, id: approvalId } = this.approval;
-    const report = { namespace, approvalId, result: RESULTS[result] };
-    await this.#gate.call((approvals, options) => approvals.reportResult(report, options));
+    await this.#gate.reportResult({ namespace, approvalId, result: RESULTS[result] });
   }
 }
 
-/** Guards operations. One gate per process is enough. */
+/**
+ * Guards operations, and has a method for every call of the API. One gate per process is enough.
+ *
+ * All methods retry temporary errors until the deadline, and throw an `ApprovalError`. After
+ * `Unavailable`, the call may still have taken effect. `namespace` defaults to "default", and a
+ * `reason` has at most 2,000 characters.
+ */
 export class Gate {
   readonly #servers: Servers;
   readonly #token: Token | undefined;
@@ -105,24 +144,18 @@ export class Gate {
   }
 
   /**
-   * Resolves if the operation may be executed now, once. Throws `ApprovalError`, which says why, if it must
-   * not be executed.
+   * Resolves if the operation may be executed now, once. Otherwise it throws `Pending`, `Denied` or
+   * another `ApprovalError`.
    *
-   * Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
-   * the same key.
-   *
-   * After a pause, pass the approval that you waited for as `approvalId`. The call then consumes
-   * only that approval, and never creates a new request. If it is closed, the error is `Closed`,
-   * with its state.
-   *
-   * If `signal` aborts the call, the approval may be consumed even though nothing was executed.
+   * Each call is a new attempt with its own idempotency key, unless you pass one. If a response is
+   * lost, it retries with the same key.
    */
-  async require(
-    operation: Operation,
-    { approvalId = "", signal }: { approvalId?: string; signal?: AbortSignal } = {},
-  ): Promise<Permit> {
+  async require(operation: Operation, options: RequireOptions = {}): Promise<Permit> {
+    if (typeof options !== "object") throw new InvalidOperation("pass the approval's id as { approvalId }");
+    const { approvalId = "", idempotencyKey, signal } = options;
+    if (idempotencyKey && !approvalId) throw new InvalidOperation("idempotencyKey needs an approvalId");
     const { request, hash } = requestFor(operation);
-    Object.assign(request, { approvalId, idempotencyKey: randomUUID() });
+    Object.assign(request, { approvalId, idempotencyKey: idempotencyKey || randomUUID() });
     const response = await this.#servers.call(
       this.#token,
       this.#servers.wait,
@@ -130,16 +163,16 @@ export class Gate {
         approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
-    return new Permit(this, operation, validateResponse({ request, hash }, response));
+    return new Permit(this, operation, validateResponse({ request, hash }, response), response.replayed);
   }
 
   /**
-   * Requests approval for an operation that you want to execute later. Throws `ApprovalError`.
+   * Requests approval for an operation that you want to execute later.
    *
    * This alone never permits the operation: call `require` with the approval's id first. The
    * response has no approval if none is needed.
    */
-  async prepareApproval(operation: Operation): Promise<PrepareApprovalResponse> {
+  async prepareApproval(operation: Operation): Promise<proto.PrepareApprovalResponse> {
     const validated = requestFor(operation);
     const { namespace, workspaceId, action, reason, context, onBehalfOf } = validated.request;
     const request = { namespace, workspaceId, action, reason, onBehalfOf, ...(context ? { context } : {}) };
@@ -149,31 +182,162 @@ export class Gate {
   }
 
   /**
-   * Makes any other API call:
-   * `gate.call((approvals, options) => approvals.getApproval({ approvalId }, options))`.
+   * Records the verdict of the token's owner, and returns the approval. It stays pending if it
+   * needs more approvers.
    *
-   * It retries temporary errors. An attempt that got no response may still have succeeded.
+   * Pass the approval that the person was shown, or its id, hash and last run from their page.
+   * Never fetch it again to decide, because they have not seen that one. Approving without a hash
+   * throws `InvalidOperation`. `Refused` has a reason such as HASH_MISMATCH, APPROVAL_STALE,
+   * NOT_AN_APPROVER or SELF_APPROVAL, and `Closed` means that it is no longer pending.
+   */
+  async decide(
+    shown: Approval | ShownApproval,
+    decision: "approve" | "deny",
+    details: DecideOptions = {},
+  ): Promise<Approval> {
+    const request = decideRequest(shown, decision, details);
+    const response = await this.call((approvals, options) => approvals.decide(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /** Throws `Refused` with APPROVAL_NOT_FOUND if there is none that the caller may see. */
+  async getApproval(request: Fields<typeof proto.GetApprovalRequestSchema>): Promise<Approval> {
+    const response = await this.call((approvals, options) => approvals.getApproval(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /** The approvals that match all filters, newest first. Budget uses are only in `pages()`. */
+  listApprovals(
+    request: Fields<typeof proto.ListApprovalsRequestSchema> = {},
+  ): Listing<Approval, proto.ListApprovalsResponse> {
+    const fields = structuredClone(request);
+    const fetchPage = (pageToken: string) =>
+      this.call((approvals, options) => approvals.listApprovals({ ...fields, pageToken }, options));
+    return new Listing(fields.pageToken ?? "", fetchPage, (page) => page.approvals);
+  }
+
+  /** Withdraws the caller's own pending or unused approval. Throws `Closed` if it is too late. */
+  async withdrawApproval(request: Fields<typeof proto.WithdrawApprovalRequestSchema>): Promise<Approval> {
+    const response = await this.call((approvals, options) => approvals.withdrawApproval(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /**
+   * Revokes an approved, unused request. Needs the approver role and a `reason`. Throws `Closed`
+   * in any other state.
+   */
+  async revokeApproval(request: Fields<typeof proto.RevokeApprovalRequestSchema>): Promise<Approval> {
+    const response = await this.call((approvals, options) => approvals.revokeApproval(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /**
+   * Ends a denial's cooldown, so that the operation can be requested again. This approves nothing.
+   * Needs the approver role and a `reason`.
+   */
+  async liftDenial(request: Fields<typeof proto.LiftDenialRequestSchema>): Promise<Approval> {
+    const response = await this.call((approvals, options) => approvals.liftDenial(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /**
+   * Records the result of a consumed approval, if you no longer have its permit. Only an unknown
+   * result can be corrected; otherwise it throws `Refused` with RESULT_RECORDED.
+   */
+  async reportResult(request: Fields<typeof proto.ReportResultRequestSchema>): Promise<Approval> {
+    const response = await this.call((approvals, options) => approvals.reportResult(request, options));
+    return fieldOf(response, "approval");
+  }
+
+  /**
+   * Blocks all matching operations until `resume`, and cancels their open approvals. Without a
+   * `workspaceId` or a `requester`, it stops the whole namespace. Needs the approver role and a
+   * `reason`. Show the `warning` of the response.
+   */
+  async stop(request: Fields<typeof proto.StopRequestSchema>): Promise<proto.StopResponse> {
+    return this.call((approvals, options) => approvals.stop(request, options));
+  }
+
+  /** Ends a stop. Needs a `reason`. Throws `Refused` with STOP_NOT_FOUND if it is not active. */
+  async resume(request: Fields<typeof proto.ResumeRequestSchema>): Promise<void> {
+    await this.call((approvals, options) => approvals.resume(request, options));
+  }
+
+  /** The active stops, oldest first. */
+  async listStops(request: Fields<typeof proto.ListStopsRequestSchema> = {}): Promise<proto.Stop[]> {
+    const response = await this.call((approvals, options) => approvals.listStops(request, options));
+    return fieldOf(response, "stops");
+  }
+
+  /** The caller's identity and roles, and what is pending or stopped for it. */
+  async getStatus(request: Fields<typeof proto.GetStatusRequestSchema> = {}): Promise<proto.GetStatusResponse> {
+    return this.call((approvals, options) => approvals.getStatus(request, options));
+  }
+
+  /** The gated actions. Only viewers and admins of everything also get the policy's text. */
+  getPolicy(): Promise<proto.GetPolicyResponse> {
+    return this.call((approvals, options) => approvals.getPolicy({}, options));
+  }
+
+  /**
+   * Creates, renames, moves or revives a workspace, and returns it as stored. A move cancels the
+   * open approvals of its subtree. Needs the admin role.
+   *
+   * Throws `InvalidOperation` for an empty parent or a cycle, and `Refused` with PARENT_NOT_FOUND
+   * unless you have put the parent first.
+   */
+  async putWorkspace(input: WorkspaceInput): Promise<proto.Workspace> {
+    const workspace = workspaceFor(input);
+    const response = await this.#call(({ workspaces }, options) => workspaces.putWorkspace({ workspace }, options));
+    return fieldOf(response, "workspace");
+  }
+
+  /** The workspaces in order of id, without deleted ones. A root has an empty `parentId`. */
+  listWorkspaces(
+    request: Fields<typeof proto.ListWorkspacesRequestSchema> = {},
+  ): Listing<proto.Workspace, proto.ListWorkspacesResponse> {
+    const fields = structuredClone(request);
+    const fetchPage = (pageToken: string) =>
+      this.#call(({ workspaces }, options) => workspaces.listWorkspaces({ ...fields, pageToken }, options));
+    return new Listing(fields.pageToken ?? "", fetchPage, (page) => page.workspaces);
+  }
+
+  /**
+   * Deletes a workspace, and cancels its open approvals. It then refuses new requests, so call this
+   * last. Needs the admin role. Throws `Refused` with WORKSPACE_HAS_CHILDREN unless `force` is set,
+   * which deletes them too.
+   */
+  async deleteWorkspace(request: Fields<typeof proto.DeleteWorkspaceRequestSchema>): Promise<void> {
+    await this.#call(({ workspaces }, options) => workspaces.deleteWorkspace(request, options));
+  }
+
+  /** Streams the requested events on a dedicated connection, until `signal` aborts. */
+  subscribe(
+    request: Fields<typeof proto.WatchApprovalsRequestSchema>,
+    { signal }: { signal?: AbortSignal } = {},
+  ): Subscription {
+    return new Subscription(this.#servers, this.#token, request, signal);
+  }
+
+  /**
+   * Calls the generated client, with this gate's token and retries, but without the checks of the
+   * other methods.
    */
   call<Response>(
-    call: (approvals: Client<typeof ApprovalService>, options: CallOptions) => Promise<Response>,
+    call: (approvals: Client<typeof proto.ApprovalService>, options: CallOptions) => Promise<Response>,
   ): Promise<Response> {
-    return this.#servers.call(this.#token, 0, ({ approvals }, options) => call(approvals, options));
+    return this.#call(({ approvals }, options) => call(approvals, options));
   }
 
-  /** Like `call`, for the tree of workspaces. */
-  callWorkspaces<Response>(
-    call: (workspaces: Client<typeof WorkspaceService>, options: CallOptions) => Promise<Response>,
-  ): Promise<Response> {
-    return this.#servers.call(this.#token, 0, ({ workspaces }, options) => call(workspaces, options));
-  }
-
-  /** Streams the requested events on a dedicated connection. */
-  subscribe(request: MessageInitShape<typeof WatchApprovalsRequestSchema>): Subscription {
-    return new Subscription(this.#servers, this.#token, request);
-  }
-
-  /** Closes the connections. */
+  /**
+   * Closes the connections and ends all subscriptions, including those of `withToken` gates. Calls
+   * in progress and later ones throw `Unavailable`.
+   */
   close(): void {
     this.#servers.close();
+  }
+
+  #call<Response>(attempt: Attempt<Response>): Promise<Response> {
+    return this.#servers.call(this.#token, 0, attempt);
   }
 }

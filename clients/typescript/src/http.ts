@@ -70,7 +70,10 @@ function resultFor(status: number): "succeeded" | "failed" | "unknown" {
 export function responseFor(held: ApprovalError): { status: number; headers: Record<string, string>; body: object } {
   if (held instanceof Pending) {
     const { id, action, reason } = held.approval;
-    return { status: 202, headers: {}, body: { status: "pending_approval", approval_id: id, action, reason } };
+    const { url, blockedReason } = held;
+    const details = { ...(url && { url }), ...(blockedReason && { blocked_reason: blockedReason }) };
+    const body = { status: "pending_approval", approval_id: id, action, reason, ...details };
+    return { status: 202, headers: {}, body };
   }
   if (held instanceof Denied) {
     const { id, action } = held.approval;

@@ -1,23 +1,26 @@
 // The servers of one authority: connections, retries and error handling.
 
-import { connect as connectPlain, isIP, isIPv4, type Socket } from "node:net";
+import { setMaxListeners } from "node:events";
+import { isIPv4 } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
-import { type ConnectionOptions, connect as connectSecure } from "node:tls";
+import type { ConnectionOptions } from "node:tls";
 import { durationMs } from "@bufbuild/protobuf/wkt";
 import { type CallOptions, type Client, Code, ConnectError, createClient, type Interceptor } from "@connectrpc/connect";
-import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
+import { createGrpcTransport } from "@connectrpc/connect-node";
+import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
+import { SessionManager } from "./connection.js";
 import { Closed, InvalidOperation, Refused, Unavailable } from "./errors.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
 import { credential, type Token } from "./token.js";
 
-/** The connection timeout in milliseconds, including the TLS handshake. */
-const CONNECT_TIMEOUT_MS = 2_000;
 /** The shortest timeout of an attempt in milliseconds, unless the deadline is nearer. */
 const MIN_ATTEMPT_TIMEOUT_MS = 500;
 const TEMPORARY_CODES = [Code.Unavailable, Code.DeadlineExceeded, Code.Canceled];
 const SERVER_FAILURE_CODES = [Code.Internal, Code.Unknown, Code.DataLoss];
+
+export const HEADERS_TOO_LARGE = "the headers are too large (HTTP 431): use a shorter token";
 
 /** The options of a gate. */
 export interface GateOptions {
@@ -40,8 +43,14 @@ export interface Connection {
   close(): void;
 }
 
+/** One attempt. `wait` is how many milliseconds the authority may still wait for a decision. */
+export type Attempt<Response> = (connection: Connection, options: CallOptions, wait: number) => Promise<Response>;
+
 /** What a gate and its subscriptions share. */
 export class Servers {
+  readonly #closing = new AbortController();
+  /** Aborts when the gate is closed. */
+  readonly closed: AbortSignal = this.#closing.signal;
   readonly wait: number;
   readonly #urls: string[];
   readonly #connections: Connection[];
@@ -61,6 +70,8 @@ export class Servers {
     this.#tls = tls ?? {};
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
+    // Every call and subscription listens while it runs.
+    setMaxListeners(0, this.closed);
     this.#connections = this.#urls.map((_, server) => this.connect(server));
   }
 
@@ -68,34 +79,45 @@ export class Servers {
   connect(server: number): Connection {
     // biome-ignore lint/style/noNonNullAssertion: There is at least one URL.
     const baseUrl = this.#urls[server % this.#urls.length]!;
-    // Idle connections are pinged too, so that the next call does not hit a dead one.
-    const pings = { pingIntervalMs: 10_000, pingTimeoutMs: 5_000, pingIdleConnection: true };
-    const createConnection = (url: URL) => openSocket(url, this.#tls);
-    const sessionManager = new Http2SessionManager(baseUrl, pings, { createConnection });
+    const sessionManager = new SessionManager(baseUrl, this.#tls);
     const transport = createGrpcTransport({ baseUrl, sessionManager, interceptors: [sendNamespace] });
     return {
       approvals: createClient(ApprovalService, transport),
       workspaces: createClient(WorkspaceService, transport),
-      close: () => sessionManager.abort(),
+      close: () => sessionManager.close(),
     };
   }
 
-  /** Closes the connections for calls. */
+  /** Ends all calls and subscriptions, and closes their connections. */
   close(): void {
+    this.#closing.abort();
     for (const connection of this.#connections) connection.close();
   }
 
   /**
    * Retries a call until it gets a response, hits a permanent error or runs out of time.
    *
-   * `call` gets the milliseconds that the authority may still wait for a decision. `signal`
-   * cancels the call and its retries.
+   * `signal` cancels the call and its retries.
    */
   async call<Response>(
     token: Token | undefined,
     wait: number,
-    call: (connection: Connection, options: CallOptions, wait: number) => Promise<Response>,
+    attempt: Attempt<Response>,
     signal?: AbortSignal,
+  ): Promise<Response> {
+    const controller = childController(this.closed, signal);
+    try {
+      return await this.#retry(token, wait, attempt, controller.signal);
+    } finally {
+      controller.abort();
+    }
+  }
+
+  async #retry<Response>(
+    token: Token | undefined,
+    wait: number,
+    attempt: Attempt<Response>,
+    signal: AbortSignal,
   ): Promise<Response> {
     const started = performance.now();
     const end = started + this.#deadline;
@@ -103,13 +125,20 @@ export class Servers {
     let server = this.#preferred;
     let unknownOutcome: Unavailable | undefined;
     let hasRenewedToken = false;
+    const throwIfCancelled = () => {
+      if (!signal.aborted) return;
+      throw unknownOutcome ?? new Unavailable(this.closed.aborted ? "the gate is closed" : "the call was cancelled");
+    };
     const currentHeaders = () =>
-      withTimeout(Math.max(end - performance.now(), 1), credential(token)).catch((cause: unknown) => {
-        throw unknownOutcome ?? new Unavailable("the token function failed", "", { cause });
-      });
+      withTimeout(Math.max(end - performance.now(), 1), abortable(credential(token), signal)).catch(
+        (cause: unknown) => {
+          throwIfCancelled();
+          throw unknownOutcome ?? new Unavailable("the token function failed", "", { cause });
+        },
+      );
     for (let failures = 1; ; ) {
+      throwIfCancelled();
       const headers = await currentHeaders();
-      if (signal?.aborted) throw unknownOutcome ?? new Unavailable("the call was cancelled");
       const now = performance.now();
       const waitLeft = Math.max(started + wait - now, 0);
       const left = Math.max(end - now, 0);
@@ -118,10 +147,10 @@ export class Servers {
       const timeoutMs = Math.ceil(Math.min(Math.max(waitLeft + (left - waitLeft) / 2, MIN_ATTEMPT_TIMEOUT_MS), left));
       let error: ConnectError;
       try {
-        const options = { headers, timeoutMs, ...(signal && { signal }) };
+        const options = { headers, timeoutMs, signal };
         // biome-ignore lint/style/noNonNullAssertion: Every server has a connection.
         const connection = this.#connections[server]!;
-        const response = await withTimeout(timeoutMs, call(connection, options, Math.floor(waitLeft)));
+        const response = await withTimeout(timeoutMs, attempt(connection, options, Math.floor(waitLeft)));
         this.#preferred = server;
         return response;
       } catch (cause) {
@@ -134,6 +163,7 @@ export class Servers {
       }
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
+      if (hasTooLargeHeaders(error)) throw unknownOutcome ?? new Refused(HEADERS_TOO_LARGE, "", options);
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
         const message = `the authority refused the call: ${error.rawMessage}`;
         if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
@@ -147,7 +177,7 @@ export class Servers {
       // Another server may be able to answer.
       const delay = failures++ % this.#urls.length ? 0 : Math.max(backoff.next(), retryAfter);
       if (!isTemporary || performance.now() + delay >= end) throw unknownOutcome ?? outage;
-      await sleep(delay);
+      await pause(delay, signal);
     }
   }
 }
@@ -173,6 +203,11 @@ export function errorDetails(error: ConnectError): {
   return { reason: info?.reason ?? "", state: info?.metadata.state ?? "", retryAfter, isTemporary };
 }
 
+/** Whether the response was HTTP 431. Connect has an HTTP status only in the message. */
+export function hasTooLargeHeaders(error: ConnectError): boolean {
+  return error.code === Code.Unknown && error.rawMessage === "HTTP 431";
+}
+
 /** Sends the namespace of each call as metadata too. Streams do this themselves. */
 const sendNamespace: Interceptor = (next) => (request) => {
   if (!request.stream) {
@@ -189,28 +224,6 @@ export function namespaceHeader(request: object): Record<string, string> {
   // header.
   if (typeof namespace !== "string" || !/^[A-Za-z0-9_-]*$/.test(namespace)) return {};
   return { "x-approval-namespace": namespace || "default" };
-}
-
-/**
- * Connects with a timeout. Node.js would otherwise keep trying for minutes, and not exit until
- * then.
- */
-function openSocket({ protocol, hostname, port }: URL, tls: ConnectionOptions): Socket {
-  const isSecure = protocol === "https:";
-  const host = hostname.replace(/^\[|\]$/g, "");
-  const socket = isSecure
-    ? connectSecure({
-        servername: isIP(host) ? "" : host,
-        ...tls,
-        host,
-        port: Number(port || 443),
-        ALPNProtocols: ["h2"],
-      })
-    : connectPlain({ host, port: Number(port || 80) });
-  const timeout = setTimeout(() => socket.destroy(new Error("the connection timed out")), CONNECT_TIMEOUT_MS);
-  socket.once(isSecure ? "secureConnect" : "connect", () => clearTimeout(timeout));
-  socket.once("close", () => clearTimeout(timeout));
-  return socket;
 }
 
 /** Rejects if there is no answer in time, whatever the transport does. */

@@ -1,16 +1,17 @@
 // Streams approval events. It reconnects automatically and resumes after the last message.
 
-import { setTimeout as sleep } from "node:timers/promises";
-import { create, type JsonObject, type MessageInitShape } from "@bufbuild/protobuf";
+import { clone, create, type MessageInitShape } from "@bufbuild/protobuf";
 import { Code, ConnectError } from "@connectrpc/connect";
+import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
+import { ApprovalError } from "./errors.js";
 import {
   type WatchApprovalsRequest,
   WatchApprovalsRequestSchema,
   type WatchApprovalsResponse,
   WatchStart,
 } from "./proto.js";
-import { errorDetails, namespaceHeader, type Servers } from "./servers.js";
+import { errorDetails, HEADERS_TOO_LARGE, hasTooLargeHeaders, namespaceHeader, type Servers } from "./servers.js";
 import { credential, type Token } from "./token.js";
 
 /**
@@ -22,8 +23,11 @@ const IDLE_TIMEOUT_MS = 60_000;
 /** A restarting server tells all its subscribers the same delay, so each adds a random part of this. */
 const MAX_RECONNECT_JITTER_MS = 1_000;
 
+/** How long to retry without a valid token. A key rotation can cause that for a short time. */
+const AUTHENTICATION_TIMEOUT_MS = 120_000;
+
 /** The subscription cannot continue. Subscriptions recover from all other errors. */
-export class SubscriptionError extends Error {
+export class SubscriptionError extends ApprovalError {
   override readonly name = "SubscriptionError";
 
   constructor(
@@ -36,11 +40,6 @@ export class SubscriptionError extends Error {
     options?: ErrorOptions,
   ) {
     super(message, options);
-  }
-
-  /** The name, the message and the reason, for `JSON.stringify`. */
-  toJSON(): JsonObject {
-    return { name: this.name, message: this.message, reason: this.reason };
   }
 }
 
@@ -55,6 +54,11 @@ export interface SubscriptionItem {
  * start there next time.
  *
  * The cursor of a pending approval is empty; do not store it.
+ *
+ * Outages are retried, with a process warning. The iteration throws `SubscriptionError` if the
+ * request or its cursor is invalid, if a fresh token lacks the role, or after two minutes without a
+ * valid token. It ends without an error if you close the subscription or the gate, or abort the
+ * signal. Leaving the loop closes the connection too.
  */
 export class Subscription implements AsyncIterable<SubscriptionItem> {
   /**
@@ -65,56 +69,141 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   readonly #servers: Servers;
   readonly #token: Token | undefined;
   readonly #request: WatchApprovalsRequest;
+  readonly #signal: AbortSignal | undefined;
+  readonly #closing = new AbortController();
 
   /** @internal */
   constructor(
     servers: Servers,
     token: Token | undefined,
     request: MessageInitShape<typeof WatchApprovalsRequestSchema>,
+    signal: AbortSignal | undefined,
   ) {
     this.#servers = servers;
     this.#token = token;
-    this.#request = create(WatchApprovalsRequestSchema, request);
+    this.#signal = signal;
+    // A copy, because it tracks the cursor. `create` returns a message as it is.
+    this.#request = clone(WatchApprovalsRequestSchema, create(WatchApprovalsRequestSchema, request));
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<SubscriptionItem, never, void> {
-    let backoff = new Backoff();
-    for (let server = 0; ; server++) {
-      if (this.#request.start === WatchStart.PENDING) this.snapshotCount++;
-      const { approvals, close } = this.#servers.connect(server);
-      const idleTimer = setTimeout(close, IDLE_TIMEOUT_MS);
-      let retryAfter = 0;
-      try {
-        const headers = { ...(await credential(this.#token)), ...namespaceHeader(this.#request) };
-        for await (const { message, cursor } of approvals.watchApprovals(this.#request, { headers })) {
-          idleTimer.refresh();
-          // An unknown kind of message. The next message moves the cursor past it.
-          if (message.case === undefined) continue;
-          backoff = new Backoff();
-          if (cursor !== "") {
-            this.#request.afterCursor = cursor;
-            this.#request.start = WatchStart.UNSPECIFIED;
+  /** Ends the subscription at once, even while a loop is waiting for the next message. */
+  close(): void {
+    this.#closing.abort();
+  }
+
+  [Symbol.asyncIterator](): AsyncGenerator<SubscriptionItem, void, void> {
+    const iteration = childController(this.#servers.closed, this.#closing.signal, this.#signal);
+    const items = this.#follow(iteration);
+    // A generator queues these calls behind a `next` that is waiting. Node.js streams make them
+    // when they are destroyed.
+    const { return: finish, throw: fail } = items;
+    items.return = (value) => {
+      iteration.abort();
+      return finish.call(items, value);
+    };
+    items.throw = (error) => {
+      iteration.abort();
+      return fail.call(items, error);
+    };
+    return items;
+  }
+
+  async *#follow(iteration: AbortController): AsyncGenerator<SubscriptionItem, void, void> {
+    const { signal } = iteration;
+    const retries = new Retries();
+    try {
+      for (let server = 0; !signal.aborted; server++) {
+        let error: ConnectError | undefined;
+        try {
+          for await (const { message, cursor } of this.#stream(server, signal)) {
+            if (signal.aborted) return;
+            retries.received();
+            // An unknown kind of message. The next message moves the cursor past it.
+            if (message.case === undefined) continue;
+            if (cursor !== "") {
+              this.#request.afterCursor = cursor;
+              this.#request.start = WatchStart.UNSPECIFIED;
+            }
+            yield { message, cursor };
           }
-          yield { message, cursor };
+        } catch (cause) {
+          error = ConnectError.from(cause);
         }
-      } catch (cause) {
-        ({ retryAfter } = interrupted(ConnectError.from(cause)));
-      } finally {
-        clearTimeout(idleTimer);
-        close();
+        if (!signal.aborted) await pause(retries.delayAfter(error), signal);
       }
-      await sleep(Math.max(backoff.next(), retryAfter) + Math.random() * MAX_RECONNECT_JITTER_MS);
+    } finally {
+      iteration.abort();
+    }
+  }
+
+  /** One stream, with a fresh token and on a new connection. */
+  async *#stream(server: number, cancelled: AbortSignal): AsyncGenerator<WatchApprovalsResponse, void, void> {
+    const attempt = childController(cancelled);
+    const { signal } = attempt;
+    const { approvals, close } = this.#servers.connect(server);
+    const idleTimer = setTimeout(() => attempt.abort(new Error("the stream was idle for too long")), IDLE_TIMEOUT_MS);
+    // Not in `finally`, which runs only when the caller asks for the next message.
+    signal.addEventListener("abort", () => {
+      clearTimeout(idleTimer);
+      close();
+    });
+    try {
+      const token = await abortable(credential(this.#token), signal).catch((cause: unknown) => {
+        throw new ConnectError("the token function failed", Code.Unauthenticated, undefined, undefined, cause);
+      });
+      const headers = { ...token, ...namespaceHeader(this.#request) };
+      if (this.#request.start === WatchStart.PENDING) this.snapshotCount++;
+      for await (const response of approvals.watchApprovals(this.#request, { headers, signal })) {
+        signal.throwIfAborted();
+        idleTimer.refresh();
+        yield response;
+      }
+    } finally {
+      attempt.abort();
     }
   }
 }
 
-/** The retry delay in milliseconds. Throws `SubscriptionError` if retrying cannot help. */
-function interrupted(error: ConnectError): { retryAfter: number } {
-  const { reason, retryAfter } = errorDetails(error);
-  // A missing credential or role is not fatal, because people renew them while subscribers run.
-  const isFinal =
-    [Code.InvalidArgument, Code.Unimplemented].includes(error.code) ||
-    ["CURSOR_EXPIRED", "HISTORY_CHANGED"].includes(reason);
-  if (isFinal) throw new SubscriptionError(reason, error.rawMessage, { cause: error });
-  return { retryAfter };
+/** Decides whether and when to open the next stream. */
+class Retries {
+  #backoff = new Backoff();
+  /** Whether the current stream has sent a message. */
+  #wasAccepted = false;
+  #unauthenticatedSince: number | undefined;
+
+  received(): void {
+    this.#backoff = new Backoff();
+    this.#wasAccepted = true;
+    this.#unauthenticatedSince = undefined;
+  }
+
+  /** The delay in milliseconds. Throws `SubscriptionError` if retrying cannot help. */
+  delayAfter(error: ConnectError | undefined): number {
+    if (error?.code !== Code.Unauthenticated) this.#unauthenticatedSince = undefined;
+    if (error) this.#check(error);
+    this.#wasAccepted = false;
+    const retryAfter = error ? errorDetails(error).retryAfter : 0;
+    return Math.max(this.#backoff.next(), retryAfter) + Math.random() * MAX_RECONNECT_JITTER_MS;
+  }
+
+  #check(error: ConnectError): void {
+    const { reason } = errorDetails(error);
+    const options = { cause: error };
+    if (hasTooLargeHeaders(error)) throw new SubscriptionError("", HEADERS_TOO_LARGE, options);
+    const isFinal =
+      [Code.InvalidArgument, Code.Unimplemented].includes(error.code) ||
+      ["CURSOR_EXPIRED", "HISTORY_CHANGED"].includes(reason) ||
+      // If an open stream loses its role, the next token may still have one.
+      (error.code === Code.PermissionDenied && !this.#wasAccepted);
+    if (isFinal) throw new SubscriptionError(reason, error.rawMessage, options);
+    if (error.code === Code.Unauthenticated) {
+      // Every stream ends like this when its token expires.
+      if (this.#wasAccepted) return;
+      this.#unauthenticatedSince ??= performance.now();
+      if (performance.now() - this.#unauthenticatedSince >= AUTHENTICATION_TIMEOUT_MS) {
+        throw new SubscriptionError("UNAUTHENTICATED", error.rawMessage, options);
+      }
+    }
+    process.emitWarning(`resuming the stream of approvals: ${error.rawMessage}`);
+  }
 }

@@ -3,17 +3,16 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
-import { Decision, EventType, Gate, NOBODY, OperationResult, Pending, WatchStart } from "approval-client";
+import { EventType, Gate, NOBODY, OperationResult, Pending, WatchStart } from "approval-client";
 import { run } from "./run.js";
 
 const gate = new Gate(run.authority, run.tokens.backend);
 const approver = new Gate(run.authority, run.tokens.approver);
 
-const decide = (approvalId, decision) =>
-  approver.call((approvals, options) => approvals.decide({ approvalId, decision, reason: "as discussed" }, options));
+const decide = async (approvalId, decision) =>
+  approver.decide(await approver.getApproval({ approvalId }), decision, { reason: "as discussed" });
 
-const result = async (approvalId) =>
-  (await approver.call((approvals, options) => approvals.getApproval({ approvalId }, options))).approval.result;
+const result = async (approvalId) => (await approver.getApproval({ approvalId })).result;
 
 const operation = (workspaceId) => ({ workspaceId, action: "delete_workspace", onBehalfOf: NOBODY });
 
@@ -30,14 +29,14 @@ test("the README example runs", async () => {
   assert.match(asked, /^\S+ is waiting for approval$/);
   const [id] = asked.split(" ");
   assert.equal(output(), asked);
-  await decide(id, Decision.APPROVE);
+  await decide(id, "approve");
   assert.equal(output(), "deleted w1");
   assert.equal(await result(id), OperationResult.SUCCEEDED);
 
   const [another] = output().split(" ");
   assert.notEqual(another, id);
-  await decide(another, Decision.DENY);
-  assert.equal(output(), `held: approval ${another} was denied: as discussed`);
+  await decide(another, "deny");
+  assert.equal(output(), "denied: as discussed");
 });
 
 test("an exception reports unknown unless a result was reported", async () => {
@@ -46,7 +45,7 @@ test("an exception reports unknown unless a result was reported", async () => {
     [true, OperationResult.FAILED],
   ]) {
     const id = await pending("typescript-2");
-    await decide(id, Decision.APPROVE);
+    await decide(id, "approve");
     const permit = await gate.require(operation("typescript-2"));
     const execute = async () => {
       if (knows) await permit.report("failed");
@@ -72,7 +71,7 @@ test("a gate waits for the decision, and a subscription resumes from its cursor"
   const first = approver.subscribe({ start: WatchStart.OLDEST, workspaceIds })[Symbol.asyncIterator]();
   const requested = await event(first);
   await first.return();
-  await decide(requested.event.subject.value.id, Decision.APPROVE);
+  await decide(requested.event.subject.value.id, "approve");
   assert.equal((await waiting).approval.id, requested.event.subject.value.id);
   const second = approver.subscribe({ afterCursor: requested.cursor, workspaceIds })[Symbol.asyncIterator]();
   assert.equal((await event(second)).event.type, EventType.APPROVED);

@@ -32,7 +32,10 @@ const json = {
 const options = { cause: new ConnectError("refused") };
 const examples = [
   [new ApprovalError("not now"), {}],
-  [new Pending(approval, "https://approvals.example.com"), { approval: json, url: "https://approvals.example.com" }],
+  [
+    new Pending(approval, "https://approvals.example.com", "no approvers"),
+    { blockedReason: "no approvers", approval: json, url: "https://approvals.example.com" },
+  ],
   [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
   [new InvalidOperation("no user"), { reason: "" }],
   [new InvalidResponse("no outcome"), { reason: "" }],

@@ -1,6 +1,7 @@
 // Tests the gate against servers that follow the shared conformance cases.
 
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,12 +27,12 @@ function operation({ name, operation }) {
 }
 
 /** What a gate did, in the terms of the conformance cases. */
-async function describeOutcome(gate, asked, approvalId) {
+async function describeOutcome(gate, asked, options) {
   try {
-    await gate.require(asked, { approvalId });
-    return { gate: "permitted" };
+    const { replayed } = await gate.require(asked, options);
+    return { gate: "permitted", replayed };
   } catch (held) {
-    if (held instanceof Pending) return { gate: "pending" };
+    if (held instanceof Pending) return { gate: "pending", url: held.url, blocked_reason: held.blockedReason };
     if (held instanceof Denied) return { gate: "denied", reason: held.reason, retry_after: held.retryAfter };
     const errors = {
       invalid_operation: InvalidOperation,
@@ -52,10 +53,12 @@ test("conformance cases", { concurrency: true }, async (t) => {
       const urls = (each.endpoints ?? ["server"]).map((name) => run.endpoints[name]);
       const gate = new Gate(urls, run.tokens.backend, { deadline: each.deadline ?? gates.deadline });
       t.after(() => gate.close());
+      const options = { approvalId: each.approval_id, idempotencyKey: each.own_key && randomUUID() };
       for (let attempt = 0; attempt < (each.attempts ?? 1); attempt++) {
-        const outcome = await describeOutcome(gate, operation(each), each.approval_id);
+        const outcome = await describeOutcome(gate, operation(each), options);
         assert.equal(outcome.gate, each.gate, outcome.message);
-        if ("reason" in each) assert.equal(outcome.reason, each.reason);
+        for (const key of ["reason", "url", "blocked_reason"]) if (key in each) assert.equal(outcome[key], each[key]);
+        if (each.replayed) assert.equal(outcome.replayed, each.replayed[attempt]);
         assert.equal(outcome.retry_after, each.retry_after);
       }
     }),

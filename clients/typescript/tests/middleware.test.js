@@ -89,8 +89,8 @@ for (const [name, start] of Object.entries(applications)) {
       // The response does not wait for the report.
       for (let reported = OperationResult.UNSPECIFIED; reported !== result; ) {
         assert.equal(reported, OperationResult.UNSPECIFIED);
-        const answer = await approver.call((approvals, options) => approvals.getApproval({ approvalId }, options));
-        reported = answer.approval.result;
+        const answer = await approver.getApproval({ approvalId });
+        reported = answer.result;
       }
     }
   });

@@ -10,7 +10,7 @@ import { FakeGate } from "approval-client/testing";
 import { cases, run } from "./run.js";
 
 const token = (name) => readFileSync(run.tokens[name], "utf8").trim();
-const principal = async (gate) => (await gate.call((approvals, options) => approvals.getStatus({}, options))).principal;
+const principal = async (gate) => (await gate.getStatus()).principal;
 
 test("a token for one call never falls back to the gate's own", async (t) => {
   const gate = new Gate(run.authority, undefined, { token: token("backend") });

@@ -8,8 +8,7 @@ import { run } from "./run.js";
 
 export const approver = new Gate(run.authority, run.tokens.approver);
 
-const approvals = async (workspaceId) =>
-  (await approver.call((calls, options) => calls.listApprovals({ workspaceIds: [workspaceId] }, options))).approvals;
+const approvals = async (workspaceId) => await approver.listApprovals({ workspaceIds: [workspaceId] }).toArray();
 
 export async function decide(workspaceId, decision = Decision.APPROVE) {
   const [{ id: approvalId }] = await approvals(workspaceId);
@@ -18,9 +17,9 @@ export async function decide(workspaceId, decision = Decision.APPROVE) {
 
 /** Cancels the pending approval of a workspace with a short stop. */
 export async function cancel(workspaceId) {
-  const { stop } = await approver.call((calls, options) => calls.stop({ workspaceId, reason: "a test" }, options));
+  const { stop } = await approver.stop({ workspaceId, reason: "a test" });
   while ((await approvals(workspaceId))[0].state !== ApprovalState.CANCELLED) await pause(20);
-  await approver.call((calls, options) => calls.resume({ stopId: stop.id, reason: "a test" }, options));
+  await approver.resume({ stopId: stop.id, reason: "a test" });
 }
 
 /** For each workspace, the results of its approvals. */

@@ -9,7 +9,9 @@ import { cases, run } from "./run.js";
 for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("subscription.json").cases) {
   test(name, { timeout: 30_000 }, async () => {
     const gate = new Gate(run.endpoints.server);
-    const subscription = gate.subscribe(fromJson(WatchApprovalsRequestSchema, { ...request, workspace_ids: [name] }));
+    const asked = fromJson(WatchApprovalsRequestSchema, { ...request, workspace_ids: [name] });
+    const before = structuredClone(asked);
+    const subscription = gate.subscribe(asked);
     const messages = subscription[Symbol.asyncIterator]();
     for (const [at, cursor] of cursors.entries()) {
       assert.equal((await messages.next()).value.cursor, cursor);
@@ -18,5 +20,6 @@ for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("s
     if (ends)
       await assert.rejects(messages.next(), (error) => error instanceof SubscriptionError && error.reason === ends);
     await messages.return();
+    assert.deepEqual(asked, before, "the request is unchanged");
   });
 }
