@@ -13,7 +13,7 @@ from fastapi.responses import StreamingResponse
 from google.protobuf.json_format import MessageToDict, MessageToJson
 from pydantic import BaseModel, Field
 
-from approval_client import AsyncGate, Operation, proto, secret_digest
+from approval_client import ROOT, AsyncGate, Operation, ShownApproval, proto, secret_digest
 
 KEYS = Path(os.environ["PLATFORM_KEYS"])
 ISSUER_KEY = jwt.PyJWK.from_json((KEYS / "issuer.key").read_text())
@@ -40,12 +40,11 @@ def digest(tenant: str, workspace_id: str, name: str, value: str) -> str:
 
 
 async def put_workspace(tenant: str, workspace_id: str, parent_id: str, name: str) -> None:
-    workspace = proto.Workspace(namespace=tenant, id=workspace_id, parent_id=parent_id, display_name=name)
-    await gate.call(proto.PutWorkspaceRequest(workspace=workspace))
+    await gate.put_workspace(workspace_id, parent_id=parent_id or ROOT, display_name=name, namespace=tenant)
 
 
 async def delete_workspace(tenant: str, workspace_id: str) -> None:
-    await gate.call(proto.DeleteWorkspaceRequest(namespace=tenant, workspace_id=workspace_id))
+    await gate.delete_workspace(workspace_id, namespace=tenant)
 
 
 def token_for(user: User) -> str:
@@ -71,8 +70,8 @@ def as_user(user: User) -> AsyncGate:
 @router.get("")
 async def list_approvals(user: SignedIn, pending: bool, page_token: str = ""):
     states = [proto.APPROVAL_STATE_PENDING] if pending else []
-    request = proto.ListApprovalsRequest(namespace=user.tenant, states=states, page_token=page_token)
-    return MessageToDict(await as_user(user).call(request))
+    approvals = as_user(user).list_approvals(namespace=user.tenant, states=states, page_token=page_token)
+    return MessageToDict(await anext(approvals.pages()))
 
 
 @router.get("/events")
@@ -90,5 +89,6 @@ class Verdict(BaseModel):
 
 @router.post("/{approval_id}")
 async def decide(user: SignedIn, approval_id: str, verdict: Verdict) -> None:
-    request = proto.DecideRequest(namespace=user.tenant, approval_id=approval_id, **verdict.model_dump())
-    await as_user(user).call(request)
+    shown = ShownApproval(namespace=user.tenant, id=approval_id, request_hash=verdict.request_hash)
+    decision = "approve" if verdict.decision == "DECISION_APPROVE" else "deny"
+    await as_user(user).decide(shown, decision, reason=verdict.reason)

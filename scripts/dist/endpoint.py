@@ -24,8 +24,8 @@ class Endpoint(http.server.BaseHTTPRequestHandler):
             self.answer(200, "deleted")
         except Pending as pending:
             self.answer(202, pending.approval.id)
-        except ApprovalError as held:
-            self.answer(503, str(held))
+        except ApprovalError as error:
+            self.answer(503, str(error))
 
     def answer(self, status, text):
         self.send_response(status)

@@ -27,7 +27,7 @@ def decide(approver, approval_id, decision):
 
 
 def result(approver, approval_id):
-    return approver.call(proto.GetApprovalRequest(approval_id=approval_id)).approval.result
+    return approver.get_approval(approval_id).result
 
 
 def operation(workspace_id):
@@ -58,7 +58,7 @@ def test_readme_example_runs(approver, capsys):
     another = output().split()[0]
     assert another != approval_id
     decide(approver, another, proto.DECISION_DENY)
-    assert output() == f"held: approval {another} was denied: as discussed"
+    assert output() == "denied: as discussed"
 
 
 def test_exception_reports_unknown_unless_a_result_was_reported(run, approver):

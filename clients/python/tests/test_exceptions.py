@@ -24,7 +24,9 @@ APPROVAL = proto.Approval(
 )
 MESSAGES = {
     ApprovalError("not now"): "not now",
-    Pending(APPROVAL, url="https://approvals.example.com/approvals/a1"): "approval a1 is pending",
+    Pending(
+        APPROVAL, url="https://approvals.example.com/approvals/a1", blocked_reason="nobody"
+    ): "approval a1 is pending",
     Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
     InvalidOperation("no user"): "no user",
     InvalidResponse("no outcome"): "no outcome",

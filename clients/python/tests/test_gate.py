@@ -1,6 +1,7 @@
 """Tests the gates against servers that follow the shared conformance cases."""
 
 import asyncio
+import uuid
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -9,12 +10,14 @@ from approval_client import (
     NOBODY,
     ApprovalError,
     AsyncGate,
+    AsyncPermit,
     Denied,
     Gate,
     InvalidOperation,
     InvalidResponse,
     Operation,
     Pending,
+    Permit,
     Refused,
     Unavailable,
 )
@@ -34,39 +37,42 @@ def settings(run, case):
     return {"urls": urls, "token_file": run["tokens"]["backend"], "deadline": case.get("deadline", GATES["deadline"])}
 
 
-def describe_outcome(held):
+def describe_outcome(outcome):
     """What a gate did, in the terms of the conformance cases."""
-    match held:
-        case None:
-            return {"gate": "permitted"}
+    match outcome:
+        case Permit() | AsyncPermit():
+            return {"gate": "permitted", "replayed": outcome.replayed}
         case Pending():
-            return {"gate": "pending"}
+            return {"gate": "pending", "url": outcome.url, "blocked_reason": outcome.blocked_reason}
         case Denied():
-            return {"gate": "denied", "reason": held.reason, "retry_after": held.retry_after}
+            return {"gate": "denied", "reason": outcome.reason, "retry_after": outcome.retry_after}
         case InvalidOperation():
             return {"gate": "invalid_operation"}
         case Refused():
-            return {"gate": "refused", "reason": held.reason}
+            return {"gate": "refused", "reason": outcome.reason}
         case Unavailable():
-            return {"gate": "unavailable", "reason": held.reason}
+            return {"gate": "unavailable", "reason": outcome.reason}
         case InvalidResponse():
             return {"gate": "invalid_response"}
 
 
 def check(case, outcomes):
-    expected = {key: case[key] for key in ("gate", "reason", "retry_after") if key in case}
+    expected = {key: case[key] for key in ("gate", "reason", "retry_after", "url", "blocked_reason") if key in case}
     assert len(outcomes) == case.get("attempts", 1)
+    if "replayed" in case:
+        assert [outcome.get("replayed") for outcome in outcomes] == case["replayed"], case["name"]
     return [(case["name"], outcome) for outcome in outcomes if not expected.items() <= outcome.items()]
 
 
 def failures_with_threads(run):
     def ask(case):
         gate = Gate(**settings(run, case))
+        key = str(uuid.uuid4()) if case.get("own_key") else ""
         outcomes = []
         for _ in range(case.get("attempts", 1)):
             try:
-                gate.require(operation(case), case.get("approval_id", ""))
-                outcomes.append(describe_outcome(None))
+                permit = gate.require(operation(case), case.get("approval_id", ""), idempotency_key=key)
+                outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
                 outcomes.append(describe_outcome(held))
         gate.close()
@@ -79,11 +85,12 @@ def failures_with_threads(run):
 def failures_with_asyncio(run):
     async def ask(case):
         gate = AsyncGate(**settings(run, case))
+        key = str(uuid.uuid4()) if case.get("own_key") else ""
         outcomes = []
         for _ in range(case.get("attempts", 1)):
             try:
-                await gate.require(operation(case), case.get("approval_id", ""))
-                outcomes.append(describe_outcome(None))
+                permit = await gate.require(operation(case), case.get("approval_id", ""), idempotency_key=key)
+                outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
                 outcomes.append(describe_outcome(held))
         await gate.close()

@@ -17,7 +17,7 @@ DELETION = Operation(workspace_id="w1", action="delete_workspace", on_behalf_of=
 
 
 def principal(gate):
-    return gate.call(proto.GetStatusRequest()).principal
+    return gate.get_status().principal
 
 
 def held(gate, operation):

@@ -3,23 +3,29 @@
 from . import proto
 from .context import request_hash
 from .errors import ApprovalError, Closed, Denied, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
-from .gate import AsyncGate, AsyncPermit, Gate, OperationResult, Permit
+from .gate import AsyncGate, AsyncPermit, Gate, Permit
+from .listing import AsyncListing, Listing
 from .operation import NOBODY, Nobody, Operation
+from .requests import ROOT, Decision, OperationResult, Root, ShownApproval
 from .secret import secret_digest
 from .servers import Tls
 from .subscription import AsyncSubscription, Message, Subscription, SubscriptionError
 
 __all__ = [
     "NOBODY",
+    "ROOT",
+    "ApprovalError",
     "AsyncGate",
+    "AsyncListing",
     "AsyncPermit",
     "AsyncSubscription",
     "Closed",
+    "Decision",
     "Denied",
     "Gate",
-    "ApprovalError",
     "InvalidOperation",
     "InvalidResponse",
+    "Listing",
     "Message",
     "Nobody",
     "Operation",
@@ -27,6 +33,8 @@ __all__ = [
     "Pending",
     "Permit",
     "Refused",
+    "Root",
+    "ShownApproval",
     "Subscription",
     "SubscriptionError",
     "Tls",

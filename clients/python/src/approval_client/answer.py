@@ -2,6 +2,8 @@
 matches the request.
 """
 
+from typing import Any
+
 from . import proto
 from .errors import Denied, InvalidResponse, Pending
 
@@ -9,8 +11,8 @@ from .errors import Denied, InvalidResponse, Pending
 def validate_response(
     request: proto.RequireApprovalRequest, request_hash: str, response: proto.RequireApprovalResponse
 ) -> proto.Approval | None:
-    """The consumed approval, or None if the policy requires none. Raises ApprovalError for every other
-    response.
+    """The consumed approval, or None if the policy requires none. Raises ApprovalError for every
+    other response.
     """
     outcome = response.outcome
     if not response.HasField("approval"):
@@ -20,7 +22,7 @@ def validate_response(
     approval = response.approval
     check_operation(request, request_hash, approval)
     if outcome == proto.OUTCOME_PENDING:
-        raise Pending(approval, response.url)
+        raise Pending(approval, response.url, response.blocked_reason)
     if outcome == proto.OUTCOME_DENIED:
         raise Denied(approval, response.retry_after.ToTimedelta().total_seconds())
     if outcome != proto.OUTCOME_APPROVED:
@@ -41,6 +43,21 @@ def check_operation(request: proto.RequireApprovalRequest, request_hash: str, ap
     operation = (approval.namespace, approval.workspace_id, approval.action, approval.request_hash)
     if not approval.id or operation != (request.namespace, request.workspace_id, request.action, request_hash):
         raise _invalid("its approval is for another operation")
+
+
+def approval_of(response: Any) -> proto.Approval:
+    """Raises InvalidResponse if the response has none."""
+    if not response.HasField("approval"):
+        raise _invalid("it has no approval")
+    approval: proto.Approval = response.approval
+    return approval
+
+
+def workspace_of(response: proto.PutWorkspaceResponse) -> proto.Workspace:
+    """Raises InvalidResponse if the response has none."""
+    if not response.HasField("workspace"):
+        raise _invalid("it has no workspace")
+    return response.workspace
 
 
 def _invalid(why: str) -> InvalidResponse:

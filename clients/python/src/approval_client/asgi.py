@@ -20,8 +20,8 @@ _SCOPE_KEY = "approval_client.response_started"
 
 
 class HeldMiddleware:
-    """Turns `ApprovalError` into an HTTP response: 202 if the operation is pending, 403 if it was denied
-    or refused, 400 if it is invalid, and otherwise 503.
+    """Turns `ApprovalError` into an HTTP response: 202 if the operation is pending, 403 if it was
+    denied or refused, 400 if it is invalid, and otherwise 503.
 
     Put it outside any idempotency middleware, which then sees an exception and releases its key.
     It would store the response of an exception handler, and replay it after the approval.
@@ -65,7 +65,9 @@ def response_started(scope: _Scope) -> bool:
 def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:
     match held:
         case Pending():
-            return 202, _approval_fields("pending_approval", held.approval, held.approval.reason)
+            fields = _approval_fields("pending_approval", held.approval, held.approval.reason)
+            details = {"url": held.url, "blocked_reason": held.blocked_reason}
+            return 202, fields | {name: value for name, value in details.items() if value}
         case Denied():
             return 403, _approval_fields("denied", held.approval, held.reason)
         case InvalidOperation():

@@ -1,10 +1,11 @@
-"""Why an operation must not be executed."""
+"""The errors of the client."""
 
 from . import proto
 
 
 class ApprovalError(Exception):
-    """Do not execute the operation.
+    """The base of all errors. After any of them, do not execute the operation. It includes outages
+    and wrong tokens, so catch Pending and Denied, and handle the rest like your other failures.
 
     `args` are the arguments of the constructor, because pickle, copy and workflow engines rebuild
     an exception from them.
@@ -18,11 +19,13 @@ class ApprovalError(Exception):
 class Pending(ApprovalError):
     """Approval has been requested. Retry the same operation later."""
 
-    def __init__(self, approval: proto.Approval, url: str = "") -> None:
-        super().__init__(approval, url)
+    def __init__(self, approval: proto.Approval, url: str = "", blocked_reason: str = "") -> None:
+        super().__init__(approval, url, blocked_reason)
         self.approval = approval
         self.url = url
         """The approval's page, for people. Empty if the authority has no inbox page."""
+        self.blocked_reason = blocked_reason
+        """Why nobody can approve it, such as too few approvers. Empty if no obstacle is known."""
 
     def __str__(self) -> str:
         return f"approval {self.approval.id} is pending"

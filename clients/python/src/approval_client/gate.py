@@ -3,12 +3,13 @@
 import asyncio
 import copy
 import logging
-import time
+import threading
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Literal, TypeVar
+from typing import Any, TypeVar
+from weakref import WeakSet
 
 import grpc
 import grpc.aio
@@ -16,20 +17,15 @@ from google.protobuf.message import Message
 
 from . import proto, tokens
 from .answer import check_operation, validate_response
-from .errors import ApprovalError
+from .async_methods import AsyncMethods
+from .errors import ApprovalError, Closed, InvalidOperation
+from .methods import Methods
 from .operation import Operation, approval_request_for, request_for
+from .requests import RESULTS, OperationResult
 from .servers import METHODS, Attempts, Servers, Tls
-from .subscription import AsyncSubscription, Subscription
+from .subscription import AsyncSubscription, Subscription, close_channel
 
 log = logging.getLogger(__package__)
-
-OperationResult = Literal["succeeded", "failed", "unknown"]
-RESULTS = {
-    "succeeded": proto.OPERATION_RESULT_SUCCEEDED,
-    "failed": proto.OPERATION_RESULT_FAILED,
-    "unknown": proto.OPERATION_RESULT_UNKNOWN,
-}
-
 
 _AnyGate = TypeVar("_AnyGate", bound="_Gate")
 
@@ -66,6 +62,9 @@ class _Gate:
             token = tokens.TokenFile(token_file)
         self._servers = Servers(urls, token, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait)
         self._channels: dict[asyncio.AbstractEventLoop | None, dict[int, Any]] = {}
+        self._subscriptions: WeakSet[Any] = WeakSet()
+        # Guards both collections, so that `close` misses nothing.
+        self._lock = threading.RLock()
 
     def with_token(self: _AnyGate, token: tokens.Token) -> _AnyGate:
         """A gate that calls with another token, such as that of a signed-in user. It shares this
@@ -77,23 +76,41 @@ class _Gate:
         return gate
 
     def _method(self, api: Any, server: int, request: Message, loop: asyncio.AbstractEventLoop | None = None) -> Any:
-        # Channels for asyncio belong to a loop, and some agent frameworks start a loop for each
-        # call.
-        if loop not in self._channels:
-            for closed in [other for other in tuple(self._channels) if other and other.is_closed()]:
-                self._channels.pop(closed, None)
-        channels = self._channels.setdefault(loop, {})
-        if server not in channels:
-            channels[server] = self._servers.channel(api, server)
-        path, response = METHODS[request.DESCRIPTOR.full_name]
-        return channels[server].unary_unary(path, type(request).SerializeToString, response.FromString)
+        with self._lock:
+            self._servers.check_open()
+            # Channels for asyncio belong to a loop, and some agent frameworks start a loop for
+            # each call.
+            if loop not in self._channels:
+                for closed in [other for other in tuple(self._channels) if other and other.is_closed()]:
+                    self._channels.pop(closed, None)
+            channels = self._channels.setdefault(loop, {})
+            if server not in channels:
+                channels[server] = self._servers.channel(api, server)
+            path, response = METHODS[request.DESCRIPTOR.full_name]
+            return channels[server].unary_unary(path, type(request).SerializeToString, response.FromString)
+
+    def _mark_closed(self) -> list[Any]:
+        """Refuses new calls, and returns the subscriptions to close."""
+        with self._lock:
+            self._servers.closed.set()
+            return list(self._subscriptions)
+
+
+def _require_request(operation: Operation, approval_id: str, key: str) -> tuple[proto.RequireApprovalRequest, str]:
+    """The request of one attempt, and its hash."""
+    if key and not approval_id:
+        raise InvalidOperation("idempotency_key needs an approval_id")
+    request, request_hash = request_for(operation)
+    request.idempotency_key, request.approval_id = key or str(uuid.uuid4()), approval_id
+    return request, request_hash
 
 
 class _Permit:
     """Permission to execute one operation, once."""
 
-    def __init__(self, gate: Any, operation: Operation, approval: proto.Approval | None) -> None:
+    def __init__(self, gate: Any, operation: Operation, approval: proto.Approval | None, replayed: bool) -> None:
         self._gate = gate
+        self._entered = threading.Lock()
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
         self.result_on_exception: OperationResult = "unknown"
@@ -101,6 +118,14 @@ class _Permit:
         self.operation = operation
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
+        self.replayed = replayed
+        """Whether the authority had already allowed a call with this idempotency key. If the key is
+        your own, the operation may have run. Otherwise, only a response was lost.
+        """
+
+    def _enter(self) -> None:
+        if self.is_reported or not self._entered.acquire(blocking=False):
+            raise Closed("this permit was already used: call require for each attempt", "NOT_APPROVED", "CONSUMED")
 
     def _report(self, result: OperationResult) -> proto.ReportResultRequest | None:
         """The request that reports a result. None if no approval was used."""
@@ -123,6 +148,8 @@ class Permit(_Permit):
     As a context manager it reports that the operation succeeded. After an exception such as a
     timeout, the operation may have taken effect, so the result is "unknown". If you know that it
     failed, call `report("failed")` in the block.
+
+    A permit works once: a second block, or a block after `report`, raises Closed.
     """
 
     def report(self, result: OperationResult) -> None:
@@ -131,6 +158,7 @@ class Permit(_Permit):
             self._gate.call(request)
 
     def __enter__(self) -> "Permit":
+        self._enter()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None) -> None:
@@ -147,6 +175,8 @@ class AsyncPermit(_Permit):
     As a context manager it reports that the operation succeeded. After an exception such as a
     timeout, the operation may have taken effect, so the result is "unknown". If you know that it
     failed, call `report("failed")` in the block.
+
+    A permit works once: a second block, or a block after `report`, raises Closed.
     """
 
     async def report(self, result: OperationResult) -> None:
@@ -155,6 +185,7 @@ class AsyncPermit(_Permit):
             await self._gate.call(request)
 
     async def __aenter__(self) -> "AsyncPermit":
+        self._enter()
         return self
 
     async def __aexit__(
@@ -167,12 +198,16 @@ class AsyncPermit(_Permit):
             log.warning("cannot report the result of an operation: %s", error)
 
 
-class Gate(_Gate):
-    """A synchronous gate for threads. One per process is enough."""
+class Gate(_Gate, Methods):
+    """A synchronous gate for threads. One per process is enough.
 
-    def require(self, operation: Operation, approval_id: str = "") -> Permit:
-        """Returns if the operation may be executed now, once. Raises ApprovalError, which says why, if it
-        must not be executed.
+    All methods retry temporary errors until the deadline, and raise an ApprovalError. After
+    Unavailable, the call may still have taken effect. A `reason` has at most 2,000 characters.
+    """
+
+    def require(self, operation: Operation, approval_id: str = "", *, idempotency_key: str = "") -> Permit:
+        """Returns if the operation may be executed now, once. Otherwise it raises Pending, Denied
+        or another ApprovalError.
 
         Each call is a new attempt with its own idempotency key. If a response is lost, it
         retries with the same key.
@@ -180,14 +215,18 @@ class Gate(_Gate):
         After a pause, pass the approval that you waited for as `approval_id`. The call then
         consumes only that approval, and never creates a new request. If it is closed,
         the error is Closed, with its state.
+
+        With `approval_id`, you can pass your own `idempotency_key` of at most 128 bytes, so that a
+        worker can repeat the call after a crash. It works until the result is reported, for at most
+        ten minutes. **Two calls with one key are both allowed**, so hold a lock until you have
+        recorded that the operation ran. A key must be random, and must never come from an agent.
         """
-        request, request_hash = request_for(operation)
-        request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
+        request, request_hash = _require_request(operation, approval_id, idempotency_key)
         response = self._call(request, self._servers.wait)
-        return Permit(self, operation, validate_response(request, request_hash, response))
+        return Permit(self, operation, validate_response(request, request_hash, response), response.replayed)
 
     def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
-        """Requests approval for an operation that you want to execute later. Raises ApprovalError.
+        """Requests approval for an operation that you want to execute later.
 
         This alone never permits the operation: call `require` with the approval's id first. The
         response has no approval if none is needed.
@@ -199,16 +238,17 @@ class Gate(_Gate):
         return response
 
     def call(self, request: Message) -> Any:
-        """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        ApprovalError.
-
-        It retries temporary errors. An attempt that got no response may still have succeeded.
+        """Sends any request of the API, with this gate's token and retries, but without the checks
+        of the other methods.
         """
         return self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> Subscription:
         """Streams the requested events on a dedicated connection."""
-        return Subscription(self._servers, request)
+        subscription = Subscription(self._servers, request)
+        with self._lock:
+            self._subscriptions.add(subscription)
+        return subscription
 
     def _call(self, request: Message, wait: float) -> Any:
         attempts = Attempts(self._servers, wait)
@@ -219,25 +259,32 @@ class Gate(_Gate):
                 return response
             except grpc.RpcError as error:
                 delay = attempts.failed(error)
-            time.sleep(delay)
+            except ValueError:
+                # gRPC raises this if another thread has just closed the channel.
+                self._servers.check_open()
+                raise
+            self._servers.closed.wait(delay)
 
     def close(self) -> None:
-        """Closes the connections."""
+        """Closes the connections and ends all subscriptions, including those of `with_token` gates.
+        Calls in progress and later ones raise Unavailable.
+        """
+        for subscription in self._mark_closed():
+            subscription.close()
         for channel in self._channels.pop(None, {}).values():
             channel.close()
 
 
-class AsyncGate(_Gate):
+class AsyncGate(_Gate, AsyncMethods):
     """A gate for asyncio. One per process is enough."""
 
-    async def require(self, operation: Operation, approval_id: str = "") -> AsyncPermit:
+    async def require(self, operation: Operation, approval_id: str = "", *, idempotency_key: str = "") -> AsyncPermit:
         """Like `Gate.require`. If you cancel it, the approval may be consumed even though nothing
         was executed.
         """
-        request, request_hash = request_for(operation)
-        request.idempotency_key, request.approval_id = str(uuid.uuid4()), approval_id
+        request, request_hash = _require_request(operation, approval_id, idempotency_key)
         response = await self._call(request, self._servers.wait)
-        return AsyncPermit(self, operation, validate_response(request, request_hash, response))
+        return AsyncPermit(self, operation, validate_response(request, request_hash, response), response.replayed)
 
     async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
         """Like `Gate.prepare_approval`."""
@@ -248,16 +295,17 @@ class AsyncGate(_Gate):
         return response
 
     async def call(self, request: Message) -> Any:
-        """Makes any other API call, chosen by the request's type, and returns the response. Raises
-        ApprovalError.
-
-        It retries temporary errors. An attempt that got no response may still have succeeded.
+        """Sends any request of the API, with this gate's token and retries, but without the checks
+        of the other methods.
         """
         return await self._call(request, 0)
 
     def subscribe(self, request: proto.WatchApprovalsRequest) -> AsyncSubscription:
         """Streams the requested events on a dedicated connection."""
-        return AsyncSubscription(self._servers, request)
+        subscription = AsyncSubscription(self._servers, request)
+        with self._lock:
+            self._subscriptions.add(subscription)
+        return subscription
 
     async def _call(self, request: Message, wait: float) -> Any:
         attempts = Attempts(self._servers, wait)
@@ -272,6 +320,10 @@ class AsyncGate(_Gate):
             await asyncio.sleep(delay)
 
     async def close(self) -> None:
-        """Closes the connections of the running event loop."""
-        for channel in self._channels.pop(asyncio.get_running_loop(), {}).values():
-            await channel.close()
+        """Like `Gate.close`, but gRPC may cancel the calls in progress."""
+        for subscription in self._mark_closed():
+            await subscription.close()
+        while self._channels:
+            loop, channels = self._channels.popitem()
+            for channel in channels.values():
+                await close_channel(channel, loop)

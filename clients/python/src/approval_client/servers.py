@@ -2,6 +2,7 @@
 
 import random
 import re
+import threading
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -21,6 +22,7 @@ from .proto import approval_service_pb2, workspaces_pb2
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 SERVER_FAILURE_CODES = {grpc.StatusCode.INTERNAL, grpc.StatusCode.UNKNOWN, grpc.StatusCode.DATA_LOSS}
 MIN_ATTEMPT_TIMEOUT_SECONDS = 0.5
+HEADERS_TOO_LARGE = "the headers are too large (HTTP 431): use a shorter token"
 
 CHANNEL_OPTIONS = [
     # A gate and its subscriptions use separate connections, so that a slowly read stream cannot
@@ -94,6 +96,11 @@ class Servers:
         self.token = token
         self.tls, self.deadline, self.wait = tls or Tls(), deadline, wait
         self.preferred = _Preferred()
+        self.closed = threading.Event()
+
+    def check_open(self) -> None:
+        if self.closed.is_set():
+            raise Unavailable("the gate is closed")
 
     def channel(self, api: Any, server: int) -> Any:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
@@ -143,6 +150,7 @@ class Attempts:
 
     def _metadata(self, request: Message) -> list[tuple[str, str]]:
         try:
+            self.servers.check_open()
             return self.servers.metadata(request)
         except Unavailable as error:
             raise self.unknown_outcome or error  # noqa: B904 (either error keeps its own cause)
@@ -151,13 +159,15 @@ class Attempts:
         self.servers.preferred.index = self.server
 
     def failed(self, error: grpc.RpcError) -> float:
-        """The delay before the next attempt, in seconds. Raises ApprovalError if there will be none."""
+        """The delay before the next attempt, in seconds. Raises ApprovalError after the last."""
         code, details, (reason, state, retry_after) = error.code(), error.details(), error_details(error)
         if code == grpc.StatusCode.UNAUTHENTICATED and not self.has_renewed_token:
             # Only once, because a function may sign a new token every time.
             self.has_renewed_token = True
             if self._metadata(self.request) != self.metadata:
                 return 0
+        if has_too_large_headers(error):
+            raise self.unknown_outcome or Refused(HEADERS_TOO_LARGE)
         is_temporary = code in TEMPORARY_CODES or (
             code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None
         )
@@ -207,6 +217,11 @@ def error_details(error: grpc.RpcError) -> tuple[str, str, float | None]:
         elif detail.Unpack(retry):
             retry_after = min(max(retry.retry_delay.ToTimedelta().total_seconds(), 0), 60)
     return reason, state, retry_after
+
+
+def has_too_large_headers(error: grpc.RpcError) -> bool:
+    """Whether the response was HTTP 431. gRPC has an HTTP status only in the message."""
+    return error.code() == grpc.StatusCode.UNKNOWN and "http2 header with status: 431" in (error.details() or "")
 
 
 def _namespace(request: Message) -> list[tuple[str, str]]:

@@ -4,16 +4,16 @@ import asyncio
 import logging
 import random
 import time
-from collections.abc import AsyncIterator, Iterator
-from threading import Timer
+from collections.abc import AsyncIterator, Awaitable, Iterator
+from threading import Event, Timer
 from typing import Any
 
 import grpc
 import grpc.aio
 
 from . import proto
-from .errors import Unavailable
-from .servers import METHODS, Backoff, Servers, error_details
+from .errors import ApprovalError, Unavailable
+from .servers import HEADERS_TOO_LARGE, METHODS, Backoff, Servers, error_details, has_too_large_headers
 
 log = logging.getLogger(__package__)
 
@@ -23,11 +23,14 @@ IDLE_TIMEOUT_SECONDS = 60.0
 MAX_RECONNECT_JITTER_SECONDS = 1.0
 """A restarting server tells all its subscribers the same delay, so each adds a random part of this."""
 
+AUTHENTICATION_TIMEOUT_SECONDS = 120.0
+"""How long to retry without a valid token. A key rotation can cause that for a short time."""
+
 Message = proto.Event | proto.Bookmark | proto.Approval
 """An event, a bookmark, or a pending approval."""
 
 
-class SubscriptionError(Exception):
+class SubscriptionError(ApprovalError):
     """The subscription cannot continue. Subscriptions recover from all other errors."""
 
     def __init__(self, reason: str, message: str) -> None:
@@ -50,13 +53,21 @@ class _Subscription:
         self._servers, self._request = servers, proto.WatchApprovalsRequest()
         self._request.CopyFrom(request)
         self._attempts, self._backoff = 0, Backoff()
+        self._closed = Event()
+        # Whether the current stream has sent a message.
+        self._was_accepted = False
+        self._unauthenticated_since: float | None = None
         self.snapshot_count = 0
         """How many snapshots of the pending approvals have started. When it increases, discard the
         approvals received before that message.
         """
 
+    def _is_open(self) -> bool:
+        return not self._closed.is_set() and not self._servers.closed.is_set()
+
     def _open(self, api: Any) -> tuple[Any, Any]:
-        """A new connection to the next server, and the stream on it."""
+        """A new connection to the next server, and the stream on it, with a fresh token."""
+        self._was_accepted = False
         metadata = self._servers.metadata(self._request)
         channel = self._servers.channel(api, self._attempts)
         self._attempts += 1
@@ -66,6 +77,7 @@ class _Subscription:
         return channel, watch(self._request, metadata=metadata)
 
     def _received(self, response: proto.WatchApprovalsResponse) -> Iterator[tuple[Message, str]]:
+        self._was_accepted, self._unauthenticated_since = True, None
         kind = response.WhichOneof("message")
         if kind is None:
             return  # An unknown kind of message. The next message moves the cursor past it.
@@ -75,48 +87,89 @@ class _Subscription:
             self._request.ClearField("start")
         yield getattr(response, kind), response.cursor
 
-    def _interrupted(self, error: grpc.RpcError | None) -> float:
+    def _interrupted(self, error: grpc.RpcError | Unavailable | None) -> float:
         """The delay before the next attempt, in seconds. Raises SubscriptionError if there will be
         none.
         """
-        jitter = random.uniform(0, MAX_RECONNECT_JITTER_SECONDS)
+        if not self._is_open():
+            return 0
+        retry_after = None
         if error is None:
-            return self._backoff.next() + jitter
-        reason, _, retry_after = error_details(error)
-        # A missing credential or role is not fatal, because people renew them while subscribers
-        # run.
-        if error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED) or reason in (
-            "CURSOR_EXPIRED",
-            "HISTORY_CHANGED",
+            self._unauthenticated_since = None
+        elif isinstance(error, Unavailable):
+            self._check_unauthenticated(error, str(error))
+        elif error.code() == grpc.StatusCode.UNAUTHENTICATED:
+            self._check_unauthenticated(error, error.details())
+        else:
+            self._unauthenticated_since = None
+            reason, _, retry_after = error_details(error)
+            self._check_failure(error, reason)
+        return max(self._backoff.next(), retry_after or 0) + random.uniform(0, MAX_RECONNECT_JITTER_SECONDS)
+
+    def _check_unauthenticated(self, error: Exception, message: str) -> None:
+        if self._was_accepted:
+            return  # Every stream ends like this when its token expires.
+        if self._unauthenticated_since is None:
+            self._unauthenticated_since = time.monotonic()
+        if time.monotonic() - self._unauthenticated_since >= AUTHENTICATION_TIMEOUT_SECONDS:
+            raise SubscriptionError("UNAUTHENTICATED", message) from error
+        log.warning("resuming the stream of approvals: %s", message)
+
+    def _check_failure(self, error: grpc.RpcError, reason: str) -> None:
+        if has_too_large_headers(error):
+            raise SubscriptionError("", HEADERS_TOO_LARGE) from error
+        if (
+            error.code() in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.UNIMPLEMENTED)
+            or reason in ("CURSOR_EXPIRED", "HISTORY_CHANGED")
+            # If an open stream loses its role, the next token may still have one.
+            or (error.code() == grpc.StatusCode.PERMISSION_DENIED and not self._was_accepted)
         ):
             raise SubscriptionError(reason, error.details()) from error
         log.warning("resuming the stream of approvals: %s", error.details())
-        return max(self._backoff.next(), retry_after or 0) + jitter
 
 
 class Subscription(_Subscription):
     """Iterates over messages, each with the cursor after it. Process the message, store the cursor,
-    and start there next time.
+    and start there next time. The cursor of a pending approval is empty; do not store it.
 
-    The cursor of a pending approval is empty; do not store it.
+    Outages are logged and retried. The iteration raises SubscriptionError if the request or its
+    cursor is invalid, if a fresh token lacks the role, or after two minutes without a valid token.
+    It ends without an error if you close the subscription or the gate. A `with` block closes it.
     """
 
+    def __init__(self, servers: Servers, request: proto.WatchApprovalsRequest) -> None:
+        super().__init__(servers, request)
+        self._channels: set[grpc.Channel] = set()
+
+    def close(self) -> None:
+        """Ends the subscription at once, even while another thread waits for the next message. Only
+        a token function that is running cannot be interrupted.
+        """
+        self._closed.set()
+        for channel in self._channels.copy():
+            channel.close()
+
+    def __enter__(self) -> "Subscription":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
     def __iter__(self) -> Iterator[tuple[Message, str]]:
-        while True:
+        while self._is_open():
             try:
                 channel, stream = self._open(grpc)
-            except Unavailable as no_token:
-                log.warning("resuming the stream of approvals: %s", no_token)
-                time.sleep(self._interrupted(None))
-                continue
-            with channel:
+                self._channels.add(channel)
                 try:
-                    while response := self._next(stream):
+                    while self._is_open() and (response := self._next(stream)):
                         yield from self._received(response)
-                    error = None
-                except grpc.RpcError as failure:
-                    error = failure
-            time.sleep(self._interrupted(error))
+                finally:
+                    self._channels.discard(channel)
+                    channel.close()
+                delay = self._interrupted(None)
+            except (grpc.RpcError, Unavailable) as error:
+                delay = self._interrupted(error)
+            self._closed.wait(delay)
 
     def _next(self, stream: Any) -> proto.WatchApprovalsResponse | None:
         idle_timer = Timer(IDLE_TIMEOUT_SECONDS, stream.cancel)
@@ -129,28 +182,65 @@ class Subscription(_Subscription):
 
 
 class AsyncSubscription(_Subscription):
-    """Iterates over messages, each with the cursor after it. Process the message, store the cursor,
-    and start there next time.
-
-    The cursor of a pending approval is empty; do not store it.
+    """Like `Subscription`, for `async for` and `async with`. Cancelling the task that waits for its
+    next message closes the connection too.
     """
 
+    def __init__(self, servers: Servers, request: proto.WatchApprovalsRequest) -> None:
+        super().__init__(servers, request)
+        self._channels: dict[grpc.aio.Channel, asyncio.AbstractEventLoop] = {}
+        self._waits: set[asyncio.Future[Any]] = set()
+
+    async def close(self) -> None:
+        """Ends the subscription at once, even while another task waits for the next message."""
+        self._closed.set()
+        for wait in self._waits.copy():
+            if not wait.get_loop().is_closed():
+                wait.get_loop().call_soon_threadsafe(wait.cancel)
+        for channel, loop in self._channels.copy().items():
+            await close_channel(channel, loop)
+
+    async def __aenter__(self) -> "AsyncSubscription":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
     async def __aiter__(self) -> AsyncIterator[tuple[Message, str]]:
-        while True:
+        while self._is_open():
             try:
                 channel, stream = self._open(grpc.aio)
-            except Unavailable as no_token:
-                log.warning("resuming the stream of approvals: %s", no_token)
-                await asyncio.sleep(self._interrupted(None))
-                continue
-            async with channel:
+                self._channels[channel] = asyncio.get_running_loop()
                 try:
-                    while response := await asyncio.wait_for(stream.read(), IDLE_TIMEOUT_SECONDS):
+                    while response := await self._wait(stream.read(), IDLE_TIMEOUT_SECONDS):
                         for message in self._received(response):
                             yield message
-                    error = None
-                except asyncio.TimeoutError:
-                    error = None
-                except grpc.RpcError as failure:
-                    error = failure
-            await asyncio.sleep(self._interrupted(error))
+                finally:
+                    del self._channels[channel]
+                    stream.cancel()
+                    await channel.close()
+                delay = self._interrupted(None)
+            except (grpc.RpcError, Unavailable) as error:
+                delay = self._interrupted(error)
+            await self._wait(asyncio.Future(), delay)
+
+    async def _wait(self, awaitable: Awaitable[Any], seconds: float) -> Any:
+        """Its result, or None if the time runs out or the subscription is closed."""
+        # It has its own task, so that `close` does not cancel the caller's.
+        wait = asyncio.ensure_future(awaitable)
+        self._waits.add(wait)
+        try:
+            if self._is_open():
+                await asyncio.wait([wait], timeout=seconds)
+            return wait.result() if wait.done() and self._is_open() else None
+        finally:
+            self._waits.discard(wait)
+            wait.cancel()
+
+
+async def close_channel(channel: grpc.aio.Channel, loop: asyncio.AbstractEventLoop | None) -> None:
+    """Closes a channel in the event loop that it belongs to, if that is still running."""
+    if loop and loop.is_running() and loop is not asyncio.get_running_loop():
+        asyncio.run_coroutine_threadsafe(channel.close(), loop)
+    else:
+        await channel.close()

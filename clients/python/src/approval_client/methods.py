@@ -1,0 +1,141 @@
+"""The methods of `Gate` that only make a call."""
+
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING, Any
+
+from google.protobuf.message import Message
+
+from . import proto
+from .answer import approval_of, workspace_of
+from .listing import Listing
+from .requests import (
+    RESULTS,
+    ApprovalFilters,
+    Decision,
+    OperationResult,
+    Root,
+    ShownApproval,
+    decide_request,
+    put_workspace_request,
+)
+
+if TYPE_CHECKING:
+    from typing_extensions import Unpack
+
+
+class Methods(ABC):
+    @abstractmethod
+    def call(self, request: Message) -> Any: ...
+
+    def decide(
+        self, shown: proto.Approval | ShownApproval, decision: Decision, *, reason: str = "", allow_retry: bool = False
+    ) -> proto.Approval:
+        """Records the verdict of the token's owner, and returns the approval. It stays pending if
+        it needs more approvers. A denial needs a reason; with `allow_retry` it starts no cooldown.
+
+        Pass the approval that the person was shown, or its id, hash and last run from their page.
+        Never fetch it again to decide, because they have not seen that one. Approving without a
+        hash raises InvalidOperation. Refused has a reason such as HASH_MISMATCH, APPROVAL_STALE,
+        NOT_AN_APPROVER or SELF_APPROVAL, and Closed means that it is no longer pending.
+        """
+        return approval_of(self.call(decide_request(shown, decision, reason, allow_retry)))
+
+    def get_approval(self, approval_id: str, *, namespace: str = "default") -> proto.Approval:
+        """Raises Refused with APPROVAL_NOT_FOUND if there is none that the caller may see."""
+        return approval_of(self.call(proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)))
+
+    def list_approvals(
+        self, **filters: "Unpack[ApprovalFilters]"
+    ) -> Listing[proto.Approval, proto.ListApprovalsResponse]:
+        """The approvals that match all filters, newest first. Budget uses are only in `pages()`."""
+        return Listing(self.call, proto.ListApprovalsRequest(**filters), lambda page: page.approvals)
+
+    def withdraw_approval(self, approval_id: str, *, reason: str = "", namespace: str = "default") -> proto.Approval:
+        """Withdraws the caller's pending or unused approval. Raises Closed if it is too late."""
+        request = proto.WithdrawApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        return approval_of(self.call(request))
+
+    def revoke_approval(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
+        """Revokes an approved, unused request. Needs the approver role. Raises Closed in any other
+        state.
+        """
+        request = proto.RevokeApprovalRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        return approval_of(self.call(request))
+
+    def lift_denial(self, approval_id: str, *, reason: str, namespace: str = "default") -> proto.Approval:
+        """Ends a denial's cooldown, so that the operation can be requested again. This approves
+        nothing. Needs the approver role.
+        """
+        request = proto.LiftDenialRequest(namespace=namespace, approval_id=approval_id, reason=reason)
+        return approval_of(self.call(request))
+
+    def report_result(
+        self, approval_id: str, result: OperationResult, *, detail: str = "", namespace: str = "default"
+    ) -> proto.Approval:
+        """Records the result of a consumed approval, if you no longer have its permit. Only
+        "unknown" can be corrected; otherwise it raises Refused with RESULT_RECORDED.
+        """
+        request = proto.ReportResultRequest(
+            namespace=namespace, approval_id=approval_id, result=RESULTS[result], detail=detail
+        )
+        return approval_of(self.call(request))
+
+    def stop(
+        self, *, reason: str, workspace_id: str = "", requester: str = "", namespace: str = "default"
+    ) -> proto.StopResponse:
+        """Blocks all matching operations until `resume`, and cancels their open approvals. Without
+        a workspace or a requester, it stops the whole namespace. Needs the approver role. Show the
+        `warning` of the response.
+        """
+        request = proto.StopRequest(namespace=namespace, workspace_id=workspace_id, requester=requester, reason=reason)
+        response: proto.StopResponse = self.call(request)
+        return response
+
+    def resume(self, stop_id: str, *, reason: str, namespace: str = "default") -> None:
+        """Ends a stop. Raises Refused with STOP_NOT_FOUND if it is not active."""
+        self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
+
+    def list_stops(self, *, namespace: str = "default") -> list[proto.Stop]:
+        """The active stops, oldest first."""
+        response = self.call(proto.ListStopsRequest(namespace=namespace))
+        return list(response.stops)
+
+    def get_policy(self) -> proto.GetPolicyResponse:
+        """The gated actions. Only viewers and admins of everything also get the policy's text."""
+        response: proto.GetPolicyResponse = self.call(proto.GetPolicyRequest())
+        return response
+
+    def get_status(self, *, namespace: str = "default") -> proto.GetStatusResponse:
+        """The caller's identity and roles, and what is pending or stopped for it."""
+        response: proto.GetStatusResponse = self.call(proto.GetStatusRequest(namespace=namespace))
+        return response
+
+    def put_workspace(
+        self, workspace_id: str, *, parent_id: str | Root, display_name: str = "", namespace: str = "default"
+    ) -> proto.Workspace:
+        """Creates, renames, moves or revives a workspace, and returns it as stored. Needs the admin
+        role. Never reuse an id, because the history follows it.
+
+        `parent_id` is the parent or ROOT, also for a rename. Another parent is a move, which
+        cancels the open approvals of the subtree. Leaving out `display_name` removes the name.
+
+        Raises InvalidOperation for an empty parent or a cycle, and Refused with PARENT_NOT_FOUND
+        unless you have put the parent first.
+        """
+        return workspace_of(self.call(put_workspace_request(namespace, workspace_id, parent_id, display_name)))
+
+    def list_workspaces(
+        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+    ) -> Listing[proto.Workspace, proto.ListWorkspacesResponse]:
+        """The workspaces in order of id, without deleted ones. A root has an empty `parent_id`. A
+        page has 50 by default, and at most 500.
+        """
+        request = proto.ListWorkspacesRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        return Listing(self.call, request, lambda page: page.workspaces)
+
+    def delete_workspace(self, workspace_id: str, *, force: bool = False, namespace: str = "default") -> None:
+        """Deletes a workspace, and cancels its open approvals. It then refuses new requests, so
+        call this last. Needs the admin role. Raises Refused with WORKSPACE_HAS_CHILDREN unless
+        `force` is set, which deletes them too.
+        """
+        self.call(proto.DeleteWorkspaceRequest(namespace=namespace, workspace_id=workspace_id, force=force))
