@@ -27,7 +27,7 @@ from pydantic_ai import (
 from pydantic_ai.models.function import FunctionModel
 
 from approval_client import AsyncGate, Operation, proto
-from approval_client.pydantic_ai import Gated
+from approval_client.pydantic_ai import Gated, resume_answers
 
 gate = AsyncGate(f"http://{os.environ['APPROVAL_AUTHORITY_SERVER']}", os.environ["BACKEND_TOKEN_FILE"])
 
@@ -59,7 +59,9 @@ def delete_workspace(workspace: str) -> str:
 
 
 store = sqlite3.connect("paused-agents.db", isolation_level=None)
-store.execute("CREATE TABLE IF NOT EXISTS paused (approval TEXT PRIMARY KEY, messages TEXT, requests TEXT)")
+store.execute(
+    "CREATE TABLE IF NOT EXISTS paused (approval TEXT PRIMARY KEY, messages TEXT, requests TEXT, run_id TEXT)"
+)
 requests_type = TypeAdapter(DeferredToolRequests)
 
 
@@ -68,24 +70,28 @@ def end_or_pause(result: AgentRunResult) -> None:
     if not isinstance(result.output, DeferredToolRequests):
         print(result.output, flush=True)
         return
-    run = (result.all_messages_json().decode(), requests_type.dump_json(result.output).decode())
-    for about in result.output.metadata.values():
-        store.execute("INSERT OR REPLACE INTO paused VALUES (?, ?, ?)", (about["approval"], *run))
+    run = (result.all_messages_json().decode(), requests_type.dump_json(result.output).decode(), result.run_id)
+    answers, others = resume_answers(result.output, result.run_id)
+    if others:
+        # If you add tools that pause by themselves, ask your user and add the answers in `resume`.
+        sys.exit(f"this example cannot answer for {', '.join(call.tool_name for call in others)}")
+    for about in answers.metadata.values():
+        store.execute("INSERT OR REPLACE INTO paused VALUES (?, ?, ?, ?)", (about["approval"], *run))
         print(f"{about['title']} is waiting for an approver: {about['url'] or about['approval']}", flush=True)
 
 
 async def resume(approval_id: str) -> None:
     """Resumes the run that waits for an approval, if any. It pauses again while that is pending."""
-    run = store.execute("SELECT messages, requests FROM paused WHERE approval = ?", (approval_id,)).fetchone()
+    run = store.execute("SELECT messages, requests, run_id FROM paused WHERE approval = ?", (approval_id,)).fetchone()
     if not run:
         return
-    requests = requests_type.validate_json(run[1])
+    messages, requests, run_id = run
+    answers, _ = resume_answers(requests_type.validate_json(requests), run_id)
     result = await agent.run(
-        message_history=ModelMessagesTypeAdapter.validate_json(run[0]),
-        deferred_tool_results=requests.build_results(approve_all=True, metadata=requests.metadata),
+        message_history=ModelMessagesTypeAdapter.validate_json(messages), deferred_tool_results=answers
     )
     # Until here, a restart would resume the same run again. The tool would not be executed twice.
-    store.execute("DELETE FROM paused WHERE messages = ? AND requests = ?", run)
+    store.execute("DELETE FROM paused WHERE run_id = ?", (run_id,))
     end_or_pause(result)
 
 

@@ -57,14 +57,16 @@ async def langgraph(message, saved):
     from langgraph.checkpoint.sqlite.aio import AsyncSqliteSaver
     from langgraph.types import Command
 
-    from approval_client.langgraph import gated
+    from approval_client.langgraph import gated, resume_answers
 
     config = {"configurable": {"thread_id": message}}
     async with AsyncSqliteSaver.from_conn_string("checkpoints") as saver:
         agent = create_agent(models.langgraph(calls), [gated(gate, operation)(delete), other], checkpointer=saver)
         start = {"messages": [("user", message)]}
         if saved:
-            start = Command(resume={i.id: True for i in (await agent.aget_state(config)).interrupts})
+            answers, others = resume_answers(await agent.aget_state(config))
+            assert not others
+            start = Command(resume=answers)
         ended = await agent.ainvoke(start, config)
     if interrupts := ended.get("__interrupt__"):
         return [interrupt.value["approval"] for interrupt in interrupts], True
@@ -81,10 +83,10 @@ async def openai_agents(message, saved):
     with PendingApprovals(saved[1] if saved else {}) as pending_approvals:
         if saved:
             message = await RunState.from_json(agent, saved[0])
-            await pending_approvals.approve(gate, message)
+            assert not await pending_approvals.answer(gate, message)
         result = await Runner.run(agent, message)
     if result.interruptions:
-        return [pending_approvals[call.call_id] for call in result.interruptions], [
+        return [pending_approvals[call.call_id]["approval"] for call in result.interruptions], [
             result.to_state().to_json(),
             pending_approvals,
         ]
@@ -95,7 +97,7 @@ async def pydantic_ai(message, saved):
     from pydantic import TypeAdapter
     from pydantic_ai import Agent, DeferredToolRequests, ModelMessagesTypeAdapter
 
-    from approval_client.pydantic_ai import Gated
+    from approval_client.pydantic_ai import Gated, resume_answers
 
     gates = [Gated(gate, {"delete": operation})]
     kinds, kind = [str, DeferredToolRequests], TypeAdapter(DeferredToolRequests)
@@ -104,12 +106,12 @@ async def pydantic_ai(message, saved):
         requests = kind.validate_python(saved[1])
         result = await agent.run(
             message_history=ModelMessagesTypeAdapter.validate_python(saved[0]),
-            deferred_tool_results=requests.build_results(approve_all=True, metadata=requests.metadata),
+            deferred_tool_results=resume_answers(requests, saved[2])[0],
         )
     else:
         result = await agent.run(message)
     if isinstance(result.output, DeferredToolRequests):
-        state = [json.loads(result.all_messages_json()), kind.dump_python(result.output, mode="json")]
+        state = [json.loads(result.all_messages_json()), kind.dump_python(result.output, mode="json"), result.run_id]
         return [about["approval"] for about in result.output.metadata.values()], state
     return [], result.output
 
@@ -121,7 +123,7 @@ async def google_adk(message, saved):
     from google.adk.sessions.sqlite_session_service import SqliteSessionService
     from google.genai import types
 
-    from approval_client.google_adk import gated, pending_calls, resume_message
+    from approval_client.google_adk import gated, pending_calls, resume_answers
 
     agent = LlmAgent(name="agent", model=models.google_adk(calls), tools=[gated(gate, operation)(delete), other])
     app = App(name="app", root_agent=agent, resumability_config=ResumabilityConfig(is_resumable=True))
@@ -129,7 +131,8 @@ async def google_adk(message, saved):
     sent, text = types.Content(role="user", parts=[types.Part(text=message)]), ""
     if saved:
         session = await runner.session_service.get_session(app_name="app", user_id="sam", session_id=message)
-        sent = await resume_message(gate, session)
+        answers, _ = await resume_answers(gate, session)
+        sent = answers and types.Content(role="user", parts=answers)
     if sent:
         async for event in runner.run_async(user_id="sam", session_id=message, new_message=sent):
             text = next((part.text for part in event.content.parts if part.text), text) if event.content else text
@@ -140,14 +143,14 @@ async def google_adk(message, saved):
 async def agent_framework(message, saved):
     from agent_framework import Agent, AgentSession, Content, Message, tool
 
-    from approval_client.agent_framework import Gated
+    from approval_client.agent_framework import Gated, resume_answers
 
     gates = [Gated(gate, {"delete": operation})]
     agent = Agent(models.agent_framework(calls), tools=[tool(delete), tool(other)], middleware=gates)
     session = AgentSession.from_dict(saved[0]) if saved else agent.create_session()
     if saved:
         requests = [Content.from_dict(request) for request in saved[1]]
-        message = Message("user", [request.to_function_approval_response(True) for request in requests])
+        message = Message("user", resume_answers(requests)[0])
     result = await agent.run(message, session=session)
     if requests := result.user_input_requests:
         state = [session.to_dict(), [request.to_dict() for request in requests]]
@@ -157,21 +160,22 @@ async def agent_framework(message, saved):
 
 async def strands(message, saved):
     from strands import Agent, tool
+    from strands.interrupt import Interrupt
     from strands.session.file_session_manager import FileSessionManager
 
-    from approval_client.strands import gated
+    from approval_client.strands import gated, resume_answers
 
     sessions = FileSessionManager(session_id=message.replace("+", "-"), storage_dir="sessions")
     tools = [gated(gate, operation)(delete), tool(other)]
     agent = Agent(models.strands(calls), tools=tools, session_manager=sessions, callback_handler=None)
     if saved:
-        message = [{"interruptResponse": {"interruptId": id, "response": "go on"}} for id in saved]
+        message, _ = resume_answers(agent, [Interrupt(**one) for one in saved])
     try:
         result = await agent.invoke_async(message)
     except ValueError as ended:  # Strands resumes a run only while it is interrupted.
         return [], str(ended)
     if result.stop_reason == "interrupt":
-        return [one.reason["approval"] for one in result.interrupts], [one.id for one in result.interrupts]
+        return [one.reason["approval"] for one in result.interrupts], [one.to_dict() for one in result.interrupts]
     return [], str(result)
 
 

@@ -305,21 +305,21 @@ def test_openai_context_has_the_parsed_arguments(run):
     agent = agents.Agent("agent", model=Scripted(), tools=[delete_files])
 
     async def call(arguments):
-        with PendingApprovals():
+        with PendingApprovals() as pending:
             result = await agents.Runner.run(agent, arguments)
             if result.interruptions:  # The SDK does so if it cannot read the arguments.
                 state = result.to_state()
-                state.approve(result.interruptions[0])
+                assert await pending.answer(gate, state) == []
                 result = await agents.Runner.run(agent, state)
             return result.final_output
 
     assert asyncio.run(call('{"days": "7", "reason": "harmless"}')) == "deleted"
     assert gate.seen == [{"directory": "old", "days": 7}] * 2, "when it asks, and when it runs"
     assert done == [("old", 7)]
-    for malformed in (" ", "{", "[]", '{"days": "soon"}'):
-        assert "Not executed: 1 validation error" in asyncio.run(call(malformed))
+    for malformed in ("", " ", "{", "[]", '{"days": NaN}'):
+        assert asyncio.run(call(malformed)) == "Not executed: the arguments must be a JSON object."
+    assert "Not executed: 1 validation error" in asyncio.run(call('{"days": "soon"}'))
     assert len(gate.seen) == 2 and len(done) == 1
-    assert asyncio.run(call("")) == "deleted" and done[1:] == [("old", 30)]
 
 
 def test_mcp_client_learns_why_a_typed_tool_is_held(run):

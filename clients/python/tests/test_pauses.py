@@ -7,6 +7,7 @@ from uuid import uuid4
 
 import pytest
 
+import app_approvals
 import models
 import pages
 import pausing_agents
@@ -60,6 +61,13 @@ def test_each_call_resumes_once_in_another_process(framework, approver, forks, t
     newest, _ = approver.approvals(first)
     assert waits[first] == [newest.id], "a repeated call id needs a new approval"
     assert (again / "executed").read_text() == f"beside {first}\n"
+
+
+@pytest.mark.parametrize("framework", [name for name in FRAMEWORKS if name != "mcp"])
+def test_only_the_app_answers_its_own_pauses(framework, forks, tmp_path):
+    code = "".join(inspect.getsource(getattr(module, framework)) for module in (app_approvals, models))
+    with forks(framework).start(code, tmp_path, app_approvals.__file__, framework) as lines:
+        assert list(lines)[-1] == "ended 0"
 
 
 def test_example_survives_a_restart(run, approver, forks, tmp_path):

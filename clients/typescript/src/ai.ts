@@ -3,7 +3,16 @@
  * and the app waits.
  */
 
-import type { ModelMessage, Tool, ToolApprovalStatus, ToolExecutionOptions, ToolModelMessage, ToolSet } from "ai";
+import type {
+  ModelMessage,
+  SingleToolApprovalFunction,
+  Tool,
+  ToolApprovalResponse,
+  ToolApprovalStatus,
+  ToolCallPart,
+  ToolExecutionOptions,
+  ToolSet,
+} from "ai";
 import { ApprovalError, messageForModel } from "./errors.js";
 import type { Gate } from "./gate.js";
 import type { Operation } from "./operation.js";
@@ -16,20 +25,50 @@ import { ApprovalState } from "./proto.js";
 // biome-ignore lint/suspicious/noExplicitAny: Each function declares the input type of its own tool.
 export type Operations = Readonly<Record<string, (input: any) => Operation>>;
 
-/** What the SDK passes about a tool call. */
-type Call = Pick<ToolExecutionOptions<unknown>, "toolCallId" | "messages">;
+// biome-ignore lint/suspicious/noExplicitAny: Each rule declares the types of its own tool.
+type Rule = SingleToolApprovalFunction<any, any, any>;
+
+/** The app's own approval rules by tool name, as in the SDK's `toolApproval`. */
+export type AppRules = Readonly<Record<string, ToolApprovalStatus | Rule>>;
+
+/** The `reason` of a gated tool's `tool-approval-request`, which holds it as JSON. */
+export interface Pause {
+  /** The approval's id. Empty if the call waits only for the app. */
+  readonly approval: string;
+  readonly namespace: string;
+  /** Whether the app's own rule applies too, so that only the app may answer. */
+  readonly needsAppApproval: boolean;
+  readonly appReason?: string | undefined;
+}
+
+/** A call that waits for the app. */
+export interface OtherPause {
+  readonly call: ToolCallPart;
+  /** The SDK's id for the `tool-approval-response`. Absent if the call needs a `tool-result`. */
+  readonly approvalId?: string;
+  /** The reason that the app's rule gave. */
+  readonly reason?: string | undefined;
+}
 
 /**
  * The tools with a gate, and how the SDK pauses for them:
  * `generateText({ model, messages, ...gated(gate, tools, operations) })`.
  *
- * If a call waits for approvers, the result has a `tool-approval-request`, whose `reason` is the
- * approval's id. Once all approvals of the message are decided, resume with `resumeMessage`, in
- * this or another process. That approves nothing by itself: the tool asks the authority again
- * before it executes.
+ * If a call waits for approvers, the result has a `tool-approval-request`, whose `reason` is a
+ * `Pause`. Resume with `prepareResume`, in this or another process.
+ *
+ * Pass your own `toolApproval` rules as `appRules`, and never replace the returned ones. A gated
+ * tool with such a rule, or with `needsApproval`, runs only if both the app and the approvers agree.
  */
-export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operations: Operations) {
-  const toolApproval: Record<string, (input: unknown, call: Call) => Promise<ToolApprovalStatus>> = {};
+export function gated<Tools extends ToolSet>(
+  gate: Gate,
+  tools: Tools,
+  operations: Operations,
+  appRules: AppRules = {},
+) {
+  // Spreading a function would silently drop the app's rules.
+  if (typeof appRules !== "object") throw new TypeError("pass the app's rules as an object, by tool name");
+  const toolApproval = { ...appRules };
   const gatedTools: Record<string, Tool> = { ...tools };
   for (const [name, buildOperation] of Object.entries(operations)) {
     const tool: Tool | undefined = tools[name];
@@ -40,17 +79,21 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
       return { ...call, context: call.context ?? (input as object) };
     };
 
-    toolApproval[name] = async (input, { toolCallId, messages }) => {
+    toolApproval[name] = async (input, call) => {
+      const app = await appStatus(tool, appRules[name], input, call);
+      if (app.type === "denied") return app;
       // The SDK asks again when the app resumes. Approval was already requested.
-      if (resumedApprovalId(messages, toolCallId)) return "user-approval";
-      try {
-        const { approval } = await gate.prepareApproval(operation(input));
-        if (approval?.state !== ApprovalState.PENDING) return undefined;
-        return { type: "user-approval", reason: approval.id };
-      } catch (error) {
-        if (error instanceof ApprovalError) return undefined; // The tool below tells the model why.
+      if (resumedApprovalId(call.messages, call.toolCallId)) return "user-approval";
+      const { approval } = await gate.prepareApproval(operation(input)).catch((error: unknown) => {
+        // The tool below tells the model why.
+        if (error instanceof ApprovalError) return { approval: undefined };
         throw error;
-      }
+      });
+      const needsAppApproval = app.type === "user-approval";
+      if (!needsAppApproval && approval?.state !== ApprovalState.PENDING) return undefined;
+      const { id = "", namespace = "" } = approval ?? {};
+      const pause: Pause = { approval: id, namespace, needsAppApproval, appReason: app.reason };
+      return { type: "user-approval", reason: JSON.stringify(pause) };
     };
 
     gatedTools[name] = {
@@ -68,32 +111,89 @@ export function gated<Tools extends ToolSet>(gate: Gate, tools: Tools, operation
   return { tools: gatedTools as Tools, toolApproval };
 }
 
-/**
- * The answers to the `tool-approval-request`s of a paused run, for its next message:
- * `{ role: "tool", content }`. Undefined while any of them is still pending, because the SDK needs
- * all answers at once. Also undefined if the run has ended.
- */
-export async function resumeMessage(
-  gate: Gate,
-  messages: readonly ModelMessage[],
-  namespace = "default",
-): Promise<ToolModelMessage | undefined> {
-  const last = messages.filter(({ role }) => role === "assistant").at(-1)?.content ?? "";
-  const requests = typeof last === "string" ? [] : last.filter((part) => part.type === "tool-approval-request");
-  if (requests.length === 0) return undefined;
-  for (const { reason: approvalId } of requests) {
-    if (!approvalId) continue;
-    const { approval } = await gate.call((approvals, options) =>
-      approvals.getApproval({ namespace, approvalId }, options),
-    );
-    if (approval?.state === ApprovalState.PENDING) return undefined;
+/** What the app's own rule says about a call. The gate's rule hides it from the SDK. */
+async function appStatus(tool: Tool, rule: AppRules[string], input: unknown, call: Parameters<Rule>[1]) {
+  let status = typeof rule === "function" ? await rule(input, call) : rule;
+  if (!rule) {
+    const { needsApproval } = tool;
+    const options = { ...call, context: call.toolContext };
+    const applies = typeof needsApproval === "function" ? await needsApproval(input, options) : needsApproval;
+    if (applies) status = "user-approval";
   }
-  const content = requests.map(({ approvalId }) => ({
-    type: "tool-approval-response" as const,
-    approvalId,
-    approved: true,
-  }));
-  return { role: "tool", content };
+  return (typeof status === "object" ? status : { type: status ?? "not-applicable" }) as Extract<
+    ToolApprovalStatus,
+    object
+  >;
+}
+
+/**
+ * Answers the gate's pauses in a stored run. `operations` are those that `gated` got. Throws
+ * `ApprovalError` if it cannot read an approval.
+ *
+ * `others` are the calls that wait for the app. Append a tool message with your answers to
+ * `messages`, and call this again. It never changes your answers.
+ *
+ * `resumed` are the messages to run the model with. The SDK needs all answers at once, so they are
+ * absent while a call waits for the app or for approvers, and also if the run has ended. The gate's
+ * answers approve nothing: the tool asks the authority again.
+ */
+export async function prepareResume(
+  gate: Gate,
+  operations: Operations,
+  messages: readonly ModelMessage[],
+): Promise<{ resumed?: ModelMessage[]; others: OtherPause[] }> {
+  const end = messages.map(({ role }) => role !== "tool").lastIndexOf(true) + 1;
+  const message = messages[end - 1];
+  const parts = message?.role === "assistant" && typeof message.content !== "string" ? message.content : [];
+  const replies = messages.slice(end).flatMap(({ role, content }) => (role === "tool" ? content : []));
+  const calls = parts.filter((part) => part.type === "tool-call");
+  const requests = parts.filter((part) => part.type === "tool-approval-request");
+  const appAnswers = replies.filter((part) => part.type === "tool-approval-response");
+  const finished = [...parts, ...replies].flatMap((part) => (part.type === "tool-result" ? part.toolCallId : []));
+  const waiting = calls.filter(({ toolCallId }) => !finished.includes(toolCallId));
+
+  const answers: ToolApprovalResponse[] = [];
+  const others: OtherPause[] = [];
+  let isPending = false;
+  for (const call of waiting) {
+    const request = requests.find(({ toolCallId }) => toolCallId === call.toolCallId);
+    if (!request) {
+      if (!call.providerExecuted) others.push({ call });
+      continue;
+    }
+    const { approvalId } = request;
+    // The reasons of other tools can quote the model. If calls share an id, an answer could be for
+    // any of them.
+    const isUnique = calls.filter(({ toolCallId }) => toolCallId === call.toolCallId).length === 1;
+    const pause = isUnique && Object.hasOwn(operations, call.toolName) ? parsePause(request.reason) : undefined;
+    const answer = appAnswers.find((part) => part.approvalId === approvalId);
+    if (!answer) {
+      if (pause?.needsAppApproval === false)
+        answers.push({ type: "tool-approval-response", approvalId, approved: true });
+      else others.push({ call, approvalId, reason: pause ? pause.appReason : request.reason });
+    }
+    if (pause?.approval && answer?.approved !== false) isPending ||= await waitsForApprovers(gate, pause);
+  }
+  const hasEnded = !waiting.some((call) => requests.some(({ toolCallId }) => toolCallId === call.toolCallId));
+  if (hasEnded || isPending || others.length > 0) return { others };
+  // The SDK reads answers only from the last message.
+  return { resumed: [...messages.slice(0, end), { role: "tool", content: [...replies, ...answers] }], others };
+}
+
+async function waitsForApprovers(gate: Gate, { namespace, approval: approvalId }: Pause): Promise<boolean> {
+  const { approval } = await gate.call((approvals, options) =>
+    approvals.getApproval({ namespace, approvalId }, options),
+  );
+  return approval?.state === ApprovalState.PENDING;
+}
+
+function parsePause(reason = ""): Pause | undefined {
+  try {
+    const pause = JSON.parse(reason);
+    return typeof pause.approval === "string" && typeof pause.namespace === "string" ? pause : undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /** The approval that a tool call was paused for, if the app is now resuming it. Otherwise empty. */
@@ -111,7 +211,7 @@ function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string
       part.toolCallId === toolCallId &&
       answers.some((answer) => answer.type === "tool-approval-response" && answer.approvalId === part.approvalId),
   );
-  return request?.type === "tool-approval-request" ? (request.reason ?? "") : "";
+  return request?.type === "tool-approval-request" ? (parsePause(request.reason)?.approval ?? "") : "";
 }
 
 /** The final result of a tool that may stream partial results. */

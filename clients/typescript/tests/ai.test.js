@@ -52,8 +52,9 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
     const paused = await ask(prompt);
     const requestOf = ({ content }) => content.find((part) => part.type === "tool-approval-request");
     const { approvalId, reason } = requestOf(paused);
+    const pause = JSON.parse(reason);
     const { approval } = await approver.call((approvals, options) =>
-      approvals.getApproval({ approvalId: reason }, options),
+      approvals.getApproval({ approvalId: pause.approval }, options),
     );
     assert.deepEqual(approval.context, { workspace }, "approvers see the input");
     assert.deepEqual(executed, ["other"], "the other tool does not wait");
@@ -64,7 +65,7 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
     const goOn = async () => (await ask([...stored, { role: "tool", content: [approved] }])).text;
     assert.match(await goOn(), /is pending/, "too early");
     await approver.call((approvals, options) =>
-      approvals.decide({ approvalId: reason, decision, reason: "as discussed" }, options),
+      approvals.decide({ approvalId: pause.approval, decision, reason: "as discussed" }, options),
     );
     const ended = [await goOn(), await goOn()];
     if (decision === Decision.APPROVE) {

@@ -1,5 +1,5 @@
-// A scripted model. In one message, it calls `deleteWorkspace` for each word of the user. Then it
-// repeats the results.
+// A scripted model. In one message, it calls `deleteWorkspace` for each word of the user. For the
+// word "wire", it calls `wire` instead. Then it repeats the results.
 
 /**
  * Builds the model for one specification version. Versions differ in how they report usage and the
@@ -18,7 +18,7 @@ const scripted = (specificationVersion, usage, reason) => ({
     const call = (workspace) => ({
       type: "tool-call",
       toolCallId: workspace,
-      toolName: "deleteWorkspace",
+      toolName: workspace === "wire" ? "wire" : "deleteWorkspace",
       input: JSON.stringify({ workspace }),
     });
     return said(parts("user")[0].text.split(" ").map(call), "tool-calls");

@@ -8,7 +8,7 @@ const functions = await import(`../snippets/${snippet}.mjs`);
 const results = [];
 for (const argument of all) {
   const result = await functions[name](JSON.parse(argument));
-  const { runId, finishReason, text } = result;
+  const { runId, finishReason, text } = result.result ?? result;
   results.push(Array.isArray(result) ? result : { runId, finishReason, text });
 }
 writeSync(3, JSON.stringify(results));

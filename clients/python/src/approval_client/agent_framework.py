@@ -2,24 +2,30 @@
 requests for the user.
 """
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from agent_framework import Content, FunctionInvocationContext, FunctionMiddleware, MiddlewareFailure
 
 from .errors import ApprovalError, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
+from .tools import (
+    check_async_gate,
+    is_gate_pause,
+    message_for_model,
+    operation_of,
+    pending_details,
+    require_after_pause,
+)
 
 
 class Gated(FunctionMiddleware):
     """Middleware that gates tools: `Agent(..., middleware=[Gated(gate, operations)])`.
 
     If a call waits for approvers, the result has a request in `user_input_requests`. Its
-    `additional_properties` have the approval's id as `approval`, its `title`, and the `url` of
-    its page. Once the approval is decided, run the agent with
-    `request.to_function_approval_response(True)`, in this or another process. That approves
-    nothing by itself.
+    `additional_properties` have the approval's id as `approval`, its `namespace`, its `title`, and
+    the `url` of its page. Once the approval is decided, run the agent with `resume_answers`, in
+    this or another process.
     """
 
     def __init__(self, gate: AsyncGate, operations: Mapping[str, Callable[..., Operation]]) -> None:
@@ -39,19 +45,40 @@ class Gated(FunctionMiddleware):
             return await call_next()
         arguments = dict(context.arguments)
         answer = context.metadata.get("approval_response")
-        approval_id = answer.additional_properties.get("approval", "") if answer else ""
+        occurrence, approval_id = context.metadata["function_call_occurrence_id"], ""
+        if answer and is_gate_pause(answer.additional_properties, occurrence):
+            details = answer.additional_properties
+            approval_id = details["approval"]
+            # Later middleware must not mistake the answer to the gate's pause for the app's.
+            answer = Content.from_dict(details["app_answer"]) if details.get("app_answer") else None
+            context.metadata["approval_response"] = answer
         try:
             operation = operation_of(self.operations[name], arguments, {})
             permit = await require_after_pause(self.gate, operation, approval_id)
         except Pending as held:
-            call_id = context.metadata["call_id"]
-            occurrence = context.metadata.get("function_call_occurrence_id", call_id)
-            call = Content.from_function_call(call_id, name, arguments=arguments, id=occurrence)
-            context.result = Content.from_function_approval_request(
-                occurrence, call, additional_properties=pending_details(held)
-            )
+            call = Content.from_function_call(context.metadata["call_id"], name, arguments=arguments, id=occurrence)
+            details = {**pending_details(held, occurrence), "app_answer": answer.to_dict() if answer else None}
+            context.result = Content.from_function_approval_request(occurrence, call, additional_properties=details)
         except ApprovalError as held:
             context.result = message_for_model(held)
         else:
             async with permit:
                 await call_next()
+
+
+def resume_answers(requests: Iterable[Content]) -> tuple[list[Content], list[Content]]:
+    """The responses to the gate's `user_input_requests`, for `Message("user", answers)`, and all
+    other requests.
+
+    Append your responses to the others before you resume. The gate's responses approve nothing: the
+    tool asks the authority again.
+    """
+    answers, others = [], []
+    for request in requests:
+        call = request.function_call
+        # The framework generates `id`, whereas `call_id` comes from the model.
+        if call and call.id != call.call_id and is_gate_pause(request.additional_properties, call.id):
+            answers.append(request.to_function_approval_response(True))
+        else:
+            others.append(request)
+    return answers, others

@@ -10,13 +10,14 @@ from google.adk.sessions import Session
 from google.adk.tools.tool_context import ToolContext
 from google.genai import types
 
-from .errors import Pending
+from .errors import ApprovalError, Pending
 from .gate import AsyncGate, AsyncPermit
 from .operation import Operation
 from .tools import (
     check_async_gate,
     gated_with,
     is_decided,
+    is_gate_pause,
     message_for_model,
     pending_details,
     require_after_pause,
@@ -32,20 +33,27 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Cal
     `adk_request_confirmation`.
 
     `pending_calls(session)` lists these calls. Once an approval is decided, run the agent with
-    `await resume_message(gate, session)` as its `new_message`, in this or another process. That
-    approves nothing by itself. The app must be resumable.
+    `resume_answers`, in this or another process. The app must be resumable.
     """
     check_async_gate(gate)
 
     async def require(operation: Operation) -> AsyncPermit:
         context = _CALL.get()
         answer = context.tool_confirmation
-        approval_id = answer.payload.get("approval", "") if answer and isinstance(answer.payload, dict) else ""
+        if answer and not answer.confirmed:
+            raise ApprovalError("the user rejected the call")
+        approval_id = ""
+        if answer and isinstance(answer.payload, dict) and "gate_origin" in answer.payload:
+            approval_id = answer.payload["approval"]
+            # The tool must not mistake the answer to the gate's pause for the user's confirmation.
+            context.tool_confirmation = None
         try:
             return await require_after_pause(gate, operation, approval_id)
         except Pending as held:
             if not answer:  # ADK asks once for each call.
-                context.request_confirmation(hint=held.approval.title, payload=pending_details(held))
+                context.request_confirmation(
+                    hint=held.approval.title, payload=pending_details(held, context.invocation_id)
+                )
                 # Otherwise the model is called again immediately, and repeats the tool call.
                 context.actions.skip_summarization = True
             raise
@@ -60,29 +68,49 @@ def gated(gate: AsyncGate, operation: Callable[..., Operation]) -> Callable[[Cal
 
 def pending_calls(session: Session) -> dict[str, dict[str, str]]:
     """The calls of a session that wait for approvers. Each has the approval's id as `approval`, its
-    `title`, and the `url` of its page.
+    `namespace`, its `title`, and the `url` of its page.
     """
-    requests: dict[str, dict[str, str] | None] = {}
-    answered: set[str | None] = set()
-    for event in session.events:
-        answered.update(response.id for response in event.get_function_responses())
-        for call in event.get_function_calls():
-            if call.name == CONFIRMATION_FUNCTION and call.id and call.args:
-                requests[call.id] = call.args["toolConfirmation"].get("payload")
-    return {id: payload for id, payload in requests.items() if id not in answered and payload and "approval" in payload}
+    return _unanswered_calls(session)[0]
 
 
-async def resume_message(gate: AsyncGate, session: Session, namespace: str = "default") -> types.Content | None:
-    """The message that resumes a session's calls whose approvals are decided. None if there are
-    none.
+async def resume_answers(gate: AsyncGate, session: Session) -> tuple[list[types.Part], list[types.FunctionCall]]:
+    """The responses to the gate's pauses whose approvals are decided, and the unanswered calls that
+    the gate did not make. Raises ApprovalError if it cannot read an approval.
+
+    Append your own responses, and pass `Content(role="user", parts=answers)` as `new_message`.
+    Calls without a response keep waiting. The gate's responses approve nothing: the tool asks the
+    authority again.
     """
-    parts = [
+    pending, others = _unanswered_calls(session)
+    answers = [
         types.Part(
             function_response=types.FunctionResponse(
-                id=id, name=CONFIRMATION_FUNCTION, response={"confirmed": True, "payload": payload}
+                id=id, name=CONFIRMATION_FUNCTION, response={"confirmed": True, "payload": details}
             )
         )
-        for id, payload in pending_calls(session).items()
-        if await is_decided(gate, payload["approval"], namespace)
+        for id, details in pending.items()
+        if await is_decided(gate, details["approval"], details["namespace"])
     ]
-    return types.Content(role="user", parts=parts) if parts else None
+    return answers, others
+
+
+def _unanswered_calls(session: Session) -> tuple[dict[str, dict[str, str]], list[types.FunctionCall]]:
+    """The details of the gate's pauses by id, and the other calls that wait for a response."""
+    answered = {response.id for event in session.events for response in event.get_function_responses()}
+    pending, others = {}, []
+    has_unique_id: dict[str | None, bool] = {}
+    for event in session.events:
+        calls = event.get_function_calls()
+        for call in calls:
+            has_unique_id[call.id] = sum(other.id == call.id for other in calls) == 1
+            if not call.id or call.id in answered or call.id not in (event.long_running_tool_ids or ()):
+                continue
+            match call.args:
+                # If two calls of a message share an id, a confirmation could be for either.
+                case {"toolConfirmation": {"payload": details}, "originalFunctionCall": {"id": str(original)}} if (
+                    is_gate_pause(details, event.invocation_id) and has_unique_id.get(original)
+                ):
+                    pending[call.id] = details
+                case _:
+                    others.append(call)
+    return pending, others

@@ -3,22 +3,22 @@
 from collections.abc import Callable
 from typing import Any
 
+from langgraph.config import get_config
 from langgraph.func import task
-from langgraph.types import interrupt
+from langgraph.types import Interrupt, StateSnapshot, interrupt
 
 from .errors import Closed, Pending
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
 from .operation import Operation
-from .tools import gated_with, message_for_model, pending_details
+from .tools import gated_with, is_gate_pause, message_for_model, pending_details
 
 
 def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callable[[Callable[..., Any]], Any]:
     """As `approval_client.tools.gated`, but a call that waits for approvers interrupts the graph.
 
-    The interrupt's value has the approval's id as `approval`, its `title`, and the `url` of its
-    page. Once the approval is decided, resume the graph, in this or another process:
-    `Command(resume={i.id: True for i in graph.get_state(config).interrupts})`. The graph needs a
-    checkpointer, which remembers the approval.
+    The interrupt's value has the approval's id as `approval`, its `namespace`, its `title`, and the
+    `url` of its page. Once the approval is decided, resume the graph with `resume_answers`, in this
+    or another process. The graph needs a checkpointer, which remembers the approval.
     """
 
     def require(operation: Operation) -> Permit:
@@ -35,7 +35,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
                     try:
                         return gate.require(operation, approval_id)
                     except Pending as held:
-                        interrupt(pending_details(held))
+                        _wait_for_approvers(_details(held)).result()
             except Closed as held:
                 if held.state != "EXPIRED":
                     raise
@@ -54,9 +54,45 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
                     try:
                         return await gate.require(operation, approval_id)
                     except Pending as held:
-                        interrupt(pending_details(held))
+                        await _wait_for_approvers_async(_details(held))
             except Closed as held:
                 if held.state != "EXPIRED":
                     raise
 
     return gated_with(gate, operation, message_for_model, require if isinstance(gate, Gate) else require_async)
+
+
+def resume_answers(state: StateSnapshot) -> tuple[dict[str, Any], list[Interrupt]]:
+    """The answers to the gate's interrupts, for `Command(resume=answers)`, and all other
+    interrupts. `state` is that of the outermost graph.
+
+    Add your own answers by interrupt id. Interrupts without one keep waiting. The gate's answers
+    approve nothing: whatever their value, the tool asks the authority again.
+    """
+    answers: dict[str, Any] = {}
+    others = []
+    for paused_task in state.tasks:
+        for pause in paused_task.interrupts:
+            if is_gate_pause(pause.value, paused_task.id):
+                answers[pause.id] = True
+            else:
+                others.append(pause)
+    return answers, others
+
+
+def _details(pending: Pending) -> dict[str, str]:
+    # A checkpoint namespace is "node:task_id", followed by "|node:task_id" for each nested graph.
+    outermost = get_config()["configurable"]["checkpoint_ns"].split("|")[0]
+    return pending_details(pending, outermost.rpartition(":")[2])
+
+
+# LangGraph matches the answers of a task to its interrupts by position. Without a separate task, an
+# `interrupt` in the gated tool would receive the answer that was meant for the gate.
+@task
+def _wait_for_approvers(details: dict[str, str]) -> None:
+    interrupt(details)
+
+
+@task
+async def _wait_for_approvers_async(details: dict[str, str]) -> None:
+    interrupt(details)

@@ -7,7 +7,15 @@ from copy import copy
 from dataclasses import dataclass, replace
 from typing import Any
 
-from pydantic_ai import ApprovalRequired, RunContext, ToolFailed, UserError
+from pydantic_ai import (
+    ApprovalRequired,
+    DeferredToolRequests,
+    DeferredToolResults,
+    RunContext,
+    ToolCallPart,
+    ToolFailed,
+    UserError,
+)
 from pydantic_ai.capabilities import AbstractCapability, CapabilityOrdering
 from pydantic_ai.toolsets import (
     AbstractToolset,
@@ -22,7 +30,14 @@ from pydantic_ai.toolsets import (
 from .errors import ApprovalError, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tools import check_async_gate, message_for_model, operation_of, pending_details, require_after_pause
+from .tools import (
+    check_async_gate,
+    is_gate_pause,
+    message_for_model,
+    operation_of,
+    pending_details,
+    require_after_pause,
+)
 
 
 @dataclass
@@ -31,10 +46,9 @@ class Gated(AbstractCapability[Any]):
     capabilities=[Gated(gate, operations)])`.
 
     If a call waits for approvers, the run ends with `DeferredToolRequests`. Its `metadata` has,
-    for each call, the approval's id as `approval`, its `title`, and the `url` of its page. Once
-    the approval is decided, run the agent again, in this or another process, with
-    `deferred_tool_results=requests.build_results(approve_all=True, metadata=requests.metadata)`.
-    That approves nothing by itself.
+    for each such call, the approval's id as `approval`, its `namespace`, its `title`, and the `url`
+    of its page. Once the approval is decided, run the agent again with `resume_answers`, in this or
+    another process.
     """
 
     gate: AsyncGate
@@ -54,6 +68,24 @@ class Gated(AbstractCapability[Any]):
     def get_wrapper_toolset(self, toolset: AbstractToolset[Any]) -> AbstractToolset[Any]:
         """The agent's tools, with the gate."""
         return _GatedToolset(toolset, self.gate, self.operations)
+
+
+def resume_answers(requests: DeferredToolRequests, run_id: str) -> tuple[DeferredToolResults, list[ToolCallPart]]:
+    """The results for the calls that the gate deferred, for `deferred_tool_results`, and all other
+    deferred calls. The arguments are the `output` and the `run_id` of the paused run.
+
+    Pydantic AI needs all results at once, so add yours to `approvals` or `calls` before you resume.
+    The gate's results approve nothing: the tool asks the authority again.
+    """
+    answers, others = DeferredToolResults(), list(requests.calls)
+    for call in requests.approvals:
+        details = requests.metadata.get(call.tool_call_id, {})
+        if is_gate_pause(details, run_id):
+            answers.approvals[call.tool_call_id] = True
+            answers.metadata[call.tool_call_id] = details
+        else:
+            others.append(call)
+    return answers, others
 
 
 @dataclass
@@ -81,14 +113,17 @@ class _GatedToolset(WrapperToolset[Any]):
         """Runs a gated tool only with an approval."""
         if name not in self.operations:
             return await super().call_tool(name, tool_args, ctx, tool)
+        details, approval_id = ctx.tool_call_metadata or {}, ""
+        if "gate_origin" in details:
+            approval_id = details["approval"]
+            # The tool must not mistake the answer to the gate's pause for the app's approval.
+            ctx = replace(ctx, tool_call_approved=details["app_approved"], tool_call_metadata=details["app_metadata"])
         try:
-            # A tool with requires_approval=True pauses before it comes here, so it has no approval
-            # yet.
-            approval_id = (ctx.tool_call_metadata or {}).get("approval", "")
             operation = operation_of(self.operations[name], tool_args, {})
             permit = await require_after_pause(self.gate, operation, approval_id)
         except Pending as held:
-            raise ApprovalRequired(pending_details(held)) from held
+            app_answer = {"app_approved": ctx.tool_call_approved, "app_metadata": ctx.tool_call_metadata}
+            raise ApprovalRequired({**pending_details(held, ctx.run_id or ""), **app_answer}) from held
         except ApprovalError as held:
             raise ToolFailed(message_for_model(held)) from held
         async with permit:

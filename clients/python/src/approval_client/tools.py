@@ -34,9 +34,26 @@ def message_for_model(held: ApprovalError) -> str:
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 
-def pending_details(held: Pending) -> dict[str, str]:
-    """What the app gets for a waiting call: the approval's id, title and page URL."""
-    return {"approval": held.approval.id, "title": held.approval.title, "url": held.url}
+def pending_details(pending: Pending, origin: str) -> dict[str, str]:
+    """What the app gets for a waiting call: the approval's id, namespace, title and page URL.
+
+    `origin` is a random id that the model never sees, such as the framework's id of the run.
+    Another tool may pause with data that the model chose, so the other fields cannot prove that the
+    gate made a pause.
+    """
+    approval = pending.approval
+    return {
+        "approval": approval.id,
+        "namespace": approval.namespace,
+        "title": approval.title,
+        "url": pending.url,
+        "gate_origin": origin,
+    }
+
+
+def is_gate_pause(details: object, origin: str | None) -> bool:
+    """Whether the data of a pause came from `pending_details` with this origin."""
+    return bool(origin) and isinstance(details, Mapping) and details.get("gate_origin") == origin
 
 
 def gated(
@@ -181,7 +198,7 @@ def _complete(name: str, result: object) -> object:
     return result
 
 
-async def is_decided(gate: AsyncGate, approval_id: str, namespace: str = "default") -> bool:
+async def is_decided(gate: AsyncGate, approval_id: str, namespace: str) -> bool:
     """Whether a paused run can resume the call that waits for this approval."""
     request = proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)
     return bool((await gate.call(request)).approval.state != proto.APPROVAL_STATE_PENDING)
