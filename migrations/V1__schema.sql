@@ -380,9 +380,11 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_type_check CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
          'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
-         'VERDICT_VOIDED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'BUDGET_USED')),
+         'VERDICT_VOIDED', 'WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED',
+            'STOPPED', 'RESUMED', 'BUDGET_USED')),
     CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
-        CASE WHEN type IN ('WORKSPACE_MOVED', 'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0 ELSE 5 END)
+        CASE WHEN type IN ('WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED',
+            'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0 ELSE 5 END)
 );
 COMMENT ON TABLE approval_authority.events IS
     'The event logs, in commit order. Each event holds the changeable part of its approval after the change';
@@ -390,12 +392,12 @@ COMMENT ON COLUMN approval_authority.events.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.events.revision IS 'Position in the log: counts up by 1, in commit order';
 COMMENT ON COLUMN approval_authority.events.type IS 'The kind of change';
 COMMENT ON COLUMN approval_authority.events.workspace_id IS
-    'The approval''s workspace, or the ancestor to which it was escalated; or the workspace that was moved or deleted';
-COMMENT ON COLUMN approval_authority.events.parent_id IS 'The new parent of a workspace that was moved; null: it is a root';
+    'The approval''s workspace, or the ancestor to which it was escalated; or the workspace that has changed';
+COMMENT ON COLUMN approval_authority.events.parent_id IS 'The workspace''s parent after a change of the tree; null: it is a root, or was deleted';
 COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends';
 COMMENT ON COLUMN approval_authority.events.cancellation IS 'For CANCELLED: as in approvals';
-COMMENT ON COLUMN approval_authority.events.move_paths IS 'For WORKSPACE_MOVED: its paths before and after, which decide who gets the event. No proof covers them';
+COMMENT ON COLUMN approval_authority.events.move_paths IS 'For a change of the tree other than a deletion: the paths before and after, which decide who gets the event. No proof covers them';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
@@ -477,7 +479,7 @@ CREATE TABLE approval_authority.workspaces (
     parent_id    text COLLATE "C",
     display_name text NOT NULL,
     is_deleted   boolean NOT NULL DEFAULT false,
-    revive_time  timestamptz,
+    replay_cutoff  timestamptz,
     revision     bigint NOT NULL DEFAULT 0,
     CONSTRAINT workspaces_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT workspaces_parent_fkey FOREIGN KEY (namespace, parent_id)
@@ -493,8 +495,8 @@ COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
 COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
 COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps its place for roles and events, but takes no requests or children';
-COMMENT ON COLUMN approval_authority.workspaces.revive_time IS 'When it was last created again after a deletion; earlier attempts cannot be replayed';
-COMMENT ON COLUMN approval_authority.workspaces.revision IS 'The event that last moved or deleted it; 0: none';
+COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a stop that it has moved away from';
+COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
 
 CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id);
 COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace';
@@ -737,6 +739,8 @@ COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When it began. It ends 
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
 COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
 COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
+CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time);
+COMMENT ON INDEX approval_authority.stops_recent_idx IS 'Finds the stops that may have ended an idempotency key';
 CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE NOT is_over;
 COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
 
@@ -1257,32 +1261,37 @@ DELETE FROM approval_authority.logs;
 -- The last guard against an attacker who has the service's password. It comes after the sample
 -- rows, which have no events.
 --
--- The tree determines who may decide, so each move, deletion and revival must have an event of its own.
+-- The tree determines who may decide, so each change of it must have an event of its own. A new name
+-- and a later cutoff need none, because they allow nothing.
 CREATE FUNCTION approval_authority.check_move() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     event record;
+    keeps_parent boolean := NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id;
+    keeps_state boolean := NEW.is_deleted = coalesce(OLD.is_deleted, false);
+    keeps_cutoff boolean := coalesce(NEW.replay_cutoff, '-infinity') >= coalesce(OLD.replay_cutoff, '-infinity');
 BEGIN
-    IF (NEW.parent_id, NEW.is_deleted, NEW.revive_time, NEW.revision)
-            IS NOT DISTINCT FROM (OLD.parent_id, coalesce(OLD.is_deleted, false), OLD.revive_time, coalesce(OLD.revision, 0))
+    IF keeps_parent AND keeps_state AND keeps_cutoff AND NEW.revision = coalesce(OLD.revision, 0)
         -- The owner is exempt, because it could drop this trigger anyway.
         OR pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RETURN NULL;
     END IF;
     SELECT e.type, e.workspace_id, e.parent_id INTO event FROM approval_authority.events AS e
     WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision AND e.revision > coalesce(OLD.revision, 0);
-    IF (event.workspace_id = NEW.id AND CASE
-        WHEN NEW.is_deleted THEN event.type = 'WORKSPACE_DELETED' AND NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id
-        ELSE event.type = 'WORKSPACE_MOVED' AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+    IF (event.workspace_id = NEW.id AND keeps_cutoff AND CASE event.type
+        WHEN 'WORKSPACE_CREATED' THEN NOT NEW.is_deleted AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+            AND (TG_OP = 'INSERT' OR OLD.is_deleted AND keeps_parent)
+        WHEN 'WORKSPACE_MOVED' THEN keeps_state AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+        WHEN 'WORKSPACE_DELETED' THEN NEW.is_deleted AND keeps_parent
     END) IS NOT TRUE THEN
-        RAISE EXCEPTION 'workspace % lacks an event of its move', NEW.id
+        RAISE EXCEPTION 'workspace % lacks an event of its change', NEW.id
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that a new event records a moved or deleted workspace';
+COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that a new event records the change of a workspace';
 CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_move();

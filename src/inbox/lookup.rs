@@ -167,13 +167,23 @@ impl Inbox {
         let path = reader.path(&approval);
         let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
         let can_list = scope.is_some();
-        let sees_all = matches!(scope, Some(Scope::All));
-        let visible_workspaces = visible_part(path, scope);
-        let escalated_to = approval.status.escalated_to.as_ref();
+        let visible_workspaces = visible_part(path, scope.clone());
         let verdicts = approval.status.verdicts.iter();
-        let mut named = verdicts.flat_map(|verdict| &verdict.path).chain(escalated_to);
+        // After a move, a receipt also names former ancestors.
+        let named_elsewhere: Vec<WorkspaceId> = verdicts
+            .flat_map(|verdict| &verdict.path)
+            .chain(&approval.status.escalated_to)
+            .filter(|workspace| !visible_workspaces.contains(workspace))
+            .cloned()
+            .collect();
         let has_receipt = store.has_leaves()
-            && (sees_all || named.all(|workspace| visible_workspaces.contains(workspace)));
+            && match &scope {
+                Some(Scope::All) => true,
+                Some(Scope::Subtrees(roots)) => {
+                    store.are_all_below(namespace, &named_elsewhere, roots).await?
+                }
+                None => named_elsewhere.is_empty(),
+            };
         let mut breadcrumbs = store.display_names(namespace, visible_workspaces).await?;
         breadcrumbs.reverse();
         let earlier = self.service.to_compare_with(&caller, &approval).await?;
@@ -209,7 +219,6 @@ impl Inbox {
             card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         }
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
-        details.visible_workspaces = (!sees_all).then(|| visible_workspaces.to_vec());
         if approval.erase_time.is_none() {
             details.stops = stop_links(&caller, &approval, path);
         }

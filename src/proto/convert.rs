@@ -13,6 +13,7 @@ use approval_core::{
         gate::{Allowance, GateOutcome},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
+        workspace::WorkspaceEventKind,
     },
     error::Error,
 };
@@ -396,8 +397,11 @@ pub fn entry_type(kind: EntryKind) -> proto::EventType {
         EntryKind::BudgetUsed => proto::EventType::BudgetUsed,
         EntryKind::Stopped => proto::EventType::Stopped,
         EntryKind::Resumed => proto::EventType::Resumed,
-        EntryKind::WorkspaceMoved => proto::EventType::WorkspaceMoved,
-        EntryKind::WorkspaceDeleted => proto::EventType::WorkspaceDeleted,
+        EntryKind::Workspace(kind) => match kind {
+            WorkspaceEventKind::Created => proto::EventType::WorkspaceCreated,
+            WorkspaceEventKind::Moved => proto::EventType::WorkspaceMoved,
+            WorkspaceEventKind::Deleted => proto::EventType::WorkspaceDeleted,
+        },
     }
 }
 

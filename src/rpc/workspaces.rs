@@ -8,10 +8,10 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::tree::{Change, ChangeKind},
+    approval::tree::{Change, ChangeKind, Node},
     error::Error,
 };
-use approval_engine::auth::{Caller, Scope};
+use approval_engine::auth::Caller;
 use approval_store::{Store, workspaces::Workspace};
 use tonic::{Request, Response, Status};
 
@@ -19,9 +19,6 @@ use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server},
     transport::deadline::{self, run_unary},
 };
-
-/// The longest display name, in characters.
-const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
 #[derive(Clone)]
 pub struct WorkspaceService {
@@ -67,9 +64,10 @@ impl WorkspaceService {
         caller: Caller,
         request: proto::PutWorkspaceRequest,
     ) -> Result<proto::PutWorkspaceResponse, Error> {
-        let workspace = parse(request.workspace)?;
-        let Workspace { namespace, id, parent_id, display_name } = workspace.clone();
-        self.change(&caller, &namespace, id, ChangeKind::Put { parent_id, display_name }).await?;
+        let (namespace, id, put) = parse(request.workspace)?;
+        let Node { parent_id, display_name, .. } =
+            self.change(&caller, &namespace, id.clone(), put).await?;
+        let workspace = Workspace { namespace, id, parent_id, display_name };
         // Logged, because approvers of the new parent can decide its requests from now on.
         let parent = workspace.parent_id.as_ref().map(|id| Visible(id.as_str()));
         let parent = parent.map(tracing::field::display);
@@ -97,10 +95,7 @@ impl WorkspaceService {
         };
         let after = after.as_ref().map_or("", WorkspaceId::as_str);
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let roots = match &scope {
-            Scope::All => None,
-            Scope::Subtrees(roots) => Some(&roots[..]),
-        };
+        let roots = scope.roots();
         let mut workspaces = self.store.workspaces(&namespace, after, roots, size + 1).await?;
         caller.check_again()?;
         let more = workspaces.len() > size;
@@ -136,16 +131,21 @@ impl WorkspaceService {
         namespace: &Namespace,
         id: WorkspaceId,
         kind: ChangeKind,
-    ) -> Result<(), Error> {
+    ) -> Result<Node, Error> {
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let _commit = caller.commit_permissions().begin_commit()?;
         let change = Change { id, kind, actor: caller.principal.clone() };
-        let people = caller.policy.people();
-        self.store.change_tree(namespace, &change, people, &|path| scope.covers(path)).await
+        let mut tx = self.store.begin_tree_changes(namespace, &[&change]).await?;
+        let _commit = caller.commit_permissions().begin_commit()?;
+        let plan = tx.plan(&change, &|path| scope.covers(path))?;
+        let node = tx.apply(&change.id, plan, caller.policy.people()).await?;
+        tx.commit().await?;
+        Ok(node)
     }
 }
 
-fn parse(workspace: Option<proto::Workspace>) -> Result<Workspace, Error> {
+fn parse(
+    workspace: Option<proto::Workspace>,
+) -> Result<(Namespace, WorkspaceId, ChangeKind), Error> {
     let mut fields = FieldParser::default();
     let Some(workspace) = workspace else {
         return Err(Error::invalid("workspace", "is required"));
@@ -154,17 +154,8 @@ fn parse(workspace: Option<proto::Workspace>) -> Result<Workspace, Error> {
     let id = fields.check("workspace.id", WorkspaceId::parse(&workspace.id));
     let parent_id =
         fields.optional("workspace.parent_id", &workspace.parent_id, |id| WorkspaceId::parse(id));
-    let name = workspace.display_name;
-    let is_valid =
-        name.chars().count() <= MAX_DISPLAY_NAME_CHARS && !name.chars().any(char::is_control);
-    let why = format!(
-        "must be at most {MAX_DISPLAY_NAME_CHARS} characters, none of them control characters"
-    );
-    let display_name = fields.check("workspace.display_name", is_valid.then_some(name).ok_or(why));
-    let (Some(namespace), Some(id), Some(parent_id), Some(display_name)) =
-        (namespace, id, parent_id, display_name)
-    else {
+    let (Some(namespace), Some(id), Some(parent_id)) = (namespace, id, parent_id) else {
         return Err(fields.into_error());
     };
-    Ok(Workspace { namespace, id, parent_id, display_name })
+    Ok((namespace, id, ChangeKind::Put { parent_id, display_name: workspace.display_name }))
 }

@@ -182,8 +182,6 @@ errors! {
     WorkspaceDeleted => FailedPrecondition, "WORKSPACE_DELETED";
     #[error("the workspace has children; delete or move them first, or set force")]
     WorkspaceHasChildren => FailedPrecondition, "WORKSPACE_HAS_CHILDREN";
-    #[error("a deleted workspace had this id; create it under its old parent, or choose another id")]
-    WorkspaceIdReserved => FailedPrecondition, "WORKSPACE_ID_RESERVED";
     #[error("the tree would have more than {MAX_DEPTH} levels")]
     TreeTooDeep => FailedPrecondition, "TREE_TOO_DEEP";
     /// The parent does not exist.

@@ -33,7 +33,7 @@ mod request_groups;
 pub mod schema;
 pub mod sessions;
 mod stops;
-mod tree_changes;
+pub mod tree_changes;
 pub mod workspaces;
 
 pub use client::connection::{Connection, Lease};

@@ -81,11 +81,15 @@ SELECT ",
     ", s.is_swept FROM approval_authority.stops AS s WHERE NOT s.is_over ORDER BY s.stop_time"
 );
 
-const OF_NAMESPACE: &str = concat!(
-    "-- stops_of_namespace(): those with an effect
+const EFFECTIVE_OR_RECENT: &str = concat!(
+    "-- effective_or_recent_stops(): of a namespace
 SELECT ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over ORDER BY s.stop_time"
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over
+UNION ALL SELECT ",
+    stop!(),
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.is_over AND s.stop_time >= $2
+ORDER BY stop_time"
 );
 
 const SAME: &str = concat!(
@@ -371,12 +375,13 @@ pub(super) async fn add_stops_of_retries(
     Ok(())
 }
 
-/// The stops of a namespace that are not over.
-pub(super) async fn of_namespace(
+/// The stops of a namespace that are not over, or that began at `since` or later.
+pub(super) async fn effective_or_recent(
     on: &Lease,
     namespace: &Namespace,
+    since: Timestamp,
 ) -> Result<Vec<Stop>, StoreError> {
-    let rows = on.rows(OF_NAMESPACE, &[&namespace.as_str()]).await?;
+    let rows = on.rows(EFFECTIVE_OR_RECENT, &[&namespace.as_str(), &since]).await?;
     rows.iter().map(|row| stop(&Columns::of(row))).collect()
 }
 

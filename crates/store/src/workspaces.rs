@@ -152,6 +152,17 @@ impl Store {
         paths(&lease, namespace, workspaces).await
     }
 
+    /// Whether each workspace is one of `roots` or a descendant of one.
+    pub async fn are_all_below(
+        &self,
+        namespace: &Namespace,
+        workspaces: &[WorkspaceId],
+        roots: &[WorkspaceId],
+    ) -> Result<bool, StoreError> {
+        let paths = self.paths(namespace, workspaces).await?;
+        Ok(paths.values().all(|path| path.iter().any(|ancestor| roots.contains(ancestor))))
+    }
+
     /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.
     pub async fn path(
         &self,

@@ -83,6 +83,10 @@ pub(super) async fn begin_histories(
         );
     }
     print_line!(
+        "The tree of workspaces is as old as the backup, so former approvers may decide again. \
+         Send the current tree before you resume or let backends ask."
+    );
+    print_line!(
         "Each budget counts as used up for one window, or until `migrate --release-budgets`."
     );
     Ok(())

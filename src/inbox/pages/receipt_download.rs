@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use approval_core::{error::Error, evidence::receipt::Receipt};
-use approval_engine::auth::permissions::Rpc;
+use approval_engine::auth::{Scope, permissions::Rpc};
 use approval_store::StoreError;
 use axum::{
     extract::{Path, State},
@@ -45,27 +45,19 @@ impl Inbox {
     async fn receipt(&self, user: &CurrentUser, id: Uuid) -> Result<Option<Receipt>, Error> {
         let lister = user.caller.calling(Rpc::ListApprovals);
         // A use names no workspace but its own.
-        let mut visible_workspaces = None;
         if !self.service.has_visible_use(&lister, &user.namespace, id).await? {
             let (_, details) = self.read(user, id).await?;
             if !details.has_receipt {
                 return Ok(None);
             }
-            visible_workspaces = details.visible_workspaces;
         }
+        let scope = lister.scope(&user.namespace).unwrap_or(Scope::Subtrees(Vec::new()));
         let store = self.service.store.for_reader(&user.caller.principal);
         match store.trees(Some(&user.namespace)).await?.first() {
-            Some(tree) => {
-                let named = |workspace: &str| {
-                    visible_workspaces.as_ref().is_none_or(|visible_workspaces| {
-                        visible_workspaces.iter().any(|one| one.as_str() == workspace)
-                    })
-                };
-                match store.receipt(tree, id, named).await {
-                    Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),
-                    receipt => Ok(receipt?),
-                }
-            }
+            Some(tree) => match store.receipt(tree, id, scope.roots()).await {
+                Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),
+                receipt => Ok(receipt?),
+            },
             None => Ok(None),
         }
     }

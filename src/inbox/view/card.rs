@@ -3,7 +3,6 @@
 use approval_api::{
     digest::Context,
     escape::{exact, prose},
-    names::WorkspaceId,
     proto::{self, ApprovalState, BudgetExcessCause},
 };
 use approval_core::approval::{Approval, ApprovalView};
@@ -261,8 +260,6 @@ pub(in crate::inbox) struct OperationDetails {
     /// Whether there are receipts, and the person may see all workspaces that this approval's
     /// receipt names.
     pub(in crate::inbox) has_receipt: bool,
-    /// The workspaces whose names the person may know. None: all.
-    pub(in crate::inbox) visible_workspaces: Option<Vec<WorkspaceId>>,
     /// The requesters that the person can stop from here, each with the link to its stop page.
     pub(in crate::inbox) stops: Vec<(Html, String)>,
     /// See [`quorum::other_approvers`].
@@ -318,7 +315,6 @@ impl OperationDetails {
             comparison,
             link_hosts: policy.link_hosts().to_vec(),
             has_receipt,
-            visible_workspaces: None,
             stops: Vec::new(),
             other_approvers: String::new(),
             needs_passkey: false,

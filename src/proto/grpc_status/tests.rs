@@ -113,8 +113,6 @@ table! {
         => FailedPrecondition, "WORKSPACE_DELETED", None, false;
     Error::WorkspaceHasChildren, Error::WorkspaceHasChildren
         => FailedPrecondition, "WORKSPACE_HAS_CHILDREN", None, false;
-    Error::WorkspaceIdReserved, Error::WorkspaceIdReserved
-        => FailedPrecondition, "WORKSPACE_ID_RESERVED", None, false;
     Error::TreeTooDeep, Error::TreeTooDeep
         => FailedPrecondition, "TREE_TOO_DEEP", None, false;
     Error::Cancelled(_), Error::Cancelled(CancelCause::Restore)

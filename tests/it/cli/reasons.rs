@@ -18,7 +18,6 @@ const OTHER_REASONS: [(ErrorReason, &str); 21] = [
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
     (ErrorReason::WorkspaceHasChildren, "no command deletes workspaces"),
-    (ErrorReason::WorkspaceIdReserved, "nor creates them"),
     (ErrorReason::TreeTooDeep, "nor nests them"),
     (ErrorReason::ParentNotFound, "nor puts them below another"),
     (ErrorReason::WorkspaceCycle, "nor moves them"),

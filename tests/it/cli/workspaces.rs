@@ -79,7 +79,6 @@ async fn delete_needs_force_for_children_and_warns_of_an_unknown_id() {
     assert!(typo.code == Some(0) && typo.err.contains("was not in the tree"), "{typo:?}");
 
     succeeds(&admin, "put team").await;
-    fails(&admin, "put w1", 6, "its old parent").await;
     succeeds(&admin, "put w1 --parent team").await;
 }
 

@@ -259,6 +259,34 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
+async fn receipt_of_a_moved_workspace_requires_access_to_its_former_parent() {
+    let key = tempfile::tempdir().expect("a directory");
+    crate::api::evidence::new_key(key.path()).await;
+    let file = toml::Value::from(key.path().join("evidence.key").to_str().expect("text"));
+    let lead =
+        "\n[[bindings]]\nrole = 'viewer'\nprincipals = ['corp:carol']\nworkspaces = ['org']\n";
+    let site = Site::with(lead, &format!("[evidence]\nkey_file = {file}\n")).await;
+    let admin = site.process.caller("admin").await;
+    for (workspace, parent) in [("org", ""), ("staging", "org"), ("w1", "staging")] {
+        admin.put_workspace(workspace, parent).await.expect("put");
+    }
+    let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
+    admin.put_workspace("w1", "org").await.expect("moved");
+    let signed = "SELECT count(*) FROM approval_authority.trees WHERE signed_size = 6";
+    while site.database.count(signed).await == 0 {
+        crate::poll::pause().await;
+    }
+    let carol = Reader::new(&site, "carol", &[]).await;
+    let receipt = || carol.client.get(site.url(&format!("{page}/receipt")));
+    check(&carol.read(&page).await, &["Download the receipt"], &[]);
+    assert_eq!(carol.send(receipt()).await.0, StatusCode::OK);
+
+    admin.put_workspace("staging", "").await.expect("moved");
+    assert_eq!(carol.send(receipt()).await.0, StatusCode::NOT_FOUND);
+}
+
+#[tokio::test]
 async fn late_decision_shows_the_current_state() {
     let site = Site::new().await;
     let approval = site.backend.require("w1", "delete_workspace").await.approval;

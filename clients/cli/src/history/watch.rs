@@ -146,12 +146,16 @@ fn pending_line(approval: &Approval) -> String {
 }
 
 fn workspace_line(event: &Event, workspace: &Workspace) -> String {
-    let is_deleted = event.r#type() == EventType::WorkspaceDeleted;
-    let (kind, to) = match (is_deleted, workspace.parent_id.as_str()) {
-        (true, _) => ("deleted", String::new()),
-        // It became a root, or the caller may not see its parent.
-        (false, "") => ("moved", String::new()),
-        (false, parent) => ("moved", format!("below {}, ", quoted(parent))),
+    let kind = match event.r#type() {
+        EventType::WorkspaceCreated => "created",
+        EventType::WorkspaceMoved => "moved",
+        EventType::WorkspaceDeleted => "deleted",
+        _ => "changed",
+    };
+    let to = match workspace.parent_id.as_str() {
+        // It is a root or deleted, or the caller may not see its parent.
+        "" => String::new(),
+        parent => format!("below {}, ", quoted(parent)),
     };
     let time = times::date(event.time);
     let workspace = quoted(&event.workspace_id);

@@ -47,7 +47,7 @@ pub(crate) struct Put {
     /// Make the workspace a root
     #[arg(long, conflicts_with = "parent")]
     no_parent: bool,
-    /// The name that approvers see, up to 200 characters; "" removes it
+    /// The name that approvers see, shortened to 200 characters; "" removes it
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
     #[command(flatten)]
@@ -66,8 +66,8 @@ pub(crate) struct List {
 
 #[derive(Args)]
 #[command(after_help = "\
-Needs the admin role. It deletes nothing in your own system. To use the id again, run `workspace \
-put` with the old parent.
+Needs the admin role. It deletes nothing in your own system. To undo it, run `workspace put` with \
+--parent: without that, the workspace returns as a root.
 
 Examples:
   approvalctl workspace delete w1
@@ -107,7 +107,6 @@ impl Put {
             parent_id: parent.unwrap_or(kept.parent_id),
             display_name: self.name.unwrap_or(kept.display_name),
         };
-        let text = describe_change(old.as_ref(), &new);
         let request = PutWorkspaceRequest { workspace: Some(new) };
         let put = authority.gate.call(request, async |channel, it| {
             WorkspaceServiceClient::new(channel).put_workspace(it).await
@@ -115,12 +114,14 @@ impl Put {
         let put = put.await.map_err(|error| match error.reason().as_str() {
             "ROLE_MISSING" => CommandFailure::new(
                 Exit::Refused,
-                "you need the admin role for the workspace and for its new parent; to create a \
-                 workspace, you need it for * or for the new id",
+                "you need the admin role for the workspace and, to move it, for both parents. A \
+                 new workspace needs it for the new id, and a root for *",
             ),
             _ => CommandFailure::from(error).at(&authority.server),
         })?;
-        Ok(output.print(&put, || text)?)
+        // The server may have shortened the name.
+        let stored = put.workspace.clone().unwrap_or_default();
+        Ok(output.print(&put, || describe_change(old.as_ref(), &stored))?)
     }
 }
 

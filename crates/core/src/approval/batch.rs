@@ -19,7 +19,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    Annotations, Approval, ApprovalKey, ApprovalView, Entry, Event, EventKind, Verdict,
+    Annotations, Approval, ApprovalKey, ApprovalView, Entry, Event, EventKind, State, Verdict,
     budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
     gate::{self, Allowance, GateOutcome, Require, RequireInputs},
@@ -63,6 +63,8 @@ pub enum Step<'a> {
     Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
     Deadlines { key: ApprovalKey, path: &'a [WorkspaceId] },
+    /// Escalates a pending request, because its workspace has just been registered below `parent`.
+    Escalate { key: ApprovalKey, parent: &'a WorkspaceId },
 }
 
 /// The result of one step.
@@ -114,6 +116,7 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
                 Answer::Command(batch.apply_command(&key, command, path, people))
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
+            Step::Escalate { key, parent } => Answer::Command(batch.escalate(&key, parent)),
         };
     }
     (answers, batch.finish(&series_before))
@@ -329,6 +332,15 @@ impl Batch {
     ) -> Result<ApprovalView, Error> {
         let events = deadlines::apply(&self.approval(key)?.approval, path, self.state.now);
         self.record(events);
+        self.approval(key)
+    }
+
+    fn escalate(&mut self, key: &ApprovalKey, parent: &WorkspaceId) -> Result<ApprovalView, Error> {
+        let approval = self.approval(key)?.approval;
+        let now = self.state.now;
+        if approval.state() == State::Pending && !approval.has_expired(now) {
+            self.record(vec![deadlines::escalate(&approval, parent, now)]);
+        }
         self.approval(key)
     }
 

@@ -11,7 +11,7 @@ use super::{
     budget::BudgetUseEvent,
     state::State,
     stop::StopEvent,
-    workspace::{MovePaths, WorkspaceEvent},
+    workspace::{MovePaths, WorkspaceEvent, WorkspaceEventKind},
 };
 use crate::model::{UnknownName, unknown_name};
 
@@ -188,8 +188,7 @@ pub enum EntryKind {
     BudgetUsed,
     Stopped,
     Resumed,
-    WorkspaceMoved,
-    WorkspaceDeleted,
+    Workspace(WorkspaceEventKind),
 }
 
 impl TryFrom<String> for EntryKind {
@@ -197,11 +196,10 @@ impl TryFrom<String> for EntryKind {
 
     /// Parses the name that the type has in the database.
     fn try_from(name: String) -> Result<Self, UnknownName> {
-        match (StopEvent::resumes(&name), WorkspaceEvent::deletes(&name)) {
+        match (StopEvent::resumes(&name), name.parse::<WorkspaceEventKind>().ok()) {
             (Some(false), _) => Ok(Self::Stopped),
             (Some(true), _) => Ok(Self::Resumed),
-            (None, Some(false)) => Ok(Self::WorkspaceMoved),
-            (None, Some(true)) => Ok(Self::WorkspaceDeleted),
+            (None, Some(kind)) => Ok(Self::Workspace(kind)),
             (None, None) if name == BudgetUseEvent::TYPE_NAME => Ok(Self::BudgetUsed),
             (None, None) => name.parse::<EventKind>().map(Self::Approval),
         }
@@ -209,7 +207,7 @@ impl TryFrom<String> for EntryKind {
 }
 
 impl Entry {
-    /// Set if a workspace was put in a new place.
+    /// Set for every event about a workspace, except its deletion.
     pub fn move_paths(&self) -> Option<&MovePaths> {
         if let Self::Workspace(event) = self { event.paths.as_ref() } else { None }
     }
@@ -220,8 +218,7 @@ impl Entry {
             Self::BudgetUsed(_) => EntryKind::BudgetUsed,
             Self::Stop(event) if event.resumes => EntryKind::Resumed,
             Self::Stop(_) => EntryKind::Stopped,
-            Self::Workspace(event) if event.is_deleted => EntryKind::WorkspaceDeleted,
-            Self::Workspace(_) => EntryKind::WorkspaceMoved,
+            Self::Workspace(event) => EntryKind::Workspace(event.kind),
         }
     }
 

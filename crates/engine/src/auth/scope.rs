@@ -28,6 +28,14 @@ impl Scope {
         }
     }
 
+    /// The roots of the subtrees. `None` for all workspaces.
+    pub fn roots(&self) -> Option<&[WorkspaceId]> {
+        match self {
+            Self::All => None,
+            Self::Subtrees(roots) => Some(&roots[..]),
+        }
+    }
+
     /// The part of a path that puts its workspace in scope: up to the nearest workspace that the
     /// scope names. Empty if the scope is all workspaces, None if the workspace is not in scope.
     pub fn part_of<'a>(&self, path: &'a [WorkspaceId]) -> Option<&'a [WorkspaceId]> {

@@ -81,7 +81,10 @@ fn is_below(logged: &LoggedEvent, workspace: &WorkspaceId) -> bool {
 #[cfg(test)]
 pub(super) mod tests {
     use approval_core::{
-        approval::{Entry, workspace::WorkspaceEvent},
+        approval::{
+            Entry,
+            workspace::{WorkspaceEvent, WorkspaceEventKind},
+        },
         test_util::example_principal,
     };
 
@@ -103,7 +106,7 @@ pub(super) mod tests {
             parent_id: None,
             moved_from: None,
             paths: None,
-            is_deleted: true,
+            kind: WorkspaceEventKind::Deleted,
             actor: example_principal("admin"),
             time: jiff::Timestamp::UNIX_EPOCH,
         });

@@ -60,9 +60,9 @@ CROSS JOIN LATERAL (
     SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
     WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
     UNION ALL
-    SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'revived' END, NULL, coalesce(w.revive_time, 'epoch'), NULL
+    SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'cutoff' END, NULL, coalesce(w.replay_cutoff, 'epoch'), NULL
     FROM approval_authority.workspaces AS w
-    WHERE w.namespace = q.namespace AND w.id = q.workspace_id AND (w.is_deleted OR w.revive_time IS NOT NULL)
+    WHERE w.namespace = q.namespace AND w.id = q.workspace_id AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
 ) AS f
 LEFT JOIN LATERAL (
     SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
@@ -338,10 +338,10 @@ fn fill(inputs: &mut RequireInputs, row: &Row) -> Result<(), StoreError> {
             inputs.allowed_with_key = Some(EarlierUse { time, is_same_operation });
         }
         "block" => inputs.block_start = Some(columns.get("time")?),
-        "deleted" | "revived" => {
+        "deleted" | "cutoff" => {
             inputs.is_workspace_deleted = part == "deleted";
             // The epoch stands for never, and precedes every attempt.
-            inputs.revive_time = Some(columns.get("time")?);
+            inputs.replay_cutoff = Some(columns.get("time")?);
         }
         other => return Err(StoreError::corrupt(format!("part {other}"))),
     }

@@ -3,7 +3,7 @@
 
 use std::{pin::pin, sync::Arc};
 
-use approval_api::names::Namespace;
+use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::evidence::{
     VerifyError,
     audit::{Audit, Log},
@@ -134,13 +134,13 @@ impl Store {
     }
 
     /// The receipt of an approval or a budget use up to the last signed checkpoint. `None` if it
-    /// has no events there, retention has deleted the first one, or it names a workspace that
-    /// `may_disclose` rejects.
+    /// has no events there, retention has deleted the first one, or it names a workspace besides
+    /// its own that is outside the subtrees of `roots`. Without `roots`, it may name any.
     pub async fn receipt(
         &self,
         tree: &Tree,
         id: Uuid,
-        may_disclose: impl Fn(&str) -> bool,
+        roots: Option<&[WorkspaceId]>,
     ) -> Result<Option<Receipt>, StoreError> {
         let Some((_, note)) = &tree.signed else { return Ok(None) };
         let checkpoint = Checkpoint::of_note(note)
@@ -154,7 +154,7 @@ impl Store {
         if let Some(row) = uses.first() {
             let event = leaves::plain_event(row)?;
             let is_signed = event.leaf_hash.is_some() && event.revision <= checkpoint.size;
-            if !is_signed || !may_disclose(event.leaf.workspace_id) {
+            if !is_signed {
                 return Ok(None);
             }
             let texts = event.use_texts().ok_or_else(|| altered(event.revision))?;
@@ -164,6 +164,7 @@ impl Store {
         let Some(row) = approvals.first() else { return Ok(None) };
         let approval = leaves::approval(row)?;
         let mut entries = Vec::new();
+        let mut named = Vec::new();
         for row in &events {
             let mut event = leaves::event(row, Some(&approval))?;
             if approval.id() != id
@@ -174,12 +175,18 @@ impl Store {
                 break;
             }
             let paths = event.private.verdicts.iter().flat_map(|verdict| &verdict.path);
-            if !paths.chain([&event.leaf.workspace_id]).all(|workspace| may_disclose(workspace)) {
-                return Ok(None);
+            for workspace in paths.chain([&event.leaf.workspace_id]) {
+                named.push(WorkspaceId::parse(workspace).map_err(StoreError::corrupt)?);
             }
             let texts = event.texts().map_err(StoreError::corrupt)?;
             let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
             entries.push((texts, proof));
+        }
+        named.retain(|workspace| *workspace != approval.request.operation.workspace_id);
+        if let Some(roots) = roots
+            && !self.are_all_below(&tree.namespace, &named, roots).await?
+        {
+            return Ok(None);
         }
         Ok((!entries.is_empty()).then(|| Receipt::new(entries)))
     }

@@ -8,8 +8,10 @@ use std::{
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
-        Annotations, Entry, Event, EventKind, budget::BudgetUseEvent, stop::StopEvent,
-        workspace::WorkspaceEvent,
+        Annotations, Entry, Event, EventKind,
+        budget::BudgetUseEvent,
+        stop::StopEvent,
+        workspace::{WorkspaceEvent, WorkspaceEventKind},
     },
     error::Error,
 };
@@ -288,59 +290,61 @@ fn logged_event(
     let passkeys = passkeys.map(|Json(ids)| ids).unwrap_or_default();
     let move_paths: Option<Json<_>> = columns.get("move_paths")?;
     let mut annotations = Annotations::default();
-    let entry = match (WorkspaceEvent::deletes(event_type), StopEvent::resumes(event_type)) {
-        (_, Some(resumes)) => {
-            let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
-                return Err(StoreError::corrupt("a stop without its id or its actor"));
-            };
-            let requester = requester.map(OnBehalfOf::stored);
-            let reason = note.unwrap_or_else(Text::empty);
-            Entry::Stop(StopEvent {
-                stop_id,
-                workspace_id,
-                requester,
-                aliases: aliases.map(|Json(aliases)| aliases).unwrap_or_default(),
-                reason,
-                resumes,
-                actor,
-                passkeys,
-                time,
-            })
-        }
-        (Some(is_deleted), None) => {
-            let actor = actor.ok_or_else(|| StoreError::corrupt("a move without an actor"))?;
-            Entry::Workspace(WorkspaceEvent {
-                workspace_id,
-                parent_id,
-                moved_from,
-                paths: move_paths.map(|Json(paths)| paths),
-                is_deleted,
-                actor,
-                time,
-            })
-        }
-        (None, None) if event_type == BudgetUseEvent::TYPE_NAME => {
-            let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
-                return Err(StoreError::corrupt("BUDGET_USED without its use or its actor"));
-            };
-            let on_behalf_of = requester.map(OnBehalfOf::stored);
-            let reason = note.unwrap_or_else(Text::empty);
-            Entry::BudgetUsed(BudgetUseEvent {
-                workspace_id,
-                actor,
-                on_behalf_of,
-                reason,
-                time,
-                used,
-            })
-        }
-        (None, None) => {
-            let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
-            let approval = decode::approval(&columns)?;
-            annotations = decode::annotations(&columns)?;
-            Entry::Approval(Event { kind, workspace_id, approval, actor, note, passkeys, time })
-        }
-    };
+    let entry =
+        match (event_type.parse::<WorkspaceEventKind>().ok(), StopEvent::resumes(event_type)) {
+            (_, Some(resumes)) => {
+                let (Some(stop_id), Some(actor)) = (stop_id, actor) else {
+                    return Err(StoreError::corrupt("a stop without its id or its actor"));
+                };
+                let requester = requester.map(OnBehalfOf::stored);
+                let reason = note.unwrap_or_else(Text::empty);
+                Entry::Stop(StopEvent {
+                    stop_id,
+                    workspace_id,
+                    requester,
+                    aliases: aliases.map(|Json(aliases)| aliases).unwrap_or_default(),
+                    reason,
+                    resumes,
+                    actor,
+                    passkeys,
+                    time,
+                })
+            }
+            (Some(kind), None) => {
+                let actor = actor
+                    .ok_or_else(|| StoreError::corrupt("a change of the tree without an actor"))?;
+                Entry::Workspace(WorkspaceEvent {
+                    kind,
+                    workspace_id,
+                    parent_id,
+                    moved_from,
+                    paths: move_paths.map(|Json(paths)| paths),
+                    actor,
+                    time,
+                })
+            }
+            (None, None) if event_type == BudgetUseEvent::TYPE_NAME => {
+                let (Some(Json(used)), Some(actor)) = (budget_use, actor) else {
+                    return Err(StoreError::corrupt("BUDGET_USED without its use or its actor"));
+                };
+                let on_behalf_of = requester.map(OnBehalfOf::stored);
+                let reason = note.unwrap_or_else(Text::empty);
+                Entry::BudgetUsed(BudgetUseEvent {
+                    workspace_id,
+                    actor,
+                    on_behalf_of,
+                    reason,
+                    time,
+                    used,
+                })
+            }
+            (None, None) => {
+                let kind = event_type.parse::<EventKind>().map_err(StoreError::corrupt)?;
+                let approval = decode::approval(&columns)?;
+                annotations = decode::annotations(&columns)?;
+                Entry::Approval(Event { kind, workspace_id, approval, actor, note, passkeys, time })
+            }
+        };
     let path = [entry.workspace_id().clone()].into();
     let origin = [origin(&entry).clone()].into();
     Ok(LoggedEvent { revision, tag, follows, entry, annotations, path, origin })

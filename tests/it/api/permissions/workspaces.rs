@@ -145,10 +145,7 @@ async fn all_invalid_fields_are_named() {
     let details = tonic_types::StatusExt::get_error_details(&refused);
     let violations = &details.bad_request().expect("violations").field_violations;
     let fields: Vec<&str> = violations.iter().map(|v| v.field.as_str()).collect();
-    assert_eq!(
-        fields,
-        ["workspace.namespace", "workspace.id", "workspace.parent_id", "workspace.display_name"]
-    );
+    assert_eq!(fields, ["workspace.namespace", "workspace.id", "workspace.parent_id"]);
     let nothing = proto::PutWorkspaceRequest { workspace: None };
     let refused = admin.workspaces.put_workspace(nothing).await.expect_err("nothing");
     assert_eq!(refused.code(), Code::InvalidArgument);

@@ -2,10 +2,6 @@ use jiff::SignedDuration;
 
 use super::*;
 
-fn with_key(action: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { idempotency_key: action.to_owned(), ..request("w1", action) }
-}
-
 #[tokio::test]
 async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
     let scene = Scene::new().await;
@@ -22,8 +18,8 @@ async fn approver_of_a_subtree_keeps_the_history_of_a_deleted_workspace() {
     backend.approvals.clone().report_result(report).await.unwrap();
     let mut stream = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
     for expected in [
-        EventType::WorkspaceMoved,
-        EventType::WorkspaceMoved,
+        EventType::WorkspaceCreated,
+        EventType::WorkspaceCreated,
         EventType::Requested,
         EventType::Escalated,
         EventType::Approved,
@@ -52,7 +48,6 @@ async fn deleted_workspace_takes_no_requests_budget_uses_or_children() {
             assert_reason(backend.ask(request(workspace, action)).await, "WORKSPACE_DELETED");
         }
         assert_reason(admin.put_workspace("child", workspace).await, "WORKSPACE_DELETED");
-        assert_reason(admin.put_workspace(workspace, "other").await, "WORKSPACE_ID_RESERVED");
     }
     let script = crate::cli::Person::of("backend", server.address);
     assert_eq!(script.runs(&["require", "w1", DELETE]).await.code, Some(5));
@@ -87,13 +82,10 @@ async fn revived_workspace_keeps_its_denials_but_no_approval_or_key() {
 }
 
 #[tokio::test]
-async fn subtree_is_deleted_only_with_force_and_without_a_stop() {
+async fn subtree_is_deleted_only_with_force() {
     let scene = Scene::new().await;
-    let Scene { admin, backend, lead, .. } = &scene;
+    let Scene { admin, backend, .. } = &scene;
     assert_reason(admin.delete_workspace("tree", false).await, "WORKSPACE_HAS_CHILDREN");
-    let stop_id = stop(lead, "w1", "").await.unwrap();
-    assert_reason(admin.delete_workspace("root", true).await, "STOPPED");
-    resume(lead, &stop_id).await.unwrap();
 
     // More than the store cancels in one chunk.
     let requests = (0..140).map(|n| {

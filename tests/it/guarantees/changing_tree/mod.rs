@@ -14,7 +14,10 @@ use crate::{
 };
 
 mod deleting;
+mod mirroring;
 mod moving;
+
+const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
 
 const DELETE: &str = "delete_workspace";
 
@@ -32,7 +35,8 @@ allow = true
 budget = { name = "refunds", max_calls = 100, window = "1h" }
 "#;
 
-/// root > tree > w1, and root > other.
+/// root > tree > w1, and root > other. Carol is an admin of `root`, and Bob of `w1`, `other` and
+/// the unregistered `new`.
 struct Scene {
     database: Database,
     server: TestServer,
@@ -50,6 +54,8 @@ impl Scene {
         let policy = policy_text()
             + ACTIONS
             + &binding("viewer", "stranger", "workspaces = ['other']")
+            + &binding("admin", "bob", "workspaces = ['w1', 'other', 'new']")
+            + &binding("admin", "carol", "workspaces = ['root']")
             + &binding("requester", "acme-only", "workspaces = ['tree']");
         let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
         let admin = server.caller("admin").await;
@@ -73,6 +79,17 @@ impl Scene {
     async fn cause(&self, id: &str) -> Option<CancellationCause> {
         Some(self.alice.get(id).await.unwrap().cancellation?.cause())
     }
+}
+
+fn with_key(action: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest { idempotency_key: action.to_owned(), ..request("w1", action) }
+}
+
+/// A stream of the events from now on.
+async fn new_events(caller: &Caller) -> tonic::Streaming<proto::WatchApprovalsResponse> {
+    let mut stream = caller.watch(Default::default()).await.unwrap();
+    watch::next(&mut stream).await;
+    stream
 }
 
 #[track_caller]

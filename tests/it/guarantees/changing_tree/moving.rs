@@ -1,8 +1,6 @@
 use super::*;
 use crate::operations::notify::{Endpoint, receiver::Receiver};
 
-const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR UPDATE";
-
 #[tokio::test]
 async fn move_cancels_the_subtree_but_registering_and_renaming_cancel_nothing() {
     let scene = Scene::new().await;

@@ -7,9 +7,8 @@ use approval_authority::proto::envoy::{
     self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
 };
 use approval_client::proto::{
-    self, ApprovalState, DeleteWorkspaceRequest, EventType, ListStopsRequest, Outcome,
-    RequireApprovalRequest, ResumeRequest, StopRequest, WatchStart, event::Subject,
-    watch_approvals_response::Message,
+    self, ApprovalState, EventType, ListStopsRequest, Outcome, RequireApprovalRequest,
+    ResumeRequest, StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
 };
 use approval_core::{
     approval::{
@@ -238,8 +237,6 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
     }
     // A workspace cannot be moved out of the stopped subtree.
     is_stopped(admin.put_workspace("leaf", "").await);
-    let delete = DeleteWorkspaceRequest { workspace_id: "branch".to_owned(), ..Default::default() };
-    is_stopped(admin.workspaces.clone().delete_workspace(delete).await);
     admin.put_workspace("branch", "").await.expect("it moves with all below it");
     admin.put_workspace("branch", "tree").await.expect("and back");
     let refused = resume(&secrets, &stopped).await.expect_err("not theirs");

@@ -67,9 +67,9 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     assert!(above.received().is_empty(), "it was brought to the team");
-    // The moves come first, unless the endpoint's cursor was created after them.
+    // The registrations come first, unless the endpoint's cursor was created after them.
     let mut event = program.next().await.json();
-    while event["type"] == "EVENT_TYPE_WORKSPACE_MOVED" {
+    while event["type"] == "EVENT_TYPE_WORKSPACE_CREATED" {
         event = program.next().await.json();
     }
     assert_eq!(event["type"], "EVENT_TYPE_REQUESTED");

@@ -137,7 +137,7 @@ async fn webhook_gets_budget_uses_stops_and_moves_with_its_own_header() {
     let expected = [
         "BUDGET_USED",
         "BUDGET_USED",
-        "WORKSPACE_MOVED",
+        "WORKSPACE_CREATED",
         "WORKSPACE_DELETED",
         "STOPPED",
         "RESUMED",

@@ -134,8 +134,9 @@ pub struct RequireInputs {
     /// The current value of [`Terms::path`]. It is read only if the call has one.
     pub path: Vec<WorkspaceId>,
     pub is_workspace_deleted: bool,
-    /// When the workspace was last created again after a deletion.
-    pub revive_time: Option<Timestamp>,
+    /// Attempts that were allowed until then cannot be replayed. It is the workspace's last
+    /// revival, or the start of a stop from whose subtree it has moved away.
+    pub replay_cutoff: Option<Timestamp>,
     /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
     /// `consumed_with_key` predates them.
     pub stops: Vec<Stop>,
@@ -173,7 +174,7 @@ impl RequireInputs {
     /// Whether an attempt that was allowed at some time may still get that answer again. After a
     /// revival, it would run on another workspace of the same id.
     pub(super) fn can_replay(&self, allowed: Timestamp, now: Timestamp) -> bool {
-        now < after(allowed, REPLAY_WINDOW) && self.revive_time.is_none_or(|time| time < allowed)
+        now < after(allowed, REPLAY_WINDOW) && self.replay_cutoff.is_none_or(|time| time < allowed)
     }
 
     /// When the operation became stale.

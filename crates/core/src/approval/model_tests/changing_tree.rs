@@ -182,7 +182,7 @@ impl Model for ChangingTree {
                         .as_ref()
                         .is_some_and(|used| used.time == state.world.now)
                         && state.world.stop.is_none()
-                        && state.world.tree.0[&id("leaf")].revive_time.is_none()
+                        && state.world.tree.0[&id("leaf")].replay_cutoff.is_none()
                 };
                 !approvals[..state.before_revival].iter().any(replays)
                     && approvals.iter().filter(must_replay).all(replays)

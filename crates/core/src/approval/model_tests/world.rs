@@ -141,8 +141,7 @@ impl World {
                 }
             }
         }
-        let nodes = plan.events.into_iter().map(|(event, node)| (event.workspace_id, node));
-        Arc::make_mut(&mut self.tree).0.extend(nodes);
+        Arc::make_mut(&mut self.tree).apply(&plan);
         Ok(())
     }
 
@@ -240,7 +239,7 @@ impl World {
             parent: node.and_then(|node| node.parent_id.clone()),
             path: node.map(|_| self.tree.path(&operation.workspace_id)).unwrap_or_default(),
             is_workspace_deleted: node.is_some_and(|node| node.is_deleted),
-            revive_time: node.and_then(|node| node.revive_time),
+            replay_cutoff: node.and_then(|node| node.replay_cutoff),
             pending: self.pending_with(call),
             recent_denials: denials()
                 .filter(|a| here(a) && of(a).action == operation.action)

@@ -19,7 +19,7 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
         store.publish_checkpoint(&tree, grown.size, &head).await.expect("published");
     }
     assert!(
-        store.receipt(&tree().await, approval, |_| true).await.expect("looked up").is_none(),
+        store.receipt(&tree().await, approval, None).await.expect("looked up").is_none(),
         "it has no leaves"
     );
 }

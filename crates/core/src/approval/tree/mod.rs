@@ -1,0 +1,330 @@
+//! The rules for changing the tree of workspaces.
+//!
+//! A workspace's place decides who approves its requests, on which terms, and who reads its
+//! history. So a move cancels the open approvals below it, and a deleted workspace stays in its
+//! place as a tombstone.
+//!
+//! The tree mirrors that of a backend, which has already committed its change. After a refusal the
+//! old approvers keep deciding, so these rules refuse as little as possible.
+
+use std::{collections::BTreeMap, iter};
+
+use approval_api::names::{Principal, WorkspaceId};
+use jiff::Timestamp;
+
+use super::{
+    CancelCause,
+    stop::Stop,
+    transition::Command,
+    workspace::{MAX_DEPTH, MovePaths, WorkspaceEvent, WorkspaceEventKind},
+};
+use crate::error::Error;
+
+const MAX_DISPLAY_NAME_CHARS: usize = 200;
+
+/// A registered workspace, or its tombstone.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Node {
+    /// `None` for a root.
+    pub parent_id: Option<WorkspaceId>,
+    pub display_name: String,
+    pub is_deleted: bool,
+    /// As in [`RequireInputs::replay_cutoff`](super::gate::RequireInputs::replay_cutoff).
+    pub replay_cutoff: Option<Timestamp>,
+}
+
+/// The workspaces of a namespace, or the part of them that a change depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Tree(pub BTreeMap<WorkspaceId, Node>);
+
+/// An admin's command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Change {
+    pub id: WorkspaceId,
+    pub kind: ChangeKind,
+    pub actor: Principal,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChangeKind {
+    /// Registers, moves, renames or revives the workspace. The name is shortened and cleaned.
+    Put { parent_id: Option<WorkspaceId>, display_name: String },
+    /// With `force`, also deletes its descendants (AIP-135).
+    Delete { force: bool },
+}
+
+/// The effects of a change. One transaction must apply all of them, in the order of the fields.
+#[derive(Debug, Default)]
+pub struct Plan {
+    /// The command for every open approval in these workspaces.
+    pub cancel: Option<(Command, Vec<WorkspaceId>)>,
+    pub updates: Vec<NodeUpdate>,
+    /// The parent of a newly registered workspace, which has not heard of its pending requests.
+    pub escalate_to: Option<WorkspaceId>,
+}
+
+/// A new version of a node.
+#[derive(Clone, Debug)]
+pub struct NodeUpdate {
+    pub id: WorkspaceId,
+    pub node: Node,
+    /// `None` for a new name, a new cutoff, or a new root.
+    pub event: Option<WorkspaceEvent>,
+}
+
+impl Tree {
+    /// A workspace and its ancestors, nearest first. An unregistered workspace is a root.
+    pub fn path(&self, id: &WorkspaceId) -> Vec<WorkspaceId> {
+        let path = iter::successors(Some(id), |id| self.0.get(id)?.parent_id.as_ref());
+        path.take(MAX_DEPTH).cloned().collect()
+    }
+
+    /// A copy of a workspace's node. An unregistered workspace is a root without a name.
+    pub fn node(&self, id: &WorkspaceId) -> Node {
+        self.0.get(id).cloned().unwrap_or_default()
+    }
+
+    /// Whether a change can affect descendants or approvals. A new name cannot.
+    pub fn needs_subtree(&self, change: &Change) -> bool {
+        let ChangeKind::Put { parent_id, .. } = &change.kind else { return true };
+        self.0.get(&change.id).is_none_or(|node| node.is_deleted || node.parent_id != *parent_id)
+    }
+
+    /// Decides a change. The tree must have the ancestors of the workspace and of its new parent,
+    /// and its subtree [if needed](Self::needs_subtree). `stops` are the namespace's active stops,
+    /// and those that began within the [replay window](super::gate::REPLAY_WINDOW).
+    ///
+    /// `is_permitted` says whether the actor is an admin of the first workspace of a path. For an
+    /// empty path, it says whether they are an admin of all workspaces.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::RoleMissing`] without the necessary roles. [`Error::Stopped`] if a move would take
+    /// the workspace out of a stop. The other errors say why the tree cannot have the new shape.
+    pub fn plan(
+        &self,
+        change: &Change,
+        stops: &[Stop],
+        is_permitted: &dyn Fn(&[WorkspaceId]) -> bool,
+        now: Timestamp,
+    ) -> Result<Plan, Error> {
+        let from = self.path(&change.id);
+        if !is_permitted(&from) {
+            return Err(Error::RoleMissing);
+        }
+        match &change.kind {
+            ChangeKind::Put { parent_id, display_name } => {
+                let old = self.node(&change.id);
+                let new = Node {
+                    parent_id: parent_id.clone(),
+                    display_name: clean_name(display_name),
+                    is_deleted: false,
+                    replay_cutoff: old.replay_cutoff.max(old.is_deleted.then_some(now)),
+                };
+                let ancestors = parent_id.iter().flat_map(|parent| self.path(parent));
+                let to = iter::once(change.id.clone()).chain(ancestors).collect();
+                let paths = MovePaths { from, to };
+                if !self.may_put(&change.id, &new, &paths, is_permitted) {
+                    return Err(Error::RoleMissing);
+                }
+                self.put(change, new, &paths, stops, now)
+            }
+            ChangeKind::Delete { force } => self.delete(change, *force, now),
+        }
+    }
+
+    /// Stores the nodes of a plan.
+    pub fn apply(&mut self, plan: &Plan) {
+        self.0.extend(plan.updates.iter().map(|update| (update.id.clone(), update.node.clone())));
+    }
+
+    /// Whether the admin of a workspace also has the roles for the places that it leaves and enters.
+    fn may_put(
+        &self,
+        id: &WorkspaceId,
+        new: &Node,
+        paths: &MovePaths,
+        is_permitted: &dyn Fn(&[WorkspaceId]) -> bool,
+    ) -> bool {
+        let old_ancestors = &paths.from[1..];
+        let new_ancestors = &paths.to[1..];
+        if self.0.get(id).is_some_and(|old| !old.is_deleted && old.parent_id == new.parent_id) {
+            return true;
+        }
+        // A root has no ancestors, so making one needs the role for all workspaces.
+        is_permitted(new_ancestors) && (old_ancestors.is_empty() || is_permitted(old_ancestors))
+    }
+
+    fn put(
+        &self,
+        change: &Change,
+        mut new: Node,
+        paths: &MovePaths,
+        stops: &[Stop],
+        now: Timestamp,
+    ) -> Result<Plan, Error> {
+        let id = &change.id;
+        let levels = self.levels(id);
+        self.check_shape(id, &paths.to[1..], levels.len())?;
+        let subtree = levels.concat();
+        let in_place = MovePaths { from: paths.to.clone(), to: paths.to.clone() };
+        let event = |kind, node: &Node| change.event(kind, node, &in_place, now);
+        let mut plan = Plan::default();
+
+        let Some(old) = self.0.get(id) else {
+            // Registering cancels nothing, because a backend's first request may arrive before it.
+            let is_logged = new.parent_id.is_some();
+            let event = is_logged.then(|| event(WorkspaceEventKind::Created, &new));
+            plan.escalate_to.clone_from(&new.parent_id);
+            plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
+            return Ok(plan);
+        };
+        let mut current = old.clone();
+        if old.parent_id != new.parent_id {
+            let cutoff = cutoff_after_move(paths, stops)?;
+            new.replay_cutoff = new.replay_cutoff.max(cutoff);
+            current.parent_id.clone_from(&new.parent_id);
+            let event = Some(WorkspaceEvent {
+                moved_from: old.parent_id.clone(),
+                ..change.event(WorkspaceEventKind::Moved, &current, paths, now)
+            });
+            plan.updates.push(NodeUpdate { id: id.clone(), node: current.clone(), event });
+            plan.updates.extend(subtree[1..].iter().filter_map(|id| self.raise_cutoff(id, cutoff)));
+            plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceMoved), subtree));
+        }
+        if current != new {
+            let kind = old.is_deleted.then_some(WorkspaceEventKind::Created);
+            let event = kind.map(|kind| event(kind, &new));
+            plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
+        }
+        Ok(plan)
+    }
+
+    /// Checks that a subtree with `height` levels can hang below `ancestors`.
+    fn check_shape(
+        &self,
+        id: &WorkspaceId,
+        ancestors: &[WorkspaceId],
+        height: usize,
+    ) -> Result<(), Error> {
+        if ancestors.contains(id) {
+            return Err(Error::WorkspaceCycle);
+        }
+        if let Some(parent) = ancestors.first()
+            && self.0.get(parent).ok_or(Error::ParentNotFound)?.is_deleted
+        {
+            return Err(Error::WorkspaceDeleted);
+        }
+        if ancestors.len() + height > MAX_DEPTH {
+            return Err(Error::TreeTooDeep);
+        }
+        Ok(())
+    }
+
+    fn raise_cutoff(&self, id: &WorkspaceId, cutoff: Option<Timestamp>) -> Option<NodeUpdate> {
+        let old = self.0.get(id).filter(|node| node.replay_cutoff < cutoff)?;
+        let node = Node { replay_cutoff: cutoff, ..old.clone() };
+        Some(NodeUpdate { id: id.clone(), node, event: None })
+    }
+
+    /// No stop refuses a deletion, because the tombstones stay under it.
+    fn delete(&self, change: &Change, force: bool, now: Timestamp) -> Result<Plan, Error> {
+        if self.node(&change.id).is_deleted {
+            // The caller may have lost the first response.
+            return Ok(Plan::default());
+        }
+        let subtree = self.levels(&change.id).concat();
+        // Children come first, so that subscribers never see a live workspace below a deleted one.
+        let live: Vec<&WorkspaceId> =
+            subtree.iter().rev().filter(|id| !self.node(id).is_deleted).collect();
+        if live.len() > 1 && !force {
+            return Err(Error::WorkspaceHasChildren);
+        }
+        let updates = live.into_iter().map(|id| {
+            let node = Node { is_deleted: true, ..self.node(id) };
+            let event = WorkspaceEvent {
+                kind: WorkspaceEventKind::Deleted,
+                workspace_id: id.clone(),
+                parent_id: None,
+                moved_from: node.parent_id.clone(),
+                paths: None,
+                actor: change.actor.clone(),
+                time: now,
+            };
+            NodeUpdate { id: id.clone(), node, event: Some(event) }
+        });
+        let updates = updates.collect();
+        let cancel = Some((change.cancel_command(CancelCause::WorkspaceDeleted), subtree));
+        Ok(Plan { cancel, updates, escalate_to: None })
+    }
+
+    /// A subtree with its tombstones: the root, its children, their children, and so on.
+    fn levels(&self, root: &WorkspaceId) -> Vec<Vec<WorkspaceId>> {
+        if !self.0.contains_key(root) {
+            return vec![vec![root.clone()]];
+        }
+        let mut children: BTreeMap<&WorkspaceId, Vec<WorkspaceId>> = BTreeMap::new();
+        for (id, node) in &self.0 {
+            if let Some(parent) = &node.parent_id {
+                children.entry(parent).or_default().push(id.clone());
+            }
+        }
+        let next_level = |level: &Vec<WorkspaceId>| {
+            let next: Vec<WorkspaceId> =
+                level.iter().filter_map(|id| children.remove(id)).flatten().collect();
+            (!next.is_empty()).then_some(next)
+        };
+        iter::successors(Some(vec![root.clone()]), next_level).collect()
+    }
+}
+
+impl Change {
+    fn cancel_command(&self, cause: CancelCause) -> Command {
+        Command::Cancel { cause, by: Some(self.actor.clone()) }
+    }
+
+    /// The event after which the workspace has this node.
+    fn event(
+        &self,
+        kind: WorkspaceEventKind,
+        node: &Node,
+        paths: &MovePaths,
+        now: Timestamp,
+    ) -> WorkspaceEvent {
+        WorkspaceEvent {
+            kind,
+            workspace_id: self.id.clone(),
+            parent_id: node.parent_id.clone(),
+            moved_from: None,
+            paths: Some(paths.clone()),
+            actor: self.actor.clone(),
+            time: now,
+        }
+    }
+}
+
+/// When the latest stop began that a move leaves behind. The gate no longer finds that stop, so the
+/// subtree must remember which idempotency keys it ended. Fails if such a stop is still active.
+fn cutoff_after_move(paths: &MovePaths, stops: &[Stop]) -> Result<Option<Timestamp>, Error> {
+    let left_behind = stops.iter().filter(|stop| {
+        paths.from.contains(&stop.workspace_id) && !paths.to.contains(&stop.workspace_id)
+    });
+    match left_behind.clone().find(|stop| !stop.is_resumed) {
+        Some(stop) => Err(Error::stopped(stop)),
+        None => Ok(left_behind.map(|stop| stop.stop_time).max()),
+    }
+}
+
+/// A name never fails a call, or whoever chooses it could keep a workspace out of the tree, and so
+/// out of its team's stops.
+fn clean_name(name: &str) -> String {
+    let characters = name.chars().map(|c| if c.is_control() { ' ' } else { c });
+    if name.chars().count() <= MAX_DISPLAY_NAME_CHARS {
+        characters.collect()
+    } else {
+        characters.take(MAX_DISPLAY_NAME_CHARS - 1).chain(['…']).collect()
+    }
+}
+
+#[cfg(test)]
+mod fuzz_tests;

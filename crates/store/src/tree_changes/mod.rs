@@ -1,0 +1,236 @@
+//! Changes the tree of workspaces, and cancels the approvals that this concerns, in one
+//! transaction. So no server can use such an approval after the change, and a crash leaves nothing
+//! half done.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
+    approval::{
+        Approval, ApprovalKey, Entry, EventKind,
+        batch::{Changes, Snapshot, Step, decide},
+        gate::REPLAY_WINDOW,
+        people::People,
+        stop::Stop,
+        tree::{Change, Node, NodeUpdate, Plan},
+    },
+    error::Error,
+};
+use approval_runtime::telemetry::metrics::METRICS;
+use tokio_postgres::types::ToSql;
+use uuid::Uuid;
+
+use self::reads::TreeReads;
+use crate::{
+    Store, StoreError, approvals,
+    batch::{self, LockMode, series},
+    client::rows::column,
+    log::append::{LockedLog, NewEvents},
+    stops,
+};
+
+mod reads;
+
+/// How many approvals or events are in memory at once. An approval can have 64 KiB of context.
+const CHUNK_SIZE: usize = 128;
+
+/// How often a transaction starts again because a batch has locked an approval that is new to it.
+const MAX_ATTEMPTS: usize = 50;
+
+const WRITE_NODES: &str = "-- write_workspace_nodes(): each with the revision of its event, or 0
+INSERT INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision)
+SELECT $1, n.id, n.parent_id, n.display_name, n.is_deleted, n.replay_cutoff, n.revision
+FROM unnest($2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[])
+    AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision)
+ON CONFLICT (namespace, id) DO UPDATE SET parent_id = excluded.parent_id, display_name = excluded.display_name,
+    is_deleted = excluded.is_deleted, replay_cutoff = excluded.replay_cutoff,
+    revision = greatest(w.revision, excluded.revision)";
+
+/// A transaction that changes a namespace's tree. Each change sees the effects of those before it.
+///
+/// It holds the lock of the namespace's log. So two simultaneous moves cannot form a cycle, no
+/// request escalates to a former parent, and no decision uses a permission that a move has removed.
+pub struct TreeTransaction<'a> {
+    store: &'a Store,
+    log: LockedLog<'a>,
+    reads: TreeReads,
+    stops: Vec<Stop>,
+    /// The nodes that are not written yet, each with the revision of its event.
+    unwritten_nodes: BTreeMap<WorkspaceId, (Node, i64)>,
+    unwritten_events: Vec<(Namespace, Entry)>,
+    /// For the metrics, which count only after the commit.
+    event_kinds: Vec<EventKind>,
+}
+
+impl Store {
+    /// Locks and reads what some changes depend on. If they concern large subtrees, the transaction
+    /// covers only [the first ones](TreeTransaction::change_count).
+    pub async fn begin_tree_changes<'a>(
+        &'a self,
+        namespace: &'a Namespace,
+        changes: &[&Change],
+    ) -> Result<TreeTransaction<'a>, StoreError> {
+        let mut open = BTreeSet::new();
+        for _ in 0..MAX_ATTEMPTS {
+            let log = self.lock_log(namespace, &open).await?;
+            let reads = reads::read(&log, changes).await?;
+            open = reads.open.values().flatten().copied().collect();
+            // Waiting now could deadlock, because a batch that has locked one of these may be
+            // waiting for the log. The next attempt waits for them before it locks the log.
+            if !approvals::lock_ids(&log.tx, namespace, &open, LockMode::SkipLocked).await? {
+                log.tx.rollback().await?;
+                continue;
+            }
+            let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
+            let stops = stops::effective_or_recent(&log.tx, namespace, since).await?;
+            return Ok(TreeTransaction {
+                store: self,
+                log,
+                reads,
+                stops,
+                unwritten_nodes: BTreeMap::new(),
+                unwritten_events: Vec::new(),
+                event_kinds: Vec::new(),
+            });
+        }
+        Err(StoreError::Busy("batches kept locking the approvals of a subtree".to_owned()))
+    }
+}
+
+impl TreeTransaction<'_> {
+    /// How many of the changes it has read for. Only these may be planned, in their order.
+    pub fn change_count(&self) -> usize {
+        self.reads.change_count
+    }
+
+    /// # Errors
+    ///
+    /// Those of [`Tree::plan`](approval_core::approval::tree::Tree::plan). The transaction can
+    /// continue with the next change.
+    pub fn plan(
+        &self,
+        change: &Change,
+        is_permitted: &dyn Fn(&[WorkspaceId]) -> bool,
+    ) -> Result<Plan, Error> {
+        self.reads.tree.plan(change, &self.stops, is_permitted, self.log.now)
+    }
+
+    /// Applies the plan for a workspace, and returns its new node.
+    pub async fn apply(
+        &mut self,
+        id: &WorkspaceId,
+        plan: Plan,
+        people: &People,
+    ) -> Result<Node, StoreError> {
+        if let Some((command, subtree)) = &plan.cancel {
+            let open =
+                subtree.iter().filter_map(|id| self.reads.open.remove(id)).flatten().collect();
+            self.run(open, |key| Step::Command { key, command, path: &[], people }).await?;
+        }
+        self.reads.tree.apply(&plan);
+        for update in plan.updates {
+            self.update(update).await?;
+        }
+        if let Some(parent) = &plan.escalate_to {
+            let open = self.reads.open.get(id).cloned().unwrap_or_default();
+            self.run(open, |key| Step::Escalate { key, parent }).await?;
+        }
+        Ok(self.reads.tree.node(id))
+    }
+
+    pub async fn commit(mut self) -> Result<(), StoreError> {
+        self.flush().await?;
+        self.log.tx.commit().await?;
+        self.store.announcer().announce(self.log.namespace);
+        for kind in self.event_kinds {
+            METRICS.events.with_label_values(&[kind.as_str()]).inc();
+        }
+        Ok(())
+    }
+
+    /// Runs a step on each approval, by the same rules as a batch of the executor.
+    async fn run<'s>(
+        &mut self,
+        mut ids: Vec<Uuid>,
+        step: impl Fn(ApprovalKey) -> Step<'s>,
+    ) -> Result<(), StoreError> {
+        ids.sort_unstable();
+        for ids in ids.chunks(CHUNK_SIZE) {
+            self.flush().await?;
+            let keys = column(ids, |id| (self.log.namespace.clone(), *id));
+            let snapshot = self.snapshot(&keys).await?;
+            let (_, changes) = decide(snapshot, keys.into_iter().map(&step).collect());
+            self.write(&changes).await?;
+            let events = changes.entries.iter().filter_map(|(_, entry)| entry.of_approval());
+            self.event_kinds.extend(events.map(|event| event.kind));
+        }
+        Ok(())
+    }
+
+    async fn snapshot(&self, keys: &[ApprovalKey]) -> Result<Snapshot, StoreError> {
+        let tx = &self.log.tx;
+        let read =
+            async { approvals::read(tx, &tx.prepare_cached(&approvals::LOCK).await?, keys).await };
+        let approvals = tx.with_timeout(read).await?;
+        Ok(Snapshot {
+            series: series::read(tx, batch::Subjects::default().series(&approvals)).await?,
+            stops: approvals.values().map(|open| (open.key(), self.stops_of(open))).collect(),
+            removed_passkeys: BTreeSet::new(),
+            now: self.log.now,
+            approvals,
+        })
+    }
+
+    fn stops_of(&self, approval: &Approval) -> Vec<Stop> {
+        let path = self.reads.tree.path(&approval.request.operation.workspace_id);
+        let covers = |stop: &&Stop| stop.is_everywhere() || path.contains(&stop.workspace_id);
+        self.stops.iter().filter(covers).cloned().collect()
+    }
+
+    async fn update(&mut self, update: NodeUpdate) -> Result<(), StoreError> {
+        let NodeUpdate { id, node, event } = update;
+        // The database compares each version of a row with its event, so none may be skipped.
+        if self.unwritten_nodes.contains_key(&id) || self.unwritten_nodes.len() == CHUNK_SIZE {
+            self.flush().await?;
+        }
+        let mut revision = 0;
+        if let Some(event) = event {
+            self.unwritten_events.push((self.log.namespace.clone(), Entry::Workspace(event)));
+            revision = self.log.head + self.unwritten_events.len() as i64;
+        }
+        self.unwritten_nodes.insert(id, (node, revision));
+        Ok(())
+    }
+
+    async fn flush(&mut self) -> Result<(), StoreError> {
+        if self.unwritten_nodes.is_empty() {
+            return Ok(());
+        }
+        let (ids, rows): (Vec<_>, Vec<_>) =
+            mem::take(&mut self.unwritten_nodes).into_iter().unzip();
+        let parameters: &[&(dyn ToSql + Sync)] = &[
+            &self.log.namespace.as_str(),
+            &column(&ids, WorkspaceId::as_str),
+            &column(&rows, |(node, _)| node.parent_id.as_ref().map(WorkspaceId::as_str)),
+            &column(&rows, |(node, _)| node.display_name.as_str()),
+            &column(&rows, |(node, _)| node.is_deleted),
+            &column(&rows, |(node, _)| node.replay_cutoff),
+            &column(&rows, |(_, revision)| *revision),
+        ];
+        self.log.tx.rows(WRITE_NODES, parameters).await?;
+        let entries = mem::take(&mut self.unwritten_events);
+        self.write(&Changes { entries, ..Changes::default() }).await
+    }
+
+    async fn write(&mut self, changes: &Changes) -> Result<(), StoreError> {
+        let tx = &self.log.tx;
+        let heads = [(self.log.namespace.clone(), self.log.head)].into();
+        let events = NewEvents::new(tx, &changes.entries, heads)?;
+        tx.pipelined(batch::prepare_writes(tx, &events, changes, &[]).await?).await?;
+        self.log.head += changes.entries.len() as i64;
+        Ok(())
+    }
+}

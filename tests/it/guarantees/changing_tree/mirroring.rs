@@ -1,0 +1,130 @@
+//! The backend has already changed its own tree, so few calls may be refused.
+
+use super::*;
+
+/// Returns the name as it was stored.
+async fn put_named(caller: &Caller, id: &str, parent: &str, name: &str) -> String {
+    let workspace = Some(proto::Workspace {
+        id: id.to_owned(),
+        parent_id: parent.to_owned(),
+        display_name: name.to_owned(),
+        ..Default::default()
+    });
+    let put =
+        caller.workspaces.clone().put_workspace(proto::PutWorkspaceRequest { workspace }).await;
+    put.unwrap().into_inner().workspace.unwrap().display_name
+}
+
+#[tokio::test]
+async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, alice, .. } = &scene;
+    let second = scene.approved("w1", DELETE).await;
+    stop(alice, "tree", "agent-7").await.unwrap();
+    admin.delete_workspace("w1", false).await.unwrap();
+    assert_eq!(scene.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
+
+    assert_reason(admin.put_workspace("w1", "other").await, "STOPPED");
+    admin.put_workspace("w1", "tree").await.unwrap();
+    let by_agent =
+        RequireApprovalRequest { on_behalf_of: "agent-7".into(), ..request("w1", DELETE) };
+    assert_reason(backend.ask(by_agent).await, "STOPPED");
+    admin.delete_workspace("root", true).await.expect("a stopped descendant is deleted too");
+}
+
+#[tokio::test]
+async fn stop_refuses_only_a_move_that_leaves_it() {
+    let scene = Scene::new().await;
+    stop(&scene.alice, "root", "").await.unwrap();
+    scene.admin.put_workspace("w1", "other").await.unwrap();
+    assert_reason(scene.admin.put_workspace("w1", "").await, "STOPPED");
+}
+
+#[tokio::test]
+async fn revival_under_another_parent_is_a_move_and_a_creation() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, alice, .. } = &scene;
+    backend.ask(with_key("refund")).await.unwrap();
+    admin.delete_workspace("tree", true).await.unwrap();
+    let mut stream = new_events(alice).await;
+
+    admin.put_workspace("w1", "other").await.unwrap();
+    for expected in [EventType::WorkspaceMoved, EventType::WorkspaceCreated] {
+        assert_eq!(next_event(&mut stream).await.r#type(), expected);
+    }
+    assert_eq!(backend.require("w1", DELETE).await.outcome(), Outcome::Pending);
+    assert_reason(backend.ask(with_key("refund")).await, "IDEMPOTENCY_KEY_SPENT");
+}
+
+#[tokio::test]
+async fn name_is_cleaned_and_shortened() {
+    let scene = Scene::new().await;
+    for (name, stored) in [
+        ("a\tb\0c".to_owned(), "a b c".to_owned()),
+        ("é".repeat(200), "é".repeat(200)),
+        ("é".repeat(201), "é".repeat(199) + "…"),
+    ] {
+        assert_eq!(put_named(&scene.admin, "new", "tree", &name).await, stored);
+    }
+}
+
+#[tokio::test]
+async fn move_needs_both_parents_and_a_root_needs_all_workspaces() {
+    let scene = Scene::new().await;
+    let bob = scene.server.caller("bob").await;
+    let carol = scene.server.caller("carol").await;
+    assert_eq!(put_named(&bob, "w1", "tree", "Payments").await, "Payments");
+    assert_eq!(put_named(&carol, "root", "", "Acme").await, "Acme");
+    for (id, parent) in [("w1", ""), ("w1", "other"), ("new", "")] {
+        assert_reason(bob.put_workspace(id, parent).await, "ROLE_MISSING");
+        bob.delete_workspace(id, false).await.unwrap();
+        assert_reason(bob.put_workspace(id, parent).await, "ROLE_MISSING");
+        carol.put_workspace("w1", "tree").await.unwrap();
+    }
+    assert_reason(carol.put_workspace("w1", "").await, "ROLE_MISSING");
+    carol.put_workspace("w1", "other").await.unwrap();
+}
+
+#[tokio::test]
+async fn early_request_escalates_when_its_workspace_is_registered() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, alice, lead, .. } = &scene;
+    let pending = id(&backend.require("new", DELETE).await);
+    alice.approve(&id(&backend.require("new", "secret_write").await)).await;
+    let mut stream = new_events(lead).await;
+    for workspace in ["new", "new", "last"] {
+        admin.put_workspace(workspace, "tree").await.unwrap();
+    }
+
+    assert_eq!(next_event(&mut stream).await.r#type(), EventType::WorkspaceCreated);
+    let event = next_event(&mut stream).await;
+    assert_eq!((event.r#type(), &*event.workspace_id), (EventType::Escalated, "tree"));
+    assert!(matches!(event.subject, Some(Subject::Approval(approval)) if approval.id == pending));
+    assert_eq!(next_event(&mut stream).await.workspace_id, "last");
+}
+
+#[tokio::test]
+async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, alice, database, .. } = &scene;
+    scene.approved("w1", DELETE).await;
+    let attempts = [DELETE, "refund"].map(with_key);
+    for attempt in &attempts {
+        backend.ask(attempt.clone()).await.unwrap();
+    }
+    admin.put_workspace("tree", "other").await.unwrap();
+    for attempt in &attempts {
+        assert!(backend.ask(attempt.clone()).await.unwrap().replayed);
+    }
+
+    resume(alice, &stop(alice, "other", "").await.unwrap()).await.unwrap();
+    while database.count("SELECT count(*) FROM approval_authority.stops WHERE is_over").await == 0 {
+        crate::poll::pause().await;
+    }
+    for moved in ["tree", "w1"] {
+        admin.put_workspace(moved, "root").await.unwrap();
+        for attempt in &attempts {
+            assert_reason(backend.ask(attempt.clone()).await, "IDEMPOTENCY_KEY_SPENT");
+        }
+    }
+}
