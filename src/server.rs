@@ -207,7 +207,7 @@ fn services(
     reflection: bool,
 ) -> MetricsService<Routes> {
     let call_limits = &auth_layer.call_limits;
-    let workspaces = WorkspaceService { store: approvals.store.clone() };
+    let workspaces = WorkspaceService { approvals: approvals.clone() };
     let reports =
         ReportServiceServer::new(approvals.clone()).max_decoding_message_size(MAX_REQUEST_BYTES);
     let approvals =

@@ -1,6 +1,6 @@
 //! `WorkspaceService`: the trees along which approvals escalate.
 
-use std::mem;
+use std::{mem, sync::Arc};
 
 use approval_api::{
     escape::Visible,
@@ -12,9 +12,10 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::auth::Caller;
-use approval_store::{Store, workspaces::Workspace};
+use approval_store::workspaces::Workspace;
 use tonic::{Request, Response, Status};
 
+use super::ApprovalService;
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens, workspace_service_server},
     transport::deadline::{self, run_unary},
@@ -22,7 +23,7 @@ use crate::{
 
 #[derive(Clone)]
 pub struct WorkspaceService {
-    pub store: Store,
+    pub approvals: Arc<ApprovalService>,
 }
 
 type Handler<Req, Resp> = deadline::Handler<WorkspaceService, Req, Resp>;
@@ -96,7 +97,8 @@ impl WorkspaceService {
         let after = after.as_ref().map_or("", WorkspaceId::as_str);
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let roots = scope.roots();
-        let mut workspaces = self.store.workspaces(&namespace, after, roots, size + 1).await?;
+        let mut workspaces =
+            self.approvals.store.workspaces(&namespace, after, roots, size + 1).await?;
         caller.check_again()?;
         let more = workspaces.len() > size;
         workspaces.truncate(size);
@@ -132,14 +134,15 @@ impl WorkspaceService {
         id: WorkspaceId,
         kind: ChangeKind,
     ) -> Result<Node, Error> {
-        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let change = Change { id, kind, actor: caller.principal.clone() };
-        let mut tx = self.store.begin_tree_changes(namespace, &[&change]).await?;
-        let _commit = caller.commit_permissions().begin_commit()?;
-        let plan = tx.plan(&change, &|path| scope.covers(path))?;
-        let node = tx.apply(&change.id, plan, caller.policy.people()).await?;
-        tx.commit().await?;
-        Ok(node)
+        let change = &Change { id, kind, actor: caller.principal.clone() };
+        let executor = &self.approvals.executor;
+        let submit = |caller: Caller| async move {
+            let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+            executor
+                .change_tree(namespace, change.clone(), scope, caller.commit_permissions())
+                .await
+        };
+        self.approvals.with_current_permissions(caller.clone(), submit).await
     }
 }
 

@@ -141,8 +141,8 @@ impl Harness {
             traffic: Traffic::new(store.clone()),
         });
         let reports = auth.protect(ReportServiceServer::new(service.clone()));
-        let approvals = ApprovalServiceServer::new(service);
-        let workspaces = WorkspaceServiceServer::new(WorkspaceService { store });
+        let approvals = ApprovalServiceServer::new(service.clone());
+        let workspaces = WorkspaceServiceServer::new(WorkspaceService { approvals: service });
         let approvals = auth.protect(approvals);
         let workspaces = auth.protect(workspaces);
         let slot = Connections::new(1).slot().unwrap();

@@ -1,4 +1,4 @@
-//! Applies commands. Approvals change only here, and in a transaction that changes the tree.
+//! Applies commands. Approvals change only here.
 //!
 //! All changes are made in batches, each of which is one transaction. A call to the gate starts
 //! with a lookup, unless it is the first for its operation, or this server has just seen the
@@ -43,6 +43,7 @@ mod log_lengths;
 mod queue;
 mod removals;
 mod seen_operations;
+mod tree;
 
 use job::{Effect, Job, Reply, Task, abandoned};
 use queue::{ExpectedCallers, Lane, Queues};
@@ -76,6 +77,7 @@ struct Shared {
     commits: Queues<Job>,
     seen: SeenOperations,
     lengths: log_lengths::LogLengths,
+    tree_changes: tree::TreeQueues,
 }
 
 impl Executor {
@@ -88,7 +90,8 @@ impl Executor {
         let commits = Queues::default();
         let seen = Default::default();
         let lengths = Default::default();
-        Self { shared: Arc::new(Shared { store, lookups, commits, seen, lengths }) }
+        let tree_changes = Default::default();
+        Self { shared: Arc::new(Shared { store, lookups, commits, seen, lengths, tree_changes }) }
     }
 
     /// Consumes a matching approval, or joins or creates the pending one.

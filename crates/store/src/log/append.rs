@@ -141,8 +141,8 @@ impl<'a> NewEvents<'a> {
     }
 }
 
-/// A log that is locked outside a batch. Stops and changes of the tree do not use the executor's
-/// queue: a stop must not wait behind the calls of the agent that it stops.
+/// A log that is locked outside a batch. Stops and changes of the tree do not queue with the
+/// commands: a stop must not wait behind the calls of the agent that it stops.
 pub(crate) struct LockedLog<'a> {
     store: &'a Store,
     pub(crate) tx: Transaction,

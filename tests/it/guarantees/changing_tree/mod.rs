@@ -13,6 +13,7 @@ use crate::{
     watch,
 };
 
+mod batching;
 mod deleting;
 mod mirroring;
 mod moving;

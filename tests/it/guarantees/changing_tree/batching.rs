@@ -1,0 +1,167 @@
+//! Changes of one tree share transactions. The tests run on one thread, so all changes that they
+//! submit to the executor together are queued before the first runs.
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
+    approval::tree::{Change, ChangeKind, Node, Tree},
+    error::Error,
+};
+use approval_engine::{
+    auth::{Scope, commit_permissions::CommitPermissions},
+    executor::Executor,
+};
+use futures_util::{StreamExt, future::join_all, stream::FuturesOrdered};
+use jiff::Timestamp;
+
+use super::*;
+use crate::{rng::Rng, service::principal};
+
+fn workspace(id: &str) -> WorkspaceId {
+    WorkspaceId::parse(id).unwrap()
+}
+
+fn put(id: &str, parent: &str) -> Change {
+    let parent_id = WorkspaceId::parse(parent).ok();
+    let kind = ChangeKind::Put { parent_id, display_name: String::new() };
+    Change { id: workspace(id), kind, actor: principal("admin") }
+}
+
+async fn submit(executor: &Executor, change: Change, scope: Scope) -> Result<Node, Error> {
+    let permissions = CommitPermissions::default();
+    executor.change_tree(&Namespace::default_namespace(), change, scope, permissions).await
+}
+
+async fn submit_all(executor: &Executor, changes: Vec<Change>) -> Vec<Result<Node, Error>> {
+    let calls: FuturesOrdered<_> =
+        changes.into_iter().map(|change| submit(executor, change, Scope::All)).collect();
+    tokio::task::unconstrained(calls.collect()).await
+}
+
+/// The events of one transaction have the same time.
+async fn transactions(database: &Database, event_type: &str) -> i64 {
+    let count = "SELECT count(DISTINCT event_time) FROM approval_authority.events";
+    database.count(&format!("{count} WHERE type = '{event_type}'")).await
+}
+
+#[tokio::test]
+async fn import_shares_bounded_transactions() {
+    let database = Database::new().await;
+    let executor = Executor::new(database.store());
+    let mut changes = vec![put("root", ""), put("team0", ""), put("team1", "")];
+    changes.extend((0..1200).map(|n| put(&format!("w{n}"), &format!("team{}", n % 2))));
+    assert!(submit_all(&executor, changes).await.iter().all(Result::is_ok));
+    assert_eq!(transactions(&database, "WORKSPACE_CREATED").await, 10);
+
+    let moves = vec![put("team0", "root"), put("team1", "root")];
+    assert!(submit_all(&executor, moves).await.iter().all(Result::is_ok));
+    assert_eq!(transactions(&database, "WORKSPACE_MOVED").await, 2, "too large to share one");
+}
+
+#[tokio::test]
+async fn stop_overtakes_the_backlog_which_holds_one_connection() {
+    let scene = Scene::new().await;
+    let Scene { admin, alice, database, .. } = &scene;
+    let owner = database.connect().await;
+    owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
+    let ids: Vec<String> = (0..40).map(|n| format!("new{n}")).collect();
+    let backlog = async {
+        database.until_a_lock_is_waited_for().await;
+        let puts = join_all(ids.iter().map(|id| admin.put_workspace(id, "tree")));
+        let unlock = async {
+            while database.waiting_for_locks().await < 2 {
+                crate::poll::pause().await;
+            }
+            let mut elsewhere = request("w1", DELETE);
+            elsewhere.namespace = "acme".to_owned();
+            scene.backend.ask(elsewhere).await.unwrap();
+            assert_eq!(database.waiting_for_locks().await, 2, "the first change and the stop");
+            owner.batch_execute("COMMIT").await.unwrap();
+        };
+        let (puts, stopped, ()) = tokio::join!(puts, stop(alice, "tree", ""), unlock);
+        assert!(stopped.is_ok() && puts.iter().all(Result::is_ok), "{stopped:?} {puts:?}");
+    };
+    tokio::join!(admin.put_workspace("first", "tree"), backlog).0.unwrap();
+    let after_stop = "SELECT count(*) FROM approval_authority.events WHERE workspace_id LIKE 'new%'
+        AND revision > (SELECT revision FROM approval_authority.events WHERE type = 'STOPPED')";
+    assert_eq!(database.count(after_stop).await, 40);
+}
+
+#[tokio::test]
+async fn queued_change_of_a_removed_admin_has_no_effect() {
+    let scene = Scene::new().await;
+    let carol = scene.server.caller("carol").await;
+    let owner = scene.database.connect().await;
+    owner.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
+    let reload = async {
+        scene.database.until_a_lock_is_waited_for().await;
+        scene.server.reload(&policy_text(), &crate::server::tokens_text()).await;
+        owner.batch_execute("COMMIT").await.unwrap();
+    };
+    let (removed, kept, ()) = tokio::join!(
+        carol.put_workspace("w1", "other"),
+        scene.admin.put_workspace("new", "other"),
+        reload
+    );
+    assert_reason(removed, "ROLE_MISSING");
+    kept.unwrap();
+    assert_eq!(transactions(&scene.database, "WORKSPACE_MOVED").await, 0);
+}
+
+#[tokio::test]
+async fn change_that_the_database_refuses_fails_no_other() {
+    let database = Database::new().await;
+    let refuse = "ALTER TABLE approval_authority.workspaces ADD CHECK (id <> 'bad')";
+    database.connect().await.batch_execute(refuse).await.unwrap();
+    let changes = vec![put("a", ""), put("bad", "a"), put("b", "a")];
+    let results = submit_all(&Executor::new(database.store()), changes).await;
+    assert!(matches!(results[..], [Ok(_), Err(_), Ok(_)]), "{results:?}");
+}
+
+fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
+    let [id, parent, scope] = [(); 3].map(|()| rng.pick(ids).unwrap().clone());
+    let kind = if rng.one_in(6) {
+        ChangeKind::Delete { force: rng.one_in(2) }
+    } else {
+        ChangeKind::Put {
+            parent_id: (!rng.one_in(5)).then_some(parent),
+            display_name: rng.within(0..2).to_string(),
+        }
+    };
+    let scope = if rng.one_in(4) { Scope::Subtrees(vec![scope]) } else { Scope::All };
+    (Change { id, kind, actor: principal("admin") }, scope)
+}
+
+/// A transaction reads only a part of the tree, and only once. The rules must still decide as they
+/// do for one change after another on the whole tree.
+#[tokio::test]
+async fn storm_of_changes_has_the_results_of_running_them_in_order() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let executor = Executor::new(database.store());
+    let mut rng = Rng::from_env();
+    let ids: Vec<WorkspaceId> = (0..16).map(|n| workspace(&format!("w{n}"))).collect();
+    let mut tree = Tree::default();
+    for _ in 0..30 {
+        let asked = join_all(ids.iter().map(|id| backend.ask(request(id.as_str(), DELETE)))).await;
+        let mut open = ids.clone();
+        open.retain(|id| !tree.node(id).is_deleted);
+        assert_eq!(asked.iter().flatten().count(), open.len(), "{asked:?}");
+
+        let size = rng.within(1..14);
+        let changes: Vec<_> = (0..size).map(|_| random_change(&mut rng, &ids)).collect();
+        let calls =
+            changes.iter().map(|(change, scope)| submit(&executor, change.clone(), scope.clone()));
+        for (result, (change, scope)) in join_all(calls).await.into_iter().zip(&changes) {
+            let plan = tree.plan(change, &[], &|path| scope.covers(path), Timestamp::UNIX_EPOCH);
+            let expected = plan.map(|plan| {
+                tree.apply(&plan);
+                open.retain(|id| plan.cancel.iter().all(|(_, subtree)| !subtree.contains(id)));
+                tree.node(&change.id)
+            });
+            let without_time = |node: Node| Node { replay_cutoff: None, ..node };
+            assert_eq!(result.map(without_time), expected.map(without_time), "{change:?}");
+        }
+        let pending = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'";
+        assert_eq!(database.count(pending).await, open.len() as i64, "{changes:?}");
+    }
+}
