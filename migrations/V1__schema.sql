@@ -350,6 +350,7 @@ CREATE TABLE approval_authority.events (
     parent_id    text,
     moved_from   text,
     move_paths   jsonb,
+    tags         jsonb,
     stop_id      uuid,
     stop_aliases jsonb,
     requester    text,
@@ -380,10 +381,10 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_type_check CHECK (type IN
         ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
          'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
-         'VERDICT_VOIDED', 'WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED',
+         'VERDICT_VOIDED', 'WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED', 'WORKSPACE_DELETED',
             'STOPPED', 'RESUMED', 'BUDGET_USED')),
     CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
-        CASE WHEN type IN ('WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_DELETED',
+        CASE WHEN type IN ('WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED', 'WORKSPACE_DELETED',
             'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0 ELSE 5 END)
 );
 COMMENT ON TABLE approval_authority.events IS
@@ -398,6 +399,7 @@ COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it ha
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends';
 COMMENT ON COLUMN approval_authority.events.cancellation IS 'For CANCELLED: as in approvals';
 COMMENT ON COLUMN approval_authority.events.move_paths IS 'For a change of the tree other than a deletion: the paths before and after, which decide who gets the event. No proof covers them';
+COMMENT ON COLUMN approval_authority.events.tags IS 'The workspace''s own tags after a change of the tree; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
 COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS 'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
@@ -478,6 +480,7 @@ CREATE TABLE approval_authority.workspaces (
     id           text COLLATE "C" NOT NULL,
     parent_id    text COLLATE "C",
     display_name text NOT NULL,
+    tags         jsonb NOT NULL DEFAULT '[]',
     is_deleted   boolean NOT NULL DEFAULT false,
     replay_cutoff  timestamptz,
     revision     bigint NOT NULL DEFAULT 0,
@@ -494,6 +497,7 @@ COMMENT ON COLUMN approval_authority.workspaces.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
 COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
+COMMENT ON COLUMN approval_authority.workspaces.tags IS 'Its own tags, sorted. Conditions also read those of its ancestors';
 COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps its place for roles and events, but takes no requests or children';
 COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a stop that it has moved away from';
 COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
@@ -1270,20 +1274,22 @@ DECLARE
     event record;
     keeps_parent boolean := NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id;
     keeps_state boolean := NEW.is_deleted = coalesce(OLD.is_deleted, false);
+    keeps_tags boolean := NEW.tags = coalesce(OLD.tags, '[]');
     keeps_cutoff boolean := coalesce(NEW.replay_cutoff, '-infinity') >= coalesce(OLD.replay_cutoff, '-infinity');
 BEGIN
-    IF keeps_parent AND keeps_state AND keeps_cutoff AND NEW.revision = coalesce(OLD.revision, 0)
+    IF keeps_parent AND keeps_state AND keeps_tags AND keeps_cutoff AND NEW.revision = coalesce(OLD.revision, 0)
         -- The owner is exempt, because it could drop this trigger anyway.
         OR pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RETURN NULL;
     END IF;
-    SELECT e.type, e.workspace_id, e.parent_id INTO event FROM approval_authority.events AS e
+    SELECT e.type, e.workspace_id, e.parent_id, e.tags INTO event FROM approval_authority.events AS e
     WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision AND e.revision > coalesce(OLD.revision, 0);
-    IF (event.workspace_id = NEW.id AND keeps_cutoff AND CASE event.type
+    IF (event.workspace_id = NEW.id AND coalesce(event.tags, '[]') = NEW.tags AND keeps_cutoff AND CASE event.type
         WHEN 'WORKSPACE_CREATED' THEN NOT NEW.is_deleted AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
             AND (TG_OP = 'INSERT' OR OLD.is_deleted AND keeps_parent)
-        WHEN 'WORKSPACE_MOVED' THEN keeps_state AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
-        WHEN 'WORKSPACE_DELETED' THEN NEW.is_deleted AND keeps_parent
+        WHEN 'WORKSPACE_MOVED' THEN keeps_state AND keeps_tags AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+        WHEN 'WORKSPACE_TAGS_CHANGED' THEN keeps_state AND keeps_parent
+        WHEN 'WORKSPACE_DELETED' THEN NEW.is_deleted AND keeps_parent AND keeps_tags
     END) IS NOT TRUE THEN
         RAISE EXCEPTION 'workspace % lacks an event of its change', NEW.id
             USING ERRCODE = 'insufficient_privilege';

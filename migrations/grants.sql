@@ -35,7 +35,7 @@ GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_
     TO approval_authority_service;
 -- The deadlines job reschedules its next check of an approval.
 GRANT SELECT, UPDATE (wake_time) ON approval_authority.open_approvals TO approval_authority_service;
-GRANT SELECT, INSERT, UPDATE (parent_id, display_name, is_deleted, replay_cutoff, revision) ON approval_authority.workspaces
+GRANT SELECT, INSERT, UPDATE (parent_id, display_name, tags, is_deleted, replay_cutoff, revision) ON approval_authority.workspaces
     TO approval_authority_service;
 
 -- Stops are never deleted. The service can resume one, together with an event.

@@ -13,7 +13,7 @@ use approval_core::{
         gate::{Allowance, GateOutcome},
         series::Run,
         stop::{Stop, StopEvent, is_everywhere},
-        workspace::WorkspaceEventKind,
+        workspace::{Tags, WorkspaceEventKind},
     },
     error::Error,
 };
@@ -285,6 +285,7 @@ pub fn event(
                 namespace: namespace.to_string(),
                 id: workspace_id.clone(),
                 parent_id: name(event.parent_id.as_ref()),
+                tags: Some(tags(&event.tags)),
                 display_name: String::new(),
             };
             (event.actor.to_string(), String::new(), Subject::Workspace(workspace))
@@ -388,7 +389,12 @@ pub fn workspace(workspace: &Workspace) -> proto::Workspace {
         id: workspace.id.to_string(),
         parent_id: name(workspace.parent_id.as_ref()),
         display_name: workspace.display_name.clone(),
+        tags: Some(tags(&workspace.tags)),
     }
+}
+
+fn tags(tags: &Tags) -> proto::WorkspaceTags {
+    proto::WorkspaceTags { names: tags.iter().map(ToString::to_string).collect() }
 }
 
 pub fn entry_type(kind: EntryKind) -> proto::EventType {
@@ -400,6 +406,7 @@ pub fn entry_type(kind: EntryKind) -> proto::EventType {
         EntryKind::Workspace(kind) => match kind {
             WorkspaceEventKind::Created => proto::EventType::WorkspaceCreated,
             WorkspaceEventKind::Moved => proto::EventType::WorkspaceMoved,
+            WorkspaceEventKind::TagsChanged => proto::EventType::WorkspaceTagsChanged,
             WorkspaceEventKind::Deleted => proto::EventType::WorkspaceDeleted,
         },
     }
@@ -445,6 +452,7 @@ fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
         CancelCause::Restore => proto::CancellationCause::Restore,
         CancelCause::Denial(_) => proto::CancellationCause::Denial,
         CancelCause::WorkspaceMoved => proto::CancellationCause::WorkspaceMoved,
+        CancelCause::WorkspaceTagsChanged => proto::CancellationCause::WorkspaceTagsChanged,
         CancelCause::WorkspaceDeleted => proto::CancellationCause::WorkspaceDeleted,
         CancelCause::RequesterRemoved => proto::CancellationCause::RequesterRemoved,
         CancelCause::Unknown => proto::CancellationCause::Unspecified,

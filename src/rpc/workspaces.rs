@@ -4,11 +4,14 @@ use std::{mem, sync::Arc};
 
 use approval_api::{
     escape::Visible,
-    names::{Namespace, WorkspaceId},
+    names::{Namespace, Tag, WorkspaceId},
     proto,
 };
 use approval_core::{
-    approval::tree::{Change, ChangeKind, Node},
+    approval::{
+        tree::{Change, ChangeKind, Node},
+        workspace::{MAX_TAGS, Tags},
+    },
     error::Error,
 };
 use approval_engine::auth::Caller;
@@ -66,9 +69,9 @@ impl WorkspaceService {
         request: proto::PutWorkspaceRequest,
     ) -> Result<proto::PutWorkspaceResponse, Error> {
         let (namespace, id, put) = parse(request.workspace)?;
-        let Node { parent_id, display_name, .. } =
+        let Node { parent_id, display_name, tags, .. } =
             self.change(&caller, &namespace, id.clone(), put).await?;
-        let workspace = Workspace { namespace, id, parent_id, display_name };
+        let workspace = Workspace { namespace, id, parent_id, display_name, tags };
         // Logged, because approvers of the new parent can decide its requests from now on.
         let parent = workspace.parent_id.as_ref().map(|id| Visible(id.as_str()));
         let parent = parent.map(tracing::field::display);
@@ -157,8 +160,18 @@ fn parse(
     let id = fields.check("workspace.id", WorkspaceId::parse(&workspace.id));
     let parent_id =
         fields.optional("workspace.parent_id", &workspace.parent_id, |id| WorkspaceId::parse(id));
-    let (Some(namespace), Some(id), Some(parent_id)) = (namespace, id, parent_id) else {
+    let tags = fields.check("workspace.tags", workspace.tags.as_ref().map(parse_tags).transpose());
+    let (Some(namespace), Some(id), Some(parent_id), Some(tags)) = (namespace, id, parent_id, tags)
+    else {
         return Err(fields.into_error());
     };
-    Ok((namespace, id, ChangeKind::Put { parent_id, display_name: workspace.display_name }))
+    Ok((namespace, id, ChangeKind::Put { parent_id, display_name: workspace.display_name, tags }))
+}
+
+fn parse_tags(tags: &proto::WorkspaceTags) -> Result<Tags, String> {
+    if tags.names.len() > MAX_TAGS {
+        return Err(format!("must have at most {MAX_TAGS} names"));
+    }
+    let parsed: Result<Tags, _> = tags.names.iter().map(Tag::parse).collect();
+    parsed.map_err(|why| format!("each name {why}"))
 }

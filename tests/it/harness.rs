@@ -222,6 +222,18 @@ impl Caller {
         self.workspaces.clone().delete_workspace(request).await.map(drop)
     }
 
+    pub async fn put_tagged(&self, id: &str, parent: &str, tags: &[&str]) -> Result<(), Status> {
+        let names = tags.iter().map(ToString::to_string).collect();
+        let workspace = proto::Workspace {
+            id: id.to_owned(),
+            parent_id: parent.to_owned(),
+            tags: Some(proto::WorkspaceTags { names }),
+            ..Default::default()
+        };
+        let request = proto::PutWorkspaceRequest { workspace: Some(workspace) };
+        self.workspaces.clone().put_workspace(request).await.map(drop)
+    }
+
     pub async fn put_workspace(&self, id: &str, parent: &str) -> Result<(), Status> {
         let workspace = proto::Workspace {
             id: id.to_owned(),

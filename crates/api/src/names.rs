@@ -14,6 +14,8 @@ const MAX_ACTION_CHARS: usize = 64;
 const MAX_NAMESPACE_CHARS: usize = 63;
 /// Longest name of a backend, in characters, all of them ASCII.
 const MAX_BACKEND_NAME_CHARS: usize = 63;
+/// Longest tag, in characters, all of them ASCII.
+const MAX_TAG_CHARS: usize = 63;
 /// Longest principal, in bytes: `<authenticator>:<subject>`.
 const MAX_PRINCIPAL_BYTES: usize = 512;
 /// Longest name in `on_behalf_of`, in bytes.
@@ -113,6 +115,11 @@ name!(
     /// A workspace: 1 to 512 bytes, no control characters.
     WorkspaceId,
     check_workspace_id
+);
+name!(
+    /// A tag of a workspace: 1 to 63 characters of a-z, 0-9, '_', '.' and '-'.
+    Tag,
+    check_tag
 );
 name!(
     /// A gated operation: 1 to 64 characters of a-z, 0-9, '_', '.' and '-'.
@@ -228,6 +235,11 @@ fn check_backend_name(text: &str) -> Result<(), NameError> {
 fn check_action(text: &str) -> Result<(), NameError> {
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
     check_alphabet(text, MAX_ACTION_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
+}
+
+fn check_tag(text: &str) -> Result<(), NameError> {
+    let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "_.-".contains(c);
+    check_alphabet(text, MAX_TAG_CHARS, "a-z, 0-9, '_', '.' and '-'", allowed)
 }
 
 fn check_workspace_id(text: &str) -> Result<(), NameError> {

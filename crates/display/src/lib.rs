@@ -219,6 +219,7 @@ pub fn why_cancelled(approval: &Approval) -> &'static str {
         Some(CancellationCause::Restore) => "the database was restored from a backup",
         Some(CancellationCause::Denial) => "the same operation was denied",
         Some(CancellationCause::WorkspaceMoved) => "its workspace was moved",
+        Some(CancellationCause::WorkspaceTagsChanged) => "the tags of its workspace were changed",
         Some(CancellationCause::WorkspaceDeleted) => "its workspace was deleted",
         Some(CancellationCause::RequesterRemoved) => "its requester was removed",
         Some(CancellationCause::Unspecified) | None => "",

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::approval::workspace::MAX_DEPTH;
+use approval_core::approval::workspace::{MAX_DEPTH, Tags};
 use tokio_postgres::types::ToSql;
 
 use super::{
@@ -21,6 +21,8 @@ pub struct Workspace {
     pub parent_id: Option<WorkspaceId>,
     /// At most 200 characters.
     pub display_name: String,
+    /// Without those of its ancestors.
+    pub tags: Tags,
 }
 
 /// Workspaces, each with its ancestors: itself first, then its parent and so on.
@@ -65,7 +67,7 @@ CROSS JOIN LATERAL (
 ) AS w";
 
 const LIST: &str = "-- list_workspaces(): a page in order of id
-SELECT w.namespace, w.id, w.parent_id, w.display_name FROM approval_authority.workspaces AS w
+SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
 WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
@@ -78,7 +80,7 @@ WITH RECURSIVE below (id) AS (
         SELECT w.id FROM approval_authority.workspaces AS w
         WHERE w.namespace = $1 AND w.parent_id = b.id OFFSET 0
     ) AS w)
-SELECT w.namespace, w.id, w.parent_id, w.display_name FROM below AS b
+SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM below AS b
 JOIN approval_authority.workspaces AS w ON w.namespace = $1 AND w.id = b.id
 WHERE w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
@@ -136,6 +138,7 @@ impl Store {
                     id: columns.parse("id", WorkspaceId::parse)?,
                     parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
                     display_name: columns.get("display_name")?,
+                    tags: columns.optional_json("tags")?.unwrap_or_default(),
                 })
             })
             .collect()

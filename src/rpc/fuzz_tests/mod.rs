@@ -324,7 +324,8 @@ fn given() -> impl Strategy<Value = FieldValue> {
         4 => contexts().prop_map(|context| context.encode_to_vec()),
         2 => durations.prop_map(|(seconds, nanos)| prost_types::Duration { seconds, nanos }.encode_to_vec()),
         2 => [texts(), texts(), texts(), texts()].prop_map(|[namespace, id, parent_id, display_name]| {
-            proto::Workspace { namespace, id, parent_id, display_name }.encode_to_vec()
+            let tags = parent_id.is_empty().then(|| proto::WorkspaceTags { names: vec![id.clone()] });
+            proto::Workspace { namespace, id, parent_id, display_name, tags }.encode_to_vec()
         }),
         // Lists nested deeper than the decoder allows.
         1 => (0..120usize).prop_map(nested),

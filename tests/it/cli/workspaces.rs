@@ -121,3 +121,16 @@ async fn each_namespace_has_its_own_tree() {
     succeeds(&admin, "delete w1 --namespace acme").await;
     assert_eq!(succeeds(&admin, "list").await, "w1 (Default)\n");
 }
+
+#[tokio::test]
+async fn put_replaces_keeps_and_removes_tags() {
+    let (_database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    assert_eq!(succeeds(&admin, "put w1 --tags sandbox,eu").await, "created: w1 [eu, sandbox]\n");
+    assert_eq!(succeeds(&admin, "put w1 --name A").await, "renamed: w1 [eu, sandbox] (A)\n");
+    assert!(succeeds(&admin, "put w1 --tags us").await.starts_with("tags changed: w1 [us] (A);"));
+    fails(&admin, "put w1 --tags=", 2, "--tags").await;
+    assert_eq!(succeeds(&admin, "list").await, "w1 [us] (A)\n");
+    succeeds(&admin, "put w1 --no-tags").await;
+    assert_eq!(succeeds(&admin, "list").await, "w1 (A)\n");
+}

@@ -149,6 +149,7 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
     let kind = match event.r#type() {
         EventType::WorkspaceCreated => "created",
         EventType::WorkspaceMoved => "moved",
+        EventType::WorkspaceTagsChanged => "tags changed",
         EventType::WorkspaceDeleted => "deleted",
         _ => "changed",
     };
@@ -158,7 +159,7 @@ fn workspace_line(event: &Event, workspace: &Workspace) -> String {
         parent => format!("below {}, ", quoted(parent)),
     };
     let time = times::date(event.time);
-    let workspace = quoted(&event.workspace_id);
+    let workspace = crate::workspace::tree::label(workspace);
     let by = by(&event.actor);
     format!("{LABEL}{time:>12}{LABEL:#}  {kind:15}  workspace {workspace}  {to}{by}\n")
 }

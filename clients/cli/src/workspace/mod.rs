@@ -3,7 +3,7 @@
 use approval_api::escape::quoted;
 use approval_client::proto::{
     DeleteWorkspaceRequest, ListWorkspacesRequest, ListWorkspacesResponse, PutWorkspaceRequest,
-    Workspace, workspace_service_client::WorkspaceServiceClient,
+    Workspace, WorkspaceTags, workspace_service_client::WorkspaceServiceClient,
 };
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
@@ -13,14 +13,14 @@ use crate::{
     output::print_stderr,
 };
 
-mod tree;
+pub(crate) mod tree;
 
 /// The largest page of `ListWorkspaces`.
 const PAGE_SIZE: i32 = 500;
 
 #[derive(Subcommand)]
 pub(crate) enum WorkspaceCommand {
-    /// Create, rename or move a workspace. It keeps the parent and the name unless you set them.
+    /// Create, rename, move or tag a workspace. It keeps whatever you do not set.
     Put(Put),
     /// Show the workspaces that you can see, as a tree.
     List(List),
@@ -31,11 +31,13 @@ pub(crate) enum WorkspaceCommand {
 
 #[derive(Args)]
 #[command(after_help = "\
-Needs the admin role. A move cancels the open approvals of the workspace and its descendants.
+Needs the admin role. A move or a change of tags cancels the open approvals of the workspace and \
+its descendants.
 
 Examples:
   approvalctl workspace put team
   approvalctl workspace put w1 --parent team --name \"Payments staging\"
+  approvalctl workspace put w1 --tags sandbox,eu
   approvalctl workspace put w1 --no-parent")]
 pub(crate) struct Put {
     /// The workspace's id, as backends send it
@@ -50,6 +52,12 @@ pub(crate) struct Put {
     /// The name that approvers see, shortened to 200 characters; "" removes it
     #[arg(long, value_name = "TEXT")]
     name: Option<String>,
+    /// Replace its tags, which the policy's conditions read; separated by commas
+    #[arg(long, value_name = "TAGS", value_delimiter = ',', value_parser = NonEmptyStringValueParser::new())]
+    tags: Option<Vec<String>>,
+    /// Remove its tags
+    #[arg(long, conflicts_with = "tags")]
+    no_tags: bool,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -96,16 +104,18 @@ impl Put {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        // `PutWorkspace` replaces every field. An admin can list all that they may change, so a
-        // workspace that is missing here is new, or the call fails.
+        // `PutWorkspace` replaces the parent and the name. An admin can list all that they may
+        // change, so a workspace that is missing here is new, or the call fails.
         let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
         let kept = old.clone().unwrap_or_default();
         let parent = if self.no_parent { Some(String::new()) } else { self.parent };
+        let tags = if self.no_tags { Some(Vec::new()) } else { self.tags };
         let new = Workspace {
             namespace: authority.namespace.clone(),
             id: self.id,
             parent_id: parent.unwrap_or(kept.parent_id),
             display_name: self.name.unwrap_or(kept.display_name),
+            tags: tags.map(|names| WorkspaceTags { names }),
         };
         let request = PutWorkspaceRequest { workspace: Some(new) };
         let put = authority.gate.call(request, async |channel, it| {
@@ -115,7 +125,7 @@ impl Put {
             "ROLE_MISSING" => CommandFailure::new(
                 Exit::Refused,
                 "you need the admin role for the workspace and, to move it, for both parents. A \
-                 new workspace needs it for the new id, and a root for *",
+                 new workspace needs it for the new id, and a root or a change of tags for *",
             ),
             _ => CommandFailure::from(error).at(&authority.server),
         })?;
@@ -130,6 +140,9 @@ fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
         None => ("created", ""),
         Some(old) if old.parent_id != new.parent_id => {
             ("moved", "; any open approvals in its subtree were cancelled")
+        }
+        Some(old) if old.tags != new.tags => {
+            ("tags changed", "; any open approvals in its subtree were cancelled")
         }
         Some(old) if old.display_name != new.display_name => ("renamed", ""),
         Some(_) => ("unchanged", ""),

@@ -8,12 +8,17 @@ use approval_client::proto::Workspace;
 /// The workspaces that are not drawn yet, by the id of their parent.
 type Children<'a> = BTreeMap<&'a str, Vec<&'a Workspace>>;
 
-/// A workspace's id with its name, such as `w1 (Payments)`.
-pub(super) fn label(workspace: &Workspace) -> String {
-    match workspace.display_name.as_str() {
-        "" => quoted(&workspace.id),
-        name => format!("{} ({})", quoted(&workspace.id), Visible(name)),
+/// A workspace's id with its tags and its name, such as `w1 [eu, sandbox] (Payments)`. The name
+/// comes last, so that it cannot imitate a tag.
+pub(crate) fn label(workspace: &Workspace) -> String {
+    let mut label = quoted(&workspace.id);
+    if let Some(tags) = workspace.tags.as_ref().filter(|tags| !tags.names.is_empty()) {
+        label += &format!(" [{}]", Visible(&tags.names.join(", ")));
     }
+    if !workspace.display_name.is_empty() {
+        label += &format!(" ({})", Visible(&workspace.display_name));
+    }
+    label
 }
 
 /// One line for each workspace. It is drawn as a root if the caller cannot see its parent.

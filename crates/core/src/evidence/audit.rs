@@ -238,7 +238,7 @@ impl Audit {
         self.tables.add_event(*revision, leaf);
     }
 
-    /// Checks a row of `stops`, `denials` or `budget_uses`, after all events and parts.
+    /// Checks a row of a table that the gate reads, after all events and parts.
     pub fn check_row(&mut self, row: TableRow) {
         if let Err(why) = self.tables.check(row, self.log.deleted()) {
             self.record_error(AFTER_EVENTS, || why);

@@ -19,6 +19,7 @@ use crate::approval::{
     CancelCause, Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
     budget::{BudgetUseEvent, Excess, Use},
     signature::Signature,
+    workspace::Tags,
 };
 
 /// The prefix that replaces an erased name.
@@ -252,6 +253,8 @@ pub struct PlainLeaf<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub tags: Option<Tags>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_id: Option<Uuid>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<&'a str>,
@@ -290,6 +293,7 @@ impl<'a> PlainLeaf<'a> {
             Entry::Workspace(event) => Self {
                 parent_id: event.parent_id.as_ref().map(|parent| parent.as_str()),
                 moved_from: event.moved_from.as_ref().map(|parent| parent.as_str()),
+                tags: Some(event.tags.clone()).filter(|tags| !tags.is_empty()),
                 ..plain(event.type_name(), Some(&event.actor), event.time)
             },
             Entry::BudgetUsed(event) => Self {

@@ -1,4 +1,5 @@
-//! Replays the tables `stops`, `denials` and `budget_uses`, which the gate reads.
+//! Replays what the gate reads: the tables `stops`, `denials` and `budget_uses`, and the tags in
+//! `workspaces`.
 //!
 //! The events say which rows must exist. Each stored row is compared with its replayed one and
 //! crossed off, and whatever is left at the end was deleted. Errors are sentences for the auditor.
@@ -17,6 +18,7 @@ use crate::approval::{
     Approval,
     budget::Amount,
     stop::{EVERYWHERE, StopEvent},
+    workspace::{Tags, WorkspaceEventKind},
 };
 
 /// The minimum time for which `record_denial()` keeps a row.
@@ -31,6 +33,14 @@ pub enum TableRow {
     Denial(DenialRow),
     /// These must come in the order of `budget`, `principal`, `use_time` and `revision`.
     Use(UseRow, Totals),
+    Workspace(WorkspaceRow),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct WorkspaceRow {
+    pub id: String,
+    pub tags: Tags,
+    pub revision: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -112,6 +122,8 @@ pub(super) struct ReplayedTables {
     /// or altered also breaks the totals of the next one.
     wrong_total: Option<String>,
     open: Vec<OpenApproval>,
+    /// As of the last event of each workspace.
+    workspaces: BTreeMap<String, WorkspaceRow>,
 }
 
 /// The fields that determine whether a stop should have cancelled an approval.
@@ -174,6 +186,12 @@ impl ReplayedTables {
                 on_behalf_of: requester,
             };
             self.uses.insert(revision, row);
+        } else if event.r#type.parse::<WorkspaceEventKind>().is_ok() {
+            if self.workspaces.get(&workspace_id).is_none_or(|last| last.revision < revision) {
+                let tags = event.tags.clone().unwrap_or_default();
+                let row = WorkspaceRow { id: workspace_id.clone(), tags, revision };
+                self.workspaces.insert(workspace_id, row);
+            }
         } else if let (Some(id), Some(resumes)) = (event.stop_id, StopEvent::resumes(event.r#type))
         {
             let row = StopRow {
@@ -212,6 +230,9 @@ impl ReplayedTables {
             TableRow::Denial(row) => self
                 .check_denial(&row)
                 .map_err(|why| format!("the denial of approval {} {why}", row.approval_id)),
+            TableRow::Workspace(row) => self
+                .check_workspace(&row, deleted)
+                .map_err(|why| format!("workspace {:?} {why}", row.id)),
             TableRow::Use(row, totals) => {
                 let describe = |why: String| format!("budget use {} {why}", row.id);
                 if self.wrong_total.is_none() {
@@ -240,6 +261,9 @@ impl ReplayedTables {
         }
         if let Some((id, _)) = self.denials.iter().find(|(_, (row, _))| !may_be_gone(row)) {
             return Err(format!("the denial of approval {id} is missing from the table denials"));
+        }
+        if let Some(id) = self.workspaces.keys().next() {
+            return Err(format!("workspace {id:?} is missing from the table workspaces"));
         }
         match self.uses.values().next() {
             Some(row) => {
@@ -274,6 +298,15 @@ impl ReplayedTables {
                 Err(format!("was altered: its is_swept is true, and approval {id} is still open"))
             }
             None => Ok(()),
+        }
+    }
+
+    fn check_workspace(&mut self, row: &WorkspaceRow, deleted: Deleted) -> Result<(), String> {
+        match self.workspaces.remove(&row.id) {
+            Some(replayed) => compare(row, &replayed),
+            // A workspace outlives its events.
+            None if row.tags.is_empty() || (1..=deleted.revision).contains(&row.revision) => Ok(()),
+            None => Err("was altered: its tags have no event".to_owned()),
         }
     }
 

@@ -85,6 +85,7 @@ pub fn texts(
         workspace_id,
         parent_id: None,
         moved_from: None,
+        tags: None,
         stop_id: None,
         stop_aliases: None,
         passkeys: None,

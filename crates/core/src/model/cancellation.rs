@@ -19,6 +19,8 @@ pub enum CancelCause {
     Denial(Uuid),
     /// Its workspace or an ancestor was moved, so other approvers and terms may apply.
     WorkspaceMoved,
+    /// The tags of its workspace or of an ancestor were changed, so other terms may apply.
+    WorkspaceTagsChanged,
     WorkspaceDeleted,
     /// `person remove` has removed the principal that requested it.
     RequesterRemoved,
@@ -64,6 +66,7 @@ impl fmt::Display for CancelCause {
             Self::Restore => f.write_str("a backup was restored"),
             Self::Denial(id) => write!(f, "the same operation was denied (request {id})"),
             Self::WorkspaceMoved => f.write_str("its workspace was moved"),
+            Self::WorkspaceTagsChanged => f.write_str("the tags of its workspace were changed"),
             Self::WorkspaceDeleted => f.write_str("its workspace was deleted"),
             Self::RequesterRemoved => f.write_str("its requester was removed"),
             Self::Unknown => f.write_str("of a cause that only a newer server can show"),

@@ -1,13 +1,20 @@
 //! Events about the workspace tree. The tree determines who may decide, so the log records its
 //! changes.
 
-use approval_api::names::{Principal, WorkspaceId};
+use std::collections::BTreeSet;
+
+use approval_api::names::{Principal, Tag, WorkspaceId};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use strum::{EnumString, IntoStaticStr};
 
 /// The maximum number of levels in a tree, including the root and deleted workspaces.
 pub const MAX_DEPTH: usize = 100;
+
+/// The maximum number of tags of one workspace, without those that it inherits.
+pub const MAX_TAGS: usize = 16;
+
+pub type Tags = BTreeSet<Tag>;
 
 /// A workspace and its ancestors, nearest first, before and after an event. They only decide
 /// who gets the event: no subscriber sees them, and no proof covers them.
@@ -25,6 +32,8 @@ pub enum WorkspaceEventKind {
     Created,
     #[strum(serialize = "WORKSPACE_MOVED")]
     Moved,
+    #[strum(serialize = "WORKSPACE_TAGS_CHANGED")]
+    TagsChanged,
     #[strum(serialize = "WORKSPACE_DELETED")]
     Deleted,
 }
@@ -39,6 +48,8 @@ pub struct WorkspaceEvent {
     pub moved_from: Option<WorkspaceId>,
     /// `None` for a deletion, because a deleted workspace keeps its place.
     pub paths: Option<MovePaths>,
+    /// Its own tags after the event.
+    pub tags: Tags,
     /// The principal that did it.
     pub actor: Principal,
     pub time: Timestamp,

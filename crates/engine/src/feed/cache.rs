@@ -107,6 +107,7 @@ pub(super) mod tests {
             moved_from: None,
             paths: None,
             kind: WorkspaceEventKind::Deleted,
+            tags: Default::default(),
             actor: example_principal("admin"),
             time: jiff::Timestamp::UNIX_EPOCH,
         });

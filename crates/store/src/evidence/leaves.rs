@@ -29,7 +29,7 @@ use crate::{
 
 /// The events of the approvals in a range of ids.
 pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
-SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
@@ -38,7 +38,7 @@ ORDER BY e.namespace, e.approval_id, e.version";
 /// The columns of `events AS e` that `plain_event` reads.
 macro_rules! plain_columns {
     () => {
-        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
+        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.tags, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
     e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
         e.stale_time, e.cancellation) AS approval_value_count"
@@ -244,6 +244,7 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         workspace_id: columns.get("workspace_id")?,
         parent_id: columns.get("parent_id")?,
         moved_from: columns.get("moved_from")?,
+        tags: columns.optional_json("tags")?,
         stop_id: columns.get("stop_id")?,
         requester: columns.get("requester")?,
         budget_use: columns.optional_json("budget_use")?,

@@ -1,10 +1,10 @@
-//! Reads `stops`, `denials` and `budget_uses` for an audit.
+//! Reads `stops`, `denials`, `budget_uses` and `workspaces` for an audit.
 
 use std::pin::pin;
 
 use approval_core::evidence::{
     audit::Audit,
-    tables::{DenialRow, StopRow, TableRow, Totals, UseRow},
+    tables::{DenialRow, StopRow, TableRow, Totals, UseRow, WorkspaceRow},
 };
 use futures_util::TryStreamExt;
 use tokio_postgres::Client;
@@ -25,6 +25,9 @@ SELECT u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, 
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1
 ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision";
 
+const WORKSPACES: &str = "-- workspaces_to_check()
+SELECT w.id, w.tags, w.revision FROM approval_authority.workspaces AS w WHERE w.namespace = $1";
+
 type ReadRow = fn(Columns<'_>) -> Result<TableRow, StoreError>;
 
 /// Passes all rows of a namespace to an audit that has seen all its events.
@@ -33,8 +36,12 @@ pub(super) async fn check(
     namespace: &str,
     audit: &mut Audit,
 ) -> Result<(), StoreError> {
-    let tables: [(&str, &str, ReadRow); 3] =
-        [("stops", STOPS, stop), ("denials", DENIALS, denial), ("budget_uses", USES, budget_use)];
+    let tables: [(&str, &str, ReadRow); 4] = [
+        ("stops", STOPS, stop),
+        ("denials", DENIALS, denial),
+        ("budget_uses", USES, budget_use),
+        ("workspaces", WORKSPACES, workspace),
+    ];
     for (table, statement, read) in tables {
         let mut rows = pin!(client.query_raw(statement, [namespace]).await?);
         while let Some(row) = rows.try_next().await? {
@@ -94,4 +101,12 @@ fn budget_use(columns: Columns<'_>) -> Result<TableRow, StoreError> {
             total_calls: columns.get("total_calls")?,
         },
     ))
+}
+
+fn workspace(columns: Columns<'_>) -> Result<TableRow, StoreError> {
+    Ok(TableRow::Workspace(WorkspaceRow {
+        id: columns.get("id")?,
+        tags: columns.optional_json("tags")?.unwrap_or_default(),
+        revision: columns.get::<i64>("revision")?.cast_unsigned(),
+    }))
 }

@@ -30,7 +30,7 @@ macro_rules! event {
     () => {
         "namespace, revision, type, workspace_id, actor, note, event_time, salt, leaf_hash,
     approval_id, version, state, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result,
-    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases, passkeys, cancellation, move_paths"
+    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases, passkeys, cancellation, move_paths, tags"
     };
 }
 
@@ -45,7 +45,7 @@ SELECT $1, ",
 FROM unnest($2::text[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::bytea[], $10::bytea[],
     $11::uuid[], $12::integer[], $13::text[], $14::jsonb[], $15::timestamptz[], $16::timestamptz[], $17::timestamptz[], $18::text[],
     $19::timestamptz[], $20::text[], $21::timestamptz[], $22::text[], $23::text[], $24::uuid[], $25::text[], $26::jsonb[], $27::jsonb[],
-    $28::jsonb[], $29::jsonb[], $30::jsonb[]
+    $28::jsonb[], $29::jsonb[], $30::jsonb[], $31::jsonb[]
 ) AS n (",
     event!(),
     ")"
@@ -135,6 +135,7 @@ impl<'a> NewEvents<'a> {
             &column(&plain, |event| event.passkeys.as_ref().map(Json)),
             &column(&approvals, |approval| approval.and_then(Approval::cancellation).map(Json)),
             &column(entries, |(_, entry)| entry.move_paths().map(Json)),
+            &column(&plain, |event| event.tags.as_ref().map(Json)),
         ];
         connection.execute(statement, parameters).await?;
         Ok(())

@@ -20,7 +20,7 @@ use approval_core::{
     error::Error,
 };
 use approval_runtime::telemetry::metrics::METRICS;
-use tokio_postgres::types::ToSql;
+use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
 use self::reads::TreeReads;
@@ -41,13 +41,13 @@ const CHUNK_SIZE: usize = 128;
 const MAX_ATTEMPTS: usize = 50;
 
 const WRITE_NODES: &str = "-- write_workspace_nodes(): each with the revision of its event, or 0
-INSERT INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision)
-SELECT $1, n.id, n.parent_id, n.display_name, n.is_deleted, n.replay_cutoff, n.revision
-FROM unnest($2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[])
-    AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision)
+INSERT INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
+SELECT $1, n.id, n.parent_id, n.display_name, n.is_deleted, n.replay_cutoff, n.revision, n.tags
+FROM unnest($2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[], $8::jsonb[])
+    AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
 ON CONFLICT (namespace, id) DO UPDATE SET parent_id = excluded.parent_id, display_name = excluded.display_name,
     is_deleted = excluded.is_deleted, replay_cutoff = excluded.replay_cutoff,
-    revision = greatest(w.revision, excluded.revision)";
+    revision = greatest(w.revision, excluded.revision), tags = excluded.tags";
 
 /// A transaction that changes a namespace's tree. Each change sees the effects of those before it.
 ///
@@ -219,6 +219,7 @@ impl TreeTransaction<'_> {
             &column(&rows, |(node, _)| node.is_deleted),
             &column(&rows, |(node, _)| node.replay_cutoff),
             &column(&rows, |(_, revision)| *revision),
+            &column(&rows, |(node, _)| Json(&node.tags)),
         ];
         self.log.tx.rows(WRITE_NODES, parameters).await?;
         let entries = mem::take(&mut self.unwritten_events);

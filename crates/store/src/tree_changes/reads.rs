@@ -20,9 +20,9 @@ const MAX_SHARED_WORKSPACES: usize = 1_000;
 const MAX_SHARED_APPROVALS: usize = 32;
 
 const NODES: &str = "-- workspace_nodes(): including tombstones
-SELECT w.id, w.parent_id, w.display_name, w.is_deleted, w.replay_cutoff FROM unnest($2::text[]) AS q (id)
+SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.id, w.parent_id, w.display_name, w.is_deleted, w.replay_cutoff FROM approval_authority.workspaces AS w
+    SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w";
 
@@ -110,6 +110,7 @@ async fn add_nodes(
         let node = Node {
             parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
             display_name: columns.get("display_name")?,
+            tags: columns.optional_json("tags")?.unwrap_or_default(),
             is_deleted: columns.get("is_deleted")?,
             replay_cutoff: columns.get("replay_cutoff")?,
         };

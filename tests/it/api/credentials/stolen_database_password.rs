@@ -134,7 +134,7 @@ const GRANTED: &str = "
     used_aliases INSERT; used_aliases SELECT; used_challenges DELETE; used_challenges INSERT; used_challenges SELECT;
     workspaces INSERT; workspaces SELECT;
     workspaces.display_name UPDATE; workspaces.is_deleted UPDATE; workspaces.parent_id UPDATE;
-    workspaces.replay_cutoff UPDATE; workspaces.revision UPDATE";
+    workspaces.replay_cutoff UPDATE; workspaces.revision UPDATE; workspaces.tags UPDATE";
 
 /// All privileges of others than the owner, with the grantor.
 const GRANTS: &str = "
@@ -204,6 +204,7 @@ const UNLOGGED_CHANGES: &[&str] = &[
     "UPDATE approval_authority.workspaces SET is_deleted = true WHERE id = 'w1'",
     "UPDATE approval_authority.workspaces SET replay_cutoff = now() WHERE id = 'w1';
         UPDATE approval_authority.workspaces SET replay_cutoff = NULL WHERE id = 'w1'",
+    "UPDATE approval_authority.workspaces SET tags = '[\"sandbox\"]' WHERE id = 'w1'",
     "UPDATE approval_authority.approvals SET stale_time = create_time WHERE workspace_id = 'w1'",
     "UPDATE approval_authority.stops SET resume_time = stop_time",
     "INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,

@@ -182,6 +182,7 @@ async fn an_audit_checks_who_moved_a_workspace() {
             "workspace_id = 'w2'",
             "parent_id = 'w2'",
             "type = 'WORKSPACE_DELETED'",
+            "tags = '[\"sandbox\"]'",
             "event_time = event_time - interval '1 hour'",
             "note = 'x'",
         ],

@@ -139,13 +139,17 @@ async fn all_invalid_fields_are_named() {
         id: "\u{7}".to_owned(),
         parent_id: "x".repeat(513),
         display_name: "n".repeat(201),
+        tags: Some(proto::WorkspaceTags { names: vec!["Prod".to_owned()] }),
     };
     let request = PutWorkspaceRequest { workspace: Some(workspace) };
     let refused = admin.workspaces.put_workspace(request).await.expect_err("wrong");
     let details = tonic_types::StatusExt::get_error_details(&refused);
     let violations = &details.bad_request().expect("violations").field_violations;
     let fields: Vec<&str> = violations.iter().map(|v| v.field.as_str()).collect();
-    assert_eq!(fields, ["workspace.namespace", "workspace.id", "workspace.parent_id"]);
+    assert_eq!(
+        fields,
+        ["workspace.namespace", "workspace.id", "workspace.parent_id", "workspace.tags"]
+    );
     let nothing = proto::PutWorkspaceRequest { workspace: None };
     let refused = admin.workspaces.put_workspace(nothing).await.expect_err("nothing");
     assert_eq!(refused.code(), Code::InvalidArgument);

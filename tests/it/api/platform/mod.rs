@@ -45,6 +45,7 @@ impl Platform {
                     id: id.into(),
                     parent_id: parent_id.into(),
                     display_name: if id == "w1" { "Payments" } else { "" }.into(),
+                    tags: None,
                 });
                 backend
                     .workspaces

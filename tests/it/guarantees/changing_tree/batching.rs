@@ -1,7 +1,7 @@
 //! Changes of one tree share transactions. The tests run on one thread, so all changes that they
 //! submit to the executor together are queued before the first runs.
 
-use approval_api::names::{Namespace, WorkspaceId};
+use approval_api::names::{Namespace, Tag, WorkspaceId};
 use approval_core::{
     approval::tree::{Change, ChangeKind, Node, Tree},
     error::Error,
@@ -22,7 +22,7 @@ fn workspace(id: &str) -> WorkspaceId {
 
 fn put(id: &str, parent: &str) -> Change {
     let parent_id = WorkspaceId::parse(parent).ok();
-    let kind = ChangeKind::Put { parent_id, display_name: String::new() };
+    let kind = ChangeKind::Put { parent_id, display_name: String::new(), tags: None };
     Change { id: workspace(id), kind, actor: principal("admin") }
 }
 
@@ -122,9 +122,11 @@ fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
     let kind = if rng.one_in(6) {
         ChangeKind::Delete { force: rng.one_in(2) }
     } else {
+        let tag = Tag::parse(rng.within(0..2).to_string()).unwrap();
         ChangeKind::Put {
             parent_id: (!rng.one_in(5)).then_some(parent),
             display_name: rng.within(0..2).to_string(),
+            tags: rng.one_in(4).then(|| [tag].into()),
         }
     };
     let scope = if rng.one_in(4) { Scope::Subtrees(vec![scope]) } else { Scope::All };

@@ -104,18 +104,19 @@ impl Client {
         }
     }
 
-    /// Moves, deletes or revives a subtree. The database shows whether it worked.
+    /// Moves, tags, deletes or revives a subtree. The database shows whether it worked.
     async fn change_tree(&mut self) {
         const PLACES: [(&str, &str); 4] =
             [("w1", "tree"), ("w1", "spare"), ("w2", "w1"), ("w2", "spare")];
         let admin = self.caller("admin");
         let (id, parent) = *self.rng.pick(&PLACES).unwrap();
         let deletes = self.rng.one_in(5);
+        let tags: &[&str] = if self.rng.one_in(6) { &["sandbox"] } else { &[] };
         let change = async {
             if deletes {
                 admin.delete_workspace(id, true).await
             } else {
-                admin.put_workspace(id, parent).await
+                admin.put_tagged(id, parent, tags).await
             }
         };
         if let Ok(Err(status)) = tokio::time::timeout(CALL_TIMEOUT, change).await {

@@ -82,6 +82,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     fs::write(new.dir.join(ARCHIVE), old.archive()).expect("copied");
     let printed = new.succeeds(&["restore", ARCHIVE, "--stopped"]).await;
     assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
+    assert!(printed.contains("Send the current tree before you resume"), "{printed}");
     assert!(printed.contains("Each budget counts as used up"), "{printed}");
     assert!(printed.contains("removals.jsonl is missing"), "{printed}");
     fs::remove_file(old.dir.join("removals.jsonl")).unwrap();

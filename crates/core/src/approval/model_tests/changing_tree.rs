@@ -149,7 +149,10 @@ impl Model for ChangingTree {
             }
             TreeStep::Put(name, parent) => {
                 let parent_id = WorkspaceId::parse(parent).ok();
-                after.change(name, ChangeKind::Put { parent_id, display_name: String::new() })?;
+                after.change(
+                    name,
+                    ChangeKind::Put { parent_id, display_name: String::new(), tags: None },
+                )?;
             }
             TreeStep::Delete(name) => after.change(name, ChangeKind::Delete { force: true })?,
             TreeStep::Stop => after.world.stop = Some(stop_of_everything(before.world.now)),

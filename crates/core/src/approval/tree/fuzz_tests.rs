@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use approval_api::names::Tag;
 use proptest::{collection::vec, option, prelude::*};
 
 use super::*;
@@ -20,8 +21,11 @@ fn ids() -> impl Strategy<Value = WorkspaceId> {
 }
 
 fn calls() -> impl Strategy<Value = (WorkspaceId, ChangeKind, Delivery)> {
-    let put = (option::weighted(0.8, ids()), "[xy]")
-        .prop_map(|(parent_id, display_name)| ChangeKind::Put { parent_id, display_name });
+    let tags = vec("[ab]", 0..3)
+        .prop_map(|names| names.iter().map(|name| Tag::parse(name).unwrap()).collect::<Tags>());
+    let put = (option::weighted(0.8, ids()), "[xy]", option::of(tags)).prop_map(
+        |(parent_id, display_name, tags)| ChangeKind::Put { parent_id, display_name, tags },
+    );
     let kinds = prop_oneof![5 => put, 1 => Just(ChangeKind::Delete { force: true })];
     let deliveries = prop_oneof![
         80 => Just(Delivery::OnTime),
@@ -41,8 +45,8 @@ fn send(tree: &mut Tree, id: &WorkspaceId, kind: &ChangeKind) -> Result<(), Erro
 /// The live workspaces, each as the put of its whole row.
 fn rows(tree: &Tree) -> BTreeMap<WorkspaceId, ChangeKind> {
     let live = tree.0.clone().into_iter().filter(|(_, node)| !node.is_deleted);
-    live.map(|(id, Node { parent_id, display_name, .. })| {
-        (id, ChangeKind::Put { parent_id, display_name })
+    live.map(|(id, Node { parent_id, display_name, tags, .. })| {
+        (id, ChangeKind::Put { parent_id, display_name, tags: Some(tags) })
     })
     .collect()
 }

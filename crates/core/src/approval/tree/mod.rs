@@ -16,7 +16,7 @@ use super::{
     CancelCause,
     stop::Stop,
     transition::Command,
-    workspace::{MAX_DEPTH, MovePaths, WorkspaceEvent, WorkspaceEventKind},
+    workspace::{MAX_DEPTH, MovePaths, Tags, WorkspaceEvent, WorkspaceEventKind},
 };
 use crate::error::Error;
 
@@ -28,6 +28,8 @@ pub struct Node {
     /// `None` for a root.
     pub parent_id: Option<WorkspaceId>,
     pub display_name: String,
+    /// Without those of its ancestors.
+    pub tags: Tags,
     pub is_deleted: bool,
     /// As in [`RequireInputs::replay_cutoff`](super::gate::RequireInputs::replay_cutoff).
     pub replay_cutoff: Option<Timestamp>,
@@ -48,7 +50,8 @@ pub struct Change {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeKind {
     /// Registers, moves, renames or revives the workspace. The name is shortened and cleaned.
-    Put { parent_id: Option<WorkspaceId>, display_name: String },
+    /// Without `tags`, the workspace keeps its tags.
+    Put { parent_id: Option<WorkspaceId>, display_name: String, tags: Option<Tags> },
     /// With `force`, also deletes its descendants (AIP-135).
     Delete { force: bool },
 }
@@ -68,7 +71,7 @@ pub struct Plan {
 pub struct NodeUpdate {
     pub id: WorkspaceId,
     pub node: Node,
-    /// `None` for a new name, a new cutoff, or a new root.
+    /// `None` for a new name, a new cutoff, or a new root without tags.
     pub event: Option<WorkspaceEvent>,
 }
 
@@ -84,10 +87,18 @@ impl Tree {
         self.0.get(id).cloned().unwrap_or_default()
     }
 
+    fn tags_along(&self, path: &[WorkspaceId]) -> Tags {
+        path.iter().filter_map(|id| self.0.get(id)).flat_map(|node| &node.tags).cloned().collect()
+    }
+
     /// Whether a change can affect descendants or approvals. A new name cannot.
     pub fn needs_subtree(&self, change: &Change) -> bool {
-        let ChangeKind::Put { parent_id, .. } = &change.kind else { return true };
-        self.0.get(&change.id).is_none_or(|node| node.is_deleted || node.parent_id != *parent_id)
+        let ChangeKind::Put { parent_id, tags, .. } = &change.kind else { return true };
+        self.0.get(&change.id).is_none_or(|node| {
+            node.is_deleted
+                || node.parent_id != *parent_id
+                || tags.as_ref().is_some_and(|tags| *tags != node.tags)
+        })
     }
 
     /// Decides a change. The tree must have the ancestors of the workspace and of its new parent,
@@ -113,11 +124,12 @@ impl Tree {
             return Err(Error::RoleMissing);
         }
         match &change.kind {
-            ChangeKind::Put { parent_id, display_name } => {
+            ChangeKind::Put { parent_id, display_name, tags } => {
                 let old = self.node(&change.id);
                 let new = Node {
                     parent_id: parent_id.clone(),
                     display_name: clean_name(display_name),
+                    tags: tags.as_ref().unwrap_or(&old.tags).clone(),
                     is_deleted: false,
                     replay_cutoff: old.replay_cutoff.max(old.is_deleted.then_some(now)),
                 };
@@ -148,6 +160,11 @@ impl Tree {
     ) -> bool {
         let old_ancestors = &paths.from[1..];
         let new_ancestors = &paths.to[1..];
+        let keeps_tags = new.tags == self.node(id).tags
+            && self.tags_along(old_ancestors) == self.tags_along(new_ancestors);
+        if !keeps_tags {
+            return is_permitted(&[]);
+        }
         if self.0.get(id).is_some_and(|old| !old.is_deleted && old.parent_id == new.parent_id) {
             return true;
         }
@@ -173,7 +190,7 @@ impl Tree {
 
         let Some(old) = self.0.get(id) else {
             // Registering cancels nothing, because a backend's first request may arrive before it.
-            let is_logged = new.parent_id.is_some();
+            let is_logged = new.parent_id.is_some() || !new.tags.is_empty();
             let event = is_logged.then(|| event(WorkspaceEventKind::Created, &new));
             plan.escalate_to.clone_from(&new.parent_id);
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
@@ -191,9 +208,15 @@ impl Tree {
             plan.updates.push(NodeUpdate { id: id.clone(), node: current.clone(), event });
             plan.updates.extend(subtree[1..].iter().filter_map(|id| self.raise_cutoff(id, cutoff)));
             plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceMoved), subtree));
+        } else if old.tags != new.tags {
+            plan.cancel = Some((change.cancel_command(CancelCause::WorkspaceTagsChanged), subtree));
         }
         if current != new {
-            let kind = old.is_deleted.then_some(WorkspaceEventKind::Created);
+            let kind = if old.is_deleted {
+                Some(WorkspaceEventKind::Created)
+            } else {
+                (old.tags != new.tags).then_some(WorkspaceEventKind::TagsChanged)
+            };
             let event = kind.map(|kind| event(kind, &new));
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
         }
@@ -248,6 +271,7 @@ impl Tree {
                 parent_id: None,
                 moved_from: node.parent_id.clone(),
                 paths: None,
+                tags: node.tags.clone(),
                 actor: change.actor.clone(),
                 time: now,
             };
@@ -297,6 +321,7 @@ impl Change {
             parent_id: node.parent_id.clone(),
             moved_from: None,
             paths: Some(paths.clone()),
+            tags: node.tags.clone(),
             actor: self.actor.clone(),
             time: now,
         }

@@ -45,6 +45,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "stops_to_check",
     "denials_to_check",
     "uses_to_check",
+    "workspaces_to_check",
 ];
 
 /// The log file with the statements' plans, and the offset to read from.
