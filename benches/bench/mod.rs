@@ -113,6 +113,7 @@ impl Default for Deployment {
 pub mod calls;
 pub mod measure;
 pub mod place;
+pub mod relay;
 pub mod resources;
 pub mod simple;
 

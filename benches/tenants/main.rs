@@ -1,0 +1,22 @@
+//! Measures what one tenant costs the others, and what many tenants cost compared with one.
+//!
+//! `cargo bench --bench tenants -- import proofs` runs only those parts. If `BASELINE` is the path
+//! of another build of the server, the table has a column for it, too.
+
+#![allow(clippy::unwrap_used)]
+
+#[path = "../bench/mod.rs"]
+mod bench;
+mod delivery;
+mod import;
+mod table;
+
+use table::Table;
+
+#[tokio::main]
+async fn main() {
+    let table = Table::start();
+    table.add("import", import::measure).await;
+    table.add("webhooks", delivery::measure_webhooks).await;
+    table.add("proofs", delivery::measure_proofs).await;
+}

@@ -1,0 +1,62 @@
+//! Prints the results as a Markdown table, with a column for each build.
+
+use std::{
+    env,
+    path::{Path, PathBuf},
+};
+
+use crate::bench::{CURRENT_BINARY, is_selected};
+
+/// One build's result for one kind of work.
+pub struct Row {
+    work: String,
+    result: String,
+}
+
+impl Row {
+    pub fn ratio(work: &str, numerator: f64, denominator: f64, unit: &str) -> Self {
+        let [ratio, numerator, denominator] =
+            [numerator / denominator, numerator, denominator].map(rounded);
+        let result = format!("{ratio} ({numerator} / {denominator} {unit})");
+        Self { work: work.to_owned(), result }
+    }
+
+    pub fn value(work: &str, value: f64, unit: &str) -> Self {
+        Self { work: work.to_owned(), result: format!("{} {unit}", rounded(value)) }
+    }
+}
+
+fn rounded(value: f64) -> String {
+    let decimals = if value < 10.0 { 2 } else { 0 };
+    format!("{value:.decimals$}")
+}
+
+pub struct Table {
+    baseline: Option<PathBuf>,
+}
+
+impl Table {
+    /// Prints the header.
+    pub fn start() -> Self {
+        let baseline = env::var_os("BASELINE").map(PathBuf::from);
+        match baseline {
+            Some(_) => println!("| work | baseline | this build |\n|---|---|---|"),
+            None => println!("| work | this build |\n|---|---|"),
+        }
+        Self { baseline }
+    }
+
+    /// If the part is selected, measures it with each build and prints its rows.
+    pub async fn add(&self, part: &str, measure: impl AsyncFn(&Path) -> Vec<Row>) {
+        if !is_selected(part) {
+            return;
+        }
+        let rows = measure(Path::new(CURRENT_BINARY)).await;
+        let Some(baseline) = &self.baseline else {
+            return rows.iter().for_each(|row| println!("| {} | {} |", row.work, row.result));
+        };
+        for (row, before) in rows.iter().zip(measure(baseline.as_path()).await) {
+            println!("| {} | {} | {} |", row.work, before.result, row.result);
+        }
+    }
+}
