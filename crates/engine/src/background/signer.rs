@@ -10,10 +10,9 @@ use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{
     Store, StoreError,
-    evidence::trees::{Tree, TreeRoot},
+    evidence::{growth::Growth, trees::{Tree, TreeRoot}},
     log::changed::ChangedLogs,
 };
-use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::checkpoint_file::{CheckpointFile, CheckpointFileError};
@@ -21,8 +20,8 @@ use super::checkpoint_file::{CheckpointFile, CheckpointFileError};
 /// The time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many logs are signed concurrently. They share the database's commits.
-const MAX_CONCURRENCY: usize = 4;
+/// The maximum number of logs that share one transaction.
+const MAX_BATCH_SIZE: usize = 128;
 
 /// Tells the operator what to do about a restored database.
 const RESTORE_ADVICE: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
@@ -78,10 +77,9 @@ impl Signer {
             Selector::All => self.seen.namespaces().find(is_lost),
             Selector::Some(logs) => logs.iter().find(is_lost),
         };
-        for tree in &trees {
-            if restored.is_none() && !self.seen.is_extended(&self.store, tree).await? {
-                restored = Some(&tree.namespace);
-            }
+        if restored.is_none() {
+            let diverged = self.seen.first_diverged(&self.store, &trees).await?;
+            restored = diverged.map(|tree| &tree.namespace);
         }
         let Some(namespace) = restored else { return Ok(trees) };
         let why = format!(
@@ -100,7 +98,11 @@ impl Signer {
         loop {
             unsigned.set(last_signed.elapsed().as_secs_f64());
             rounds.tick().await;
-            match self.round().await {
+            let signed = self.round().await.inspect_err(|_| self.changed.insert_all());
+            if let Err(why) = self.seen.save() {
+                tracing::error!(%why, "cannot write evidence.checkpoint_file");
+            }
+            match signed {
                 Ok(true) => last_signed = Instant::now(),
                 Ok(false) => {}
                 Err(SignerError::Restored(why)) => return tracing::error!("{why}"),
@@ -118,59 +120,36 @@ impl Signer {
         if logs == Selector::Some(Vec::new()) {
             return Ok(true);
         }
-        let mut trees = self.check(&logs).await.inspect_err(|_| self.changed.insert_all())?;
-        // Another server may have signed them.
-        let is_new = self.remember(&trees);
-        trees.retain(|tree| self.replaces_checkpoints || tree.signed_size() < tree.newest);
-        // Keep them marked as changed until a round finds them signed, by this server or another.
-        trees.iter().for_each(|tree| self.changed.insert(&tree.namespace));
-        let signing =
-            stream::iter(trees).map(|tree| self.sign_all(tree)).buffer_unordered(MAX_CONCURRENCY);
-        let mut trees = Vec::new();
-        let mut failure = None;
-        for signed in signing.collect::<Vec<_>>().await {
-            match signed {
-                Ok(tree) => trees.push(tree),
-                // One damaged log does not stop the others.
-                Err(why) => failure = Some(why),
+        let mut trees = self.check(&logs).await?;
+        for tree in &mut trees {
+            // Another server may have signed it.
+            self.seen.remember_published(tree, self.key.public());
+            if self.replaces_checkpoints && !self.has_signed(tree) {
+                tree.signed = None;
             }
         }
-        if (self.remember(&trees) || is_new)
-            && let Err(why) = self.seen.save()
-        {
-            tracing::error!(%why, "cannot write evidence.checkpoint_file");
-        }
-        if let Some(failure) = failure {
-            return Err(failure.into());
-        }
-        let is_complete = trees.iter().all(|tree| tree.signed_size() >= tree.newest);
-        self.replaces_checkpoints &= !is_complete;
-        Ok(is_complete)
-    }
-
-    /// Remembers the signed checkpoints of some trees. Returns whether one is new.
-    fn remember(&mut self, trees: &[Tree]) -> bool {
-        let new = trees.iter().filter(|tree| self.seen.remember(tree, self.key.public()));
-        new.count() > 0
-    }
-
-    /// Signs a log up to its newest event, in steps if there are many. Returns the tree with its
-    /// last signed checkpoint.
-    async fn sign_all(&self, mut tree: Tree) -> Result<Tree, StoreError> {
-        if self.replaces_checkpoints && !self.has_signed(&tree) {
-            tree.signed = None;
-        }
-        let mut last = self.seen.last(&tree);
-        while tree.signed_size() < tree.newest {
-            match self.sign(&tree, last).await? {
-                Some((grown, note)) if grown.size > tree.signed_size() => {
-                    (last, tree.signed) = (Some(grown), Some((grown.size, note)));
+        trees.retain(|tree| tree.signed_size() < tree.newest);
+        let deadline = Instant::now() + INTERVAL;
+        let mut growing: Vec<&Tree> = trees.iter().collect();
+        let mut postponed = Vec::new();
+        // Every log gets a step before any gets its next, and a long backlog takes several rounds.
+        while !growing.is_empty() && Instant::now() < deadline {
+            for batch in std::mem::take(&mut growing).chunks(MAX_BATCH_SIZE) {
+                let sizes = self.sign_batch(batch).await?;
+                for (&tree, size) in batch.iter().zip(sizes) {
+                    match size {
+                        Some(size) if size >= tree.newest => {}
+                        Some(_) => growing.push(tree),
+                        None => postponed.push(tree),
+                    }
                 }
-                // Another server is signing it, or already has.
-                Some(_) | None => break,
             }
         }
-        Ok(tree)
+        postponed.extend(growing);
+        // Keep them marked as changed until a round finds them signed, by this server or another.
+        postponed.iter().for_each(|tree| self.changed.insert(&tree.namespace));
+        self.replaces_checkpoints &= !postponed.is_empty();
+        Ok(postponed.is_empty())
     }
 
     fn has_signed(&self, tree: &Tree) -> bool {
@@ -180,22 +159,39 @@ impl Signer {
             .is_some_and(|(_, checkpoint)| Checkpoint::verify(checkpoint, key).is_ok())
     }
 
-    /// Stores the next size and root, and signs them once they are durable.
-    async fn sign(
-        &self,
-        tree: &Tree,
-        last: Option<TreeRoot>,
-    ) -> Result<Option<(TreeRoot, String)>, StoreError> {
-        let Some(grown) = self.store.grow_tree(tree, last).await? else {
-            return Ok(None);
-        };
+    /// Stores the next roots of some trees, and signs them once they are durable. Returns the size
+    /// that was signed of each, if any.
+    async fn sign_batch(&mut self, trees: &[&Tree]) -> Result<Vec<Option<i64>>, StoreError> {
+        let known: Vec<_> = trees.iter().map(|&tree| (tree, self.seen.last(tree))).collect();
+        let results = self.store.grow_trees(&known).await?;
+        let mut sizes = vec![None; trees.len()];
+        let mut checkpoints = Vec::new();
+        for ((&tree, size), growth) in trees.iter().zip(&mut sizes).zip(results) {
+            match growth {
+                Growth::Grown(grown) => {
+                    *size = Some(grown.size);
+                    checkpoints.push((tree, grown, self.sign(tree, grown)?));
+                }
+                Growth::Skipped => {}
+                Growth::Damaged(why) => why.log("cannot sign checkpoints yet"),
+            }
+        }
+        if !checkpoints.is_empty() {
+            self.store.publish_checkpoints(&checkpoints).await?;
+        }
+        for (tree, grown, _) in checkpoints {
+            self.seen.remember(tree, grown);
+        }
+        Ok(sizes)
+    }
+
+    fn sign(&self, tree: &Tree, grown: TreeRoot) -> Result<String, StoreError> {
         let origin = origin(self.key.public().name(), tree.namespace.as_str(), tree.epoch);
         let checkpoint = Checkpoint { origin, size: grown.size.cast_unsigned(), root: grown.root };
         let note = self.key.sign(&checkpoint.to_string());
         if Checkpoint::verify(&note, std::slice::from_ref(self.key.public())) != Ok(checkpoint) {
             return Err(StoreError::Internal("a new signature failed verification".to_owned()));
         }
-        self.store.publish_checkpoint(tree, grown.size, &note).await?;
-        Ok(Some((grown, note)))
+        Ok(note)
     }
 }

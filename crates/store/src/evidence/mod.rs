@@ -1,5 +1,6 @@
 //! The stored evidence: leaves, Merkle trees and the proofs that are read from them.
 
+pub mod growth;
 pub(super) mod leaves;
 pub(super) mod proofs;
 mod tables;

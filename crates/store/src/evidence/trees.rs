@@ -1,26 +1,23 @@
 //! The Merkle trees over the logs: their tiles and checkpoints.
-//!
-//! A checkpoint is stored in two steps. First its size and root are committed, with the tiles. Then
-//! the signed checkpoint is added. So no two servers ever sign different roots for one size, and no
-//! failover can remove events that were signed.
 
 use std::collections::BTreeSet;
 
 use approval_api::{names::Namespace, selector::Selector};
 use approval_core::evidence::{
     checkpoint::Checkpoint,
-    tree::{Frontier, Hash, TileId, Tiles, leaf_hash, root_of},
+    tree::{Hash, TileId, Tiles},
 };
+use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use crate::{
     Lease, Store, StoreError,
-    client::{rows::Columns, transaction::Transaction},
+    client::rows::{Columns, column, ordinal_to_index},
     log::changed::names_or_null,
 };
 
-/// The maximum number of leaves that one transaction appends to a tree.
-const CHUNK_SIZE: i64 = 4_000;
+/// The maximum number of trees whose tiles one statement reads. A tile has up to 8 KiB.
+const MAX_TREES_PER_READ: usize = 128;
 
 /// The tree over the current history of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,36 +59,13 @@ LEFT JOIN LATERAL (
 ) AS e ON true
 ORDER BY l.namespace";
 
-const BEGIN: &str = "-- begin_tree(): an empty one
-INSERT INTO approval_authority.trees (namespace, epoch, size, root) VALUES ($1, $2, 0, $3) ON CONFLICT DO NOTHING";
-
-const LOCK: &str = "-- lock_tree(): unless another server is at it
-SELECT t.size, l.floor_revision FROM approval_authority.trees AS t
-JOIN approval_authority.logs AS l ON l.namespace = t.namespace AND l.epoch = t.epoch
-WHERE t.namespace = $1 AND t.epoch = $2 FOR UPDATE OF t SKIP LOCKED";
-
-const LEAVES: &str = "-- leaves_after(): the next ones, in order
-SELECT e.revision, e.leaf_hash FROM approval_authority.events AS e
-WHERE e.namespace = $1 AND e.revision > $2 ORDER BY e.namespace, e.revision LIMIT $3";
-
-const TILES: &str = "-- tiles(): some tiles of a tree
-SELECT n.level, n.position, t.hashes FROM unnest($3::integer[], $4::bigint[]) AS n (level, position)
+const TILES: &str = "-- tiles(): some tiles of some trees
+SELECT n.ordinal, t.hashes
+FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[]) WITH ORDINALITY AS n (namespace, epoch, level, position, ordinal)
 CROSS JOIN LATERAL (
     SELECT t.hashes FROM approval_authority.tree_tiles AS t
-    WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = n.level AND t.position = n.position OFFSET 0
+    WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.level = n.level AND t.position = n.position OFFSET 0
 ) AS t";
-
-const STORE_TILES: &str = "-- store_tiles(): new ones, and longer ones
-INSERT INTO approval_authority.tree_tiles (namespace, epoch, level, position, hashes)
-SELECT $1, $2, n.level, n.position, n.hashes FROM unnest($3::integer[], $4::bigint[], $5::bytea[]) AS n (level, position, hashes)
-ON CONFLICT (namespace, epoch, level, position) DO UPDATE SET hashes = excluded.hashes";
-
-const GROW: &str = "-- grow_tree(): only from the size that was read
-UPDATE approval_authority.trees SET size = $3, root = $4 WHERE namespace = $1 AND epoch = $2 AND size = $5";
-
-const PUBLISH: &str = "-- publish_head(): unless a later one is there
-UPDATE approval_authority.trees SET signed_size = $3, checkpoint = $4
-WHERE namespace = $1 AND epoch = $2 AND signed_size <= $3";
 
 impl Store {
     /// The trees of all logs, or of one.
@@ -106,100 +80,35 @@ impl Store {
         rows.iter().map(tree).collect()
     }
 
-    /// Appends the next leaves of a log to its tree, and returns the new checkpoint once it is
-    /// durable. `None` if another server holds the lock.
-    ///
-    /// `signed` is the last signed checkpoint that the caller knows. An attacker with the service's
-    /// password can change tiles, but not events. So we check the tiles against that checkpoint,
-    /// and read all leaves after it again. Otherwise we could sign two roots for one size. Without
-    /// a checkpoint, we read all leaves.
-    pub async fn grow_tree(
-        &self,
-        tree: &Tree,
-        signed: Option<TreeRoot>,
-    ) -> Result<Option<TreeRoot>, StoreError> {
-        let tx = self.begin().await?;
-        let name = tree.namespace.as_str();
-        let epoch = tree.epoch;
-        tx.with_timeout(tx.execute(BEGIN, &[&name, &epoch, &&root_of(&[])[..]])).await?;
-        let locked = tx.rows(LOCK, &[&name, &epoch]).await?;
-        let Some(row) = locked.first() else {
-            tx.rollback().await?;
-            return Ok(None);
-        };
-        let columns = Columns::of(row);
-        let size: i64 = columns.get("size")?;
-        let floor: i64 = columns.get("floor_revision")?;
-        // The leaves below the floor are deleted.
-        let signed = match signed.filter(|signed| signed.size >= floor) {
-            None if floor == 0 => {
-                Some(TreeRoot { size, root: root_of_log(&tx, name, size).await? })
-            }
-            signed => signed,
-        };
-        let start = signed.map_or(size, |signed| signed.size).cast_unsigned();
-        let stored = tiles(&tx, tree, &Frontier::tile_ids(start).into_iter().collect()).await?;
-        let mut frontier = Frontier::new(start, &stored).ok_or_else(|| missing_tiles(tree))?;
-        if signed.is_some_and(|signed| frontier.root() != signed.root) {
-            return Err(StoreError::corrupt(format!(
-                "the tree over {name} does not match its events"
-            )));
-        }
-        let mut changed = Tiles::default();
-        loop {
-            let next = leaves(&tx, name, frontier.size().cast_signed(), floor).await?;
-            let is_end = next.is_empty();
-            changed.0.extend(frontier.append(next).0);
-            if frontier.size().cast_signed() >= size {
-                break;
-            }
-            if is_end {
-                return Err(truncated_log(name));
-            }
-        }
-        let grown = TreeRoot { size: frontier.size().cast_signed(), root: frontier.root() };
-        store_tiles(&tx, tree, &changed).await?;
-        let root = &grown.root[..];
-        let parameters: [&(dyn tokio_postgres::types::ToSql + Sync); 5] =
-            [&name, &epoch, &grown.size, &root, &size];
-        if tx.with_timeout(tx.execute(GROW, &parameters)).await? != 1 {
-            return Err(StoreError::Internal("a tree has changed while it was locked".to_owned()));
-        }
-        tx.commit().await?;
-        Ok(Some(grown))
-    }
-
-    /// Adds the signed checkpoint of a size and root that are stored.
-    pub async fn publish_checkpoint(
-        &self,
-        tree: &Tree,
-        size: i64,
-        checkpoint: &str,
-    ) -> Result<(), StoreError> {
-        let tx = self.begin().await?;
-        let name = tree.namespace.as_str();
-        tx.with_timeout(tx.execute(PUBLISH, &[&name, &tree.epoch, &size, &checkpoint])).await?;
-        tx.commit().await
-    }
-
     /// Some tiles of a tree. Those that do not exist are omitted.
     pub async fn tiles(&self, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Tiles, StoreError> {
-        tiles(&self.reading_connection().await?, tree, places).await
+        let wanted = [(tree, Vec::from_iter(places.iter().copied()))];
+        Ok(read_tiles(&self.reading_connection().await?, &wanted).await?.pop().unwrap_or_default())
     }
 
-    /// The root that a tree had at a smaller size.
-    pub async fn root_at(&self, tree: &Tree, size: u64) -> Result<Hash, StoreError> {
-        let tiles = self.tiles(tree, &Tiles::for_root(size)).await?;
-        tiles.root(0..size).ok_or_else(|| missing_tiles(tree))
+    /// The first of some trees that did not have the given root when it had that size.
+    pub async fn first_diverged_tree<'a>(
+        &self,
+        trees: &[(&'a Tree, TreeRoot)],
+    ) -> Result<Option<&'a Tree>, StoreError> {
+        for chunk in trees.chunks(MAX_TREES_PER_READ) {
+            let wanted = column(chunk, |(tree, earlier)| {
+                (*tree, Vec::from_iter(Tiles::for_root(earlier.size.cast_unsigned())))
+            });
+            let tiles = read_tiles(&self.reading_connection().await?, &wanted).await?;
+            for (&(tree, earlier), tiles) in chunk.iter().zip(tiles) {
+                let root = tiles.root(0..earlier.size.cast_unsigned());
+                if root.ok_or_else(|| missing_tiles(tree))? != earlier.root {
+                    return Ok(Some(tree));
+                }
+            }
+        }
+        Ok(None)
     }
 }
 
-fn missing_tiles(tree: &Tree) -> StoreError {
+pub(super) fn missing_tiles(tree: &Tree) -> StoreError {
     StoreError::corrupt(format!("tiles of the tree over {} are missing", tree.namespace))
-}
-
-fn truncated_log(name: &str) -> StoreError {
-    StoreError::corrupt(format!("the newest events of the log {name} are missing"))
 }
 
 fn tree(row: &tokio_postgres::Row) -> Result<Tree, StoreError> {
@@ -214,70 +123,27 @@ fn tree(row: &tokio_postgres::Row) -> Result<Tree, StoreError> {
     Ok(Tree { namespace, epoch, size, signed, newest: columns.get("head")? })
 }
 
-/// The hashes of the leaves after a revision. An event without a leaf, or one that retention has
-/// deleted, counts as an empty leaf.
-async fn leaves(
-    tx: &Transaction,
-    name: &str,
-    after: i64,
-    floor: i64,
-) -> Result<Vec<Hash>, StoreError> {
-    let empty = leaf_hash(b"");
-    if after < floor {
-        let deleted = (floor - after).min(CHUNK_SIZE);
-        return Ok(vec![empty; usize::try_from(deleted).map_err(StoreError::corrupt)?]);
+/// Some tiles of each tree, in the same order. Those that do not exist are omitted.
+pub(super) async fn read_tiles(
+    on: &Lease,
+    wanted: &[(&Tree, Vec<TileId>)],
+) -> Result<Vec<Tiles>, StoreError> {
+    let mut places: Vec<(usize, &Tree, TileId)> = Vec::new();
+    for (index, (tree, ids)) in wanted.iter().enumerate() {
+        places.extend(ids.iter().map(|id| (index, *tree, *id)));
     }
-    let rows = tx.rows(LEAVES, &[&name, &after, &CHUNK_SIZE]).await?;
-    let next = rows.iter().zip(after + 1..).map(|(row, expected)| {
+    let parameters: [&(dyn ToSql + Sync); 4] = [
+        &column(&places, |(_, tree, _)| tree.namespace.as_str()),
+        &column(&places, |(_, tree, _)| tree.epoch),
+        &column(&places, |(.., (level, _))| level.cast_signed()),
+        &column(&places, |(.., (_, position))| position.cast_signed()),
+    ];
+    let mut tiles = vec![Tiles::default(); wanted.len()];
+    for row in &on.rows(TILES, &parameters).await? {
         let columns = Columns::of(row);
-        let revision: i64 = columns.get("revision")?;
-        let leaf: Option<&[u8]> = columns.get("leaf_hash")?;
-        if revision != expected {
-            return Err(StoreError::corrupt(format!(
-                "revision {expected} is missing in the log {name}"
-            )));
-        }
-        leaf.map_or(Ok(empty), |leaf| leaf.try_into().map_err(StoreError::corrupt))
-    });
-    next.collect()
-}
-
-/// The root hash over the first leaves of a log from which nothing was deleted.
-async fn root_of_log(tx: &Transaction, name: &str, size: i64) -> Result<Hash, StoreError> {
-    let mut frontier = Frontier::default();
-    while frontier.size().cast_signed() < size {
-        let read = frontier.size().cast_signed();
-        let next = leaves(tx, name, read, 0).await?;
-        if next.is_empty() {
-            return Err(truncated_log(name));
-        }
-        // Their tiles are stored already.
-        drop(frontier.append(next.into_iter().take((size - read) as usize)));
-    }
-    Ok(frontier.root())
-}
-
-async fn tiles(on: &Lease, tree: &Tree, places: &BTreeSet<TileId>) -> Result<Tiles, StoreError> {
-    let levels: Vec<i32> = places.iter().map(|(level, _)| level.cast_signed()).collect();
-    let positions: Vec<i64> = places.iter().map(|(_, position)| position.cast_signed()).collect();
-    let rows =
-        on.rows(TILES, &[&tree.namespace.as_str(), &tree.epoch, &levels, &positions]).await?;
-    let tiles = rows.iter().map(|row| {
-        let columns = Columns::of(row);
-        let level: i32 = columns.get("level")?;
-        let position: i64 = columns.get("position")?;
+        let (index, _, id) = places[ordinal_to_index(columns.get("ordinal")?, places.len())?];
         let (hashes, _) = columns.get::<&[u8]>("hashes")?.as_chunks::<32>();
-        Ok(((level.cast_unsigned(), position.cast_unsigned()), hashes.to_vec()))
-    });
-    Ok(Tiles(tiles.collect::<Result<_, StoreError>>()?))
-}
-
-async fn store_tiles(tx: &Transaction, tree: &Tree, tiles: &Tiles) -> Result<(), StoreError> {
-    let levels: Vec<i32> = tiles.0.keys().map(|(level, _)| level.cast_signed()).collect();
-    let positions: Vec<i64> = tiles.0.keys().map(|(_, position)| position.cast_signed()).collect();
-    let hashes: Vec<Vec<u8>> = tiles.0.values().map(|hashes| hashes.concat()).collect();
-    let parameters: [&(dyn tokio_postgres::types::ToSql + Sync); 5] =
-        [&tree.namespace.as_str(), &tree.epoch, &levels, &positions, &hashes];
-    tx.with_timeout(tx.execute(STORE_TILES, &parameters)).await?;
-    Ok(())
+        tiles[index].0.insert(id, hashes.to_vec());
+    }
+    Ok(tiles)
 }

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use approval_api::names::Namespace;
 use approval_client::proto::RequireApprovalRequest;
 use approval_core::evidence::{checkpoint::Checkpoint, counts::Counts};
+use approval_store::evidence::growth::Growth;
+use futures_util::future::join_all;
 use nix::sys::signal::Signal;
 use tokio_postgres::Client;
 use tonic::Code;
@@ -100,10 +102,39 @@ async fn one_server_at_a_time_appends_to_a_tree() {
     holder.batch_execute("BEGIN; LOCK TABLE approval_authority.tree_tiles").await.expect("locked");
     one_operation(&server, "w2").await;
     site.database.until_a_lock_is_waited_for().await;
-    let grown = site.database.store().grow_tree(&tree, None).await.expect("an answer");
-    assert_eq!(grown, None, "the server is at it");
+    let grown = site.database.store().grow_trees(&[(&tree, None)]).await.expect("an answer");
+    assert!(matches!(grown[..], [Growth::Skipped]), "the server holds the lock: {grown:?}");
     holder.batch_execute("ROLLBACK").await.expect("released");
     assert_eq!(verified(&site).await.verified, 8);
+}
+
+#[tokio::test]
+async fn changed_logs_are_signed_together() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    let holder = site.database.connect().await;
+    // The first tenant has more events than its share of a batch.
+    let tenants = (0..100).chain([0; 50]).enumerate();
+    let calls = tenants.map(|(number, tenant)| RequireApprovalRequest {
+        namespace: format!("tenant-{tenant}"),
+        ..request(&format!("w{number}"), "delete_workspace")
+    });
+    // However slow the calls are, the signer finds their events all at once.
+    holder.batch_execute("BEGIN; LOCK TABLE approval_authority.trees").await.expect("locked");
+    for response in join_all(calls.map(|call| backend.ask(call))).await {
+        response.expect("held");
+    }
+    holder.batch_execute("ROLLBACK").await.expect("released");
+    let signed = "SELECT coalesce(sum(signed_size), 0)::bigint FROM approval_authority.trees";
+    while site.database.count(signed).await < 150 {
+        crate::poll::pause().await;
+    }
+    let transactions = "SELECT count(DISTINCT xmin::text) FROM approval_authority.trees";
+    let transactions = site.database.count(transactions).await;
+    assert!(transactions <= 5, "{transactions}");
+    let audit = site.run(&["audit"]).await;
+    assert_eq!(audit.status.code(), Some(0), "{audit:?}");
 }
 
 /// A thief of the service's password can change tiles. The next checkpoint would have another root,

@@ -2,7 +2,7 @@
 
 use approval_api::names::Namespace;
 use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
-use approval_store::Store;
+use approval_store::{Store, evidence::growth::Growth};
 
 /// A log is signed twice, and a receipt is asked for.
 pub async fn proofs(store: &Store, approval: uuid::Uuid) {
@@ -11,12 +11,12 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
     let tree = async || store.trees(Some(&default)).await.expect("trees").remove(0);
     for _ in 0..2 {
         let tree = tree().await;
-        let grown =
-            store.grow_tree(&tree, None).await.expect("grown").expect("nobody else is at it");
+        let results = store.grow_trees(&[(&tree, None)]).await.expect("grown");
+        let [Growth::Grown(grown)] = results[..] else { panic!("{results:?}") };
         let origin = "test".to_owned();
         let size = grown.size.cast_unsigned();
         let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
-        store.publish_checkpoint(&tree, grown.size, &head).await.expect("published");
+        store.publish_checkpoints(&[(&tree, grown, head)]).await.expect("published");
     }
     assert!(
         store.receipt(&tree().await, approval, None).await.expect("looked up").is_none(),
