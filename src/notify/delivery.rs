@@ -26,7 +26,7 @@ const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 pub enum SendError {
     /// It wants no more messages (410).
     Gone,
-    /// It rejects this message (400, 413). Holds the reason, without secrets.
+    /// It rejects this message (400, 403, 413, 422). Holds the reason, without secrets.
     Refused(String),
     /// It may accept the message later, but not before the delay that it asked for.
     Retryable {
@@ -103,6 +103,12 @@ pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
         _ if status.is_success() => return Ok(()),
         StatusCode::GONE => return Err(SendError::Gone),
         StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => {
+            return Err(SendError::Refused(why));
+        }
+        // A firewall or a filter may object to one requester's text.
+        StatusCode::FORBIDDEN | StatusCode::UNPROCESSABLE_ENTITY
+            if !response.headers().contains_key(header::RETRY_AFTER) =>
+        {
             return Err(SendError::Refused(why));
         }
         _ => {}

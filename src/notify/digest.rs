@@ -8,9 +8,10 @@ use std::{
 
 use approval_api::names::Namespace;
 use approval_core::{
-    approval::{CancelCause, Entry, EventKind, State},
+    approval::{CancelCause, Entry, Event, EventKind, State},
     error::Error,
 };
+use approval_engine::retry::log_retry;
 use approval_store::{
     endpoints::EndpointLease,
     log::{Position, events::LoggedEvent},
@@ -24,7 +25,7 @@ use super::{
     delivery::{Backoff, SendError},
     endpoint::Channel,
     message::{Message, Notice},
-    worker::{EndpointWorker, POLL_INTERVAL},
+    worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
 };
 
 /// How long to wait for more events after the first one.
@@ -45,6 +46,15 @@ enum FollowUp {
     Clear(Uuid),
 }
 
+/// The event that a notice was made from.
+struct Source {
+    namespace: Namespace,
+    /// The position before the event.
+    after: Position,
+    /// The number of erasures in the log when the event was read.
+    erasures: i64,
+}
+
 /// The events since the last message.
 #[derive(Default)]
 struct Digest {
@@ -52,8 +62,9 @@ struct Digest {
     positions: HashMap<Namespace, Position>,
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
+    sources: HashMap<Uuid, Source>,
     /// Stops and resumes, with their times. They are sent without waiting for more events.
-    urgent: VecDeque<(Timestamp, Message)>,
+    urgent: VecDeque<(Namespace, Timestamp, Message)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
     announced: Announced,
@@ -68,6 +79,19 @@ impl Digest {
     fn skips_interval(&self) -> bool {
         let mut requests = self.notices.values().filter(|notice| notice.is_pending());
         requests.any(|request| request.is_severe || self.undecided.is_empty())
+    }
+
+    fn is_due(&self, last_message: Option<Instant>) -> bool {
+        let interval_start = last_message.filter(|_| !self.skips_interval());
+        // A full digest must not wait: further events would not be read, and one may be a stop.
+        self.notices.len() >= MAX_NOTICES_PER_MESSAGE
+            || self.since.is_some_and(|(_, since)| Instant::now() >= due(since, interval_start))
+    }
+
+    /// Removes the positions of the logs that have no unsent stop or resume.
+    fn take_positions(&mut self) -> Vec<(Namespace, Position)> {
+        let unsent: HashSet<&Namespace> = self.urgent.iter().map(|(log, ..)| log).collect();
+        self.positions.extract_if(|log, _| !unsent.contains(log)).collect()
     }
 }
 
@@ -125,51 +149,92 @@ impl EndpointWorker {
         let mut last_message: Option<Instant> = None;
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest, decided).await?;
-            if let Some((_, message)) = digest.urgent.front() {
-                match self.send_message(&mut backoff, channel, message).await {
-                    Ok(()) => drop(digest.urgent.pop_front()),
-                    Err(delay) => self.sleep_unless_draining(delay).await,
+            // Only one in each pass, so that many stops do not delay the requests.
+            let mut sent = self.send_urgent(&mut backoff, channel, &mut digest).await;
+            if sent.is_ok() && digest.is_due(last_message) {
+                self.refresh_erased(&mut digest).await?;
+                sent = self.send_notices(&mut backoff, channel, &mut digest).await;
+                if sent.is_ok() {
+                    last_message = Some(Instant::now());
                 }
+            }
+            if let Err(delay) = sent {
+                // Requests that are decided meanwhile are omitted from the next attempt.
+                self.sleep_unless_draining(delay).await;
                 continue;
             }
-            let interval_start = last_message.filter(|_| !digest.skips_interval());
-            match digest.since {
-                // Don't wait if the digest is full: further events would not be read, and one may
-                // be a stop.
-                Some((_, since))
-                    if digest.notices.len() < MAX_NOTICES_PER_MESSAGE
-                        && Instant::now() < due(since, interval_start) =>
-                {
-                    self.sleep_unless_draining(POLL_INTERVAL).await;
-                    continue;
+            if digest.notices.is_empty() {
+                let positions = digest.take_positions();
+                if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
+                    return Ok(());
                 }
-                Some(_) => {
-                    let notices = digest.notices.values().cloned().collect();
-                    let message = Message::about(notices, self.public_url.as_ref());
-                    if let Err(delay) = self.send_message(&mut backoff, channel, &message).await {
-                        // Requests that are decided meanwhile are omitted from the next attempt.
-                        self.sleep_unless_draining(delay).await;
-                        continue;
-                    }
-                    last_message = Some(Instant::now());
-                    let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
-                    digest.undecided = waiting.map(|(id, _)| *id).collect();
-                    if channel.is_chat() {
-                        digest.announced.add_to_chat(&digest.undecided);
-                    } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
-                        digest.announced.add_notification(id, &digest.undecided);
-                    }
+                digest.since = None;
+            }
+            self.report_oldest_event(&digest);
+            if digest.urgent.is_empty() {
+                self.sleep_unless_draining(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the next stop or resume, if there is one. Namespaces take turns.
+    async fn send_urgent(
+        &self,
+        backoff: &mut Backoff,
+        channel: &Channel,
+        digest: &mut Digest,
+    ) -> Result<(), Duration> {
+        let Some((namespace, _, message)) = digest.urgent.front() else { return Ok(()) };
+        let namespace = namespace.clone();
+        let sent = self.send_message(backoff, channel, message).await;
+        if sent.is_ok() {
+            digest.urgent.pop_front();
+        }
+        digest.urgent.make_contiguous().sort_by_key(|(log, ..)| *log == namespace);
+        sent
+    }
+
+    async fn send_notices(
+        &self,
+        backoff: &mut Backoff,
+        channel: &Channel,
+        digest: &mut Digest,
+    ) -> Result<(), Duration> {
+        if digest.notices.is_empty() {
+            return Ok(());
+        }
+        let notices = digest.notices.values().cloned().collect();
+        let message = Message::about(notices, self.public_url.as_ref());
+        self.send_message(backoff, channel, &message).await?;
+        let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
+        digest.undecided = waiting.map(|(id, _)| *id).collect();
+        if channel.is_chat() {
+            digest.announced.add_to_chat(&digest.undecided);
+        } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
+            digest.announced.add_notification(id, &digest.undecided);
+        }
+        digest.notices.clear();
+        digest.sources.clear();
+        Ok(())
+    }
+
+    /// Reads the events of notices again if anything in their logs was erased meanwhile.
+    async fn refresh_erased(&self, digest: &mut Digest) -> Result<(), Error> {
+        let namespaces: Vec<Namespace> =
+            digest.sources.values().map(|source| source.namespace.clone()).collect();
+        let logs = self.store.logs(&namespaces).await?;
+        for ((id, source), log) in digest.sources.iter_mut().zip(logs) {
+            if source.erasures == log.erasures {
+                continue;
+            }
+            source.erasures = log.erasures;
+            digest.notices.remove(id);
+            for logged in self.store.events_after(&source.namespace, source.after, 1).await? {
+                if let Some(event) = logged.approval_event() {
+                    digest.notices.insert(*id, self.notice(event, &logged).await?);
                 }
-                None => {}
             }
-            let positions: Vec<(Namespace, Position)> = digest.positions.drain().collect();
-            if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
-                return Ok(());
-            }
-            let Digest { announced, undecided, .. } = digest;
-            digest = Digest { announced, undecided, ..Digest::default() };
-            self.metrics.waiting_since.set(0);
-            self.sleep_unless_draining(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -200,39 +265,63 @@ impl EndpointWorker {
         self.attempt(backoff, sending).await
     }
 
-    /// Reads the logs to their ends, or until the message is full.
+    /// Reads the logs to their ends, or until the message is full. They take turns, so that one
+    /// namespace cannot keep the others out of a message.
     async fn read_new_events(
         &self,
         lease: &EndpointLease,
         digest: &mut Digest,
         decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
-        for (namespace, cursor) in self.undelivered_logs(lease).await? {
-            let mut after = digest.positions.get(&namespace).copied().unwrap_or(cursor);
-            while digest.notices.len() < MAX_NOTICES_PER_MESSAGE && !self.draining.is_cancelled() {
-                let (_, page) = self.read(&namespace, after).await?;
-                let Some(last) = page.last() else { break };
-                after = Position { revision: last.revision, tag: last.tag };
-                for logged in &page {
-                    self.add_event(digest, &namespace, logged, decided).await?;
+        let mut unread = VecDeque::from(self.undelivered_logs(lease).await?);
+        for (namespace, cursor) in &mut unread {
+            *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
+        }
+        while !unread.is_empty()
+            && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
+            && !self.draining.is_cancelled()
+        {
+            let count = unread.len().min(usize::from(MAX_READ_SIZE));
+            let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
+            let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
+            let tails = self.store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+            for ((namespace, after), tail) in batch.into_iter().zip(tails) {
+                let erasures = tail.log.erasures;
+                let page = match self.page(&namespace, after, tail) {
+                    Ok(page) => page,
+                    // The next sweep retries it.
+                    Err(error) => {
+                        log_retry(&error, &format!("cannot read the event log of {namespace}"));
+                        continue;
+                    }
+                };
+                for logged in &page.events {
+                    self.add_event(digest, &namespace, erasures, logged, decided).await?;
                 }
-                digest.positions.insert(namespace.clone(), after);
+                let end = page.events.last().map_or(page.start, LoggedEvent::position);
+                digest.positions.insert(namespace.clone(), end);
+                unread.extend(page.has_more.then_some((namespace, end)));
             }
         }
+        unread.iter().for_each(|(log, _)| self.changed.insert(log));
         if digest.notices.is_empty() {
             digest.since = None;
         }
-        let stops = digest.urgent.iter().map(|(time, _)| *time);
-        if let Some(oldest) = stops.chain(digest.since.map(|(time, _)| time)).min() {
-            self.metrics.waiting_since.set(oldest.as_second());
-        }
+        self.report_oldest_event(digest);
         Ok(())
+    }
+
+    fn report_oldest_event(&self, digest: &Digest) {
+        let stops = digest.urgent.iter().map(|(_, time, _)| *time);
+        let oldest = stops.chain(digest.since.map(|(time, _)| time)).min();
+        self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
     }
 
     async fn add_event(
         &self,
         digest: &mut Digest,
         namespace: &Namespace,
+        erasures: i64,
         logged: &LoggedEvent,
         decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
@@ -242,7 +331,7 @@ impl EndpointWorker {
                 if self.endpoint.subscribes_to_stop(logged) {
                     let event = self.endpoint.visible_stop(event);
                     let message = Message::of_stop(&event, namespace, self.public_url.as_ref());
-                    digest.urgent.push_back((event.time, message));
+                    digest.urgent.push_back((namespace.clone(), event.time, message));
                 }
                 return Ok(());
             }
@@ -253,6 +342,7 @@ impl EndpointWorker {
             let notice = digest.notices.get(&approval.id());
             if notice.is_some_and(Notice::is_pending) {
                 digest.notices.remove(&approval.id());
+                digest.sources.remove(&approval.id());
             }
         }
         let is_denied_duplicate = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
@@ -283,22 +373,29 @@ impl EndpointWorker {
             }
             return Ok(());
         }
+        digest.notices.insert(approval.id(), self.notice(event, logged).await?);
+        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
+        digest.sources.insert(approval.id(), source);
+        digest.since.get_or_insert((event.time, Instant::now()));
+        Ok(())
+    }
+
+    async fn notice(&self, event: &Event, logged: &LoggedEvent) -> Result<Notice, Error> {
+        let approval = &event.approval;
         let mut breadcrumbs =
             self.store.display_names(&approval.request.namespace, &logged.origin).await?;
         breadcrumbs.reverse();
         let hash = approval.request.operation.request_hash;
         let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
-        let notice = Notice::new(
+        let policy = self.access.borrow().policy.clone();
+        Ok(Notice::new(
             event,
             &logged.annotations,
             runs.get(&hash),
             &breadcrumbs,
             &policy,
             self.public_url.as_ref(),
-        );
-        digest.notices.insert(approval.id(), notice);
-        digest.since.get_or_insert((event.time, Instant::now()));
-        Ok(())
+        ))
     }
 }
 

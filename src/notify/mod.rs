@@ -1,16 +1,16 @@
 //! Notifications: reports events to people and webhooks.
 //!
 //! Each endpoint has a cursor in the database for each log. One server at a time holds an
-//! endpoint's lease and delivers to it. It sends each message only after the receiver has accepted
-//! the previous one. So nothing is lost, and the order is kept. After a crash, another server
-//! repeats at most what was sent since the cursor was saved.
+//! endpoint's lease and delivers to it. It sends a log's next event only after the receiver has
+//! accepted the previous one. So nothing is lost, and each log's order is kept. After a crash,
+//! another server repeats at most what was sent since the cursor was saved.
 //!
 //! | module | content |
 //! |---|---|
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
 //! | `worker` | the lease of an endpoint, attempts and delays |
-//! | `webhook_worker` | sends every event to a webhook |
+//! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people |
 //! | `new_passkeys` | announces each new passkey |
 //! | `message`, `escape` | message content and escaping |
@@ -24,7 +24,7 @@ use approval_engine::auth::Access;
 use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
 use approval_store::Store;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::PublicUrl;
@@ -39,6 +39,7 @@ mod message;
 mod new_passkeys;
 mod ntfy;
 mod recipient;
+mod schedule;
 mod slack;
 mod teams;
 mod topics;
@@ -59,6 +60,8 @@ pub(crate) struct Notifier {
     public_url: Option<PublicUrl>,
     has_passkeys: bool,
     draining: CancellationToken,
+    /// Taken before the server accepts calls.
+    start: Instant,
 }
 
 impl Notifier {
@@ -79,6 +82,7 @@ impl Notifier {
             public_url: public_url.cloned(),
             has_passkeys,
             draining: draining.clone(),
+            start: Instant::now(),
         }
     }
 
@@ -95,6 +99,7 @@ impl Notifier {
         let team = watch::Sender::default();
         let mut running: HashMap<String, DropGuard> = HashMap::new();
         let mut workers = FuturesUnordered::new();
+        let mut start = self.start;
         loop {
             let names = group.names();
             team.send_replace(group.team());
@@ -102,7 +107,7 @@ impl Notifier {
             for endpoint in mem::take(&mut group.endpoints) {
                 running.entry(endpoint.name.clone()).or_insert_with(|| {
                     let stop = self.draining.child_token();
-                    let worker = self.worker(endpoint, team.subscribe(), stop.clone());
+                    let worker = self.worker(endpoint, team.subscribe(), start, stop.clone());
                     workers
                         .push(async move { restart_on_panic("notifying", || worker.run()).await });
                     stop.drop_guard()
@@ -116,6 +121,7 @@ impl Notifier {
                 next = group.changed(&names, &mut reloads) => next,
                 () = delivering => return,
             };
+            start = Instant::now();
         }
     }
 
@@ -123,6 +129,7 @@ impl Notifier {
         &self,
         endpoint: Endpoint,
         team: watch::Receiver<Vec<OnBehalfOf>>,
+        start: Instant,
         draining: CancellationToken,
     ) -> EndpointWorker {
         EndpointWorker {
@@ -130,6 +137,7 @@ impl Notifier {
             outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
             endpoint,
             team,
+            start,
             store: self.store.clone(),
             changed: self.store.announcer().changed_logs(),
             access: self.access.clone(),

@@ -1,27 +1,60 @@
-//! Sends every event to a webhook, in order.
+//! Sends every event to a webhook: each namespace's in order, and several namespaces' at once. They
+//! share the statements that read events and save cursors.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error};
 use approval_policy::Policy;
 use approval_store::{
+    Store,
     endpoints::EndpointLease,
-    log::{Position, events::LoggedEvent},
+    log::{Position, events::LoggedEvent, tails::TailPage},
 };
-use tokio::time::Instant;
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    delivery::Backoff,
+    delivery::SendError,
     endpoint::Endpoint,
+    schedule::{Backlog, PROBE_INTERVAL, Schedule, Turn, TurnEnd},
     webhook::Webhook,
-    worker::{EndpointWorker, POLL_INTERVAL},
+    worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
 };
 use crate::proto::{self, convert};
 
-/// How often the cursor is saved while events are sent. After a crash, the events of one interval
-/// are sent again, with the same ids.
-const CURSOR_SAVE_INTERVAL: Duration = Duration::from_millis(250);
+/// A turn starts no further request after this long, so that other namespaces get theirs.
+const MAX_TURN_DURATION: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Deliveries {
+    schedule: Schedule,
+    /// The events for the next turns. Each poll drops them, because they may have been erased.
+    read_ahead: HashMap<Namespace, TailPage>,
+    /// Each poll saves these. After a crash, their events are sent again, with the same ids.
+    unsaved_cursors: HashMap<Namespace, Position>,
+}
+
+impl Deliveries {
+    /// The events for a turn. If it has to read them, it also reads those for the next turns.
+    async fn take_events(&mut self, store: &Store, backlog: &Backlog) -> Result<TailPage, Error> {
+        if !self.read_ahead.contains_key(&backlog.namespace) {
+            let mut logs = self.schedule.upcoming(usize::from(MAX_READ_SIZE) - 1);
+            logs.push((&backlog.namespace, Some(backlog.cursor)));
+            let tails = store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+            self.read_ahead = logs.into_iter().map(|(log, _)| log.clone()).zip(tails).collect();
+        }
+        let tail = self.read_ahead.remove(&backlog.namespace);
+        tail.ok_or_else(|| Error::internal("a log was not read"))
+    }
+
+    /// Returns false if the lease is lost.
+    async fn save_cursors(&mut self, store: &Store, lease: &EndpointLease) -> Result<bool, Error> {
+        let cursors: Vec<(Namespace, Position)> = self.unsaved_cursors.drain().collect();
+        Ok(cursors.is_empty() || store.move_cursors(lease, &cursors).await?)
+    }
+}
 
 impl EndpointWorker {
     /// Sends the events of all logs. Returns when the lease is lost, or the server shuts down.
@@ -30,69 +63,132 @@ impl EndpointWorker {
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
+        let mut deliveries = Deliveries::default();
+        let mut turns = FuturesUnordered::new();
+        let mut next_poll = Instant::now();
         while !self.draining.is_cancelled() {
-            let news = self.undelivered_logs(lease).await?;
-            if news.is_empty() {
-                self.metrics.waiting_since.set(0);
-                self.sleep_unless_draining(POLL_INTERVAL).await;
-            }
-            for (namespace, cursor) in news {
-                if !self.send_page(lease, webhook, &namespace, cursor).await? {
+            if Instant::now() >= next_poll {
+                // First, because a namespace that has caught up resumes from its saved cursor.
+                if !deliveries.save_cursors(&self.store, lease).await? {
                     return Ok(());
                 }
+                self.poll_logs(lease, &mut deliveries).await?;
+                next_poll = Instant::now() + POLL_INTERVAL;
             }
+            while let Some(backlog) = deliveries.schedule.start_turn(Instant::now()) {
+                let tail = deliveries.take_events(&self.store, &backlog).await?;
+                turns.push(self.run_turn(webhook, backlog, tail));
+            }
+            tokio::select! {
+                Some(turn) = turns.next() => self.finish_turn(&mut deliveries, turn),
+                () = sleep_until(next_poll) => {}
+                () = sleep(PROBE_INTERVAL), if deliveries.schedule.is_receiver_down() => {}
+                () = self.draining.cancelled() => {}
+            }
+        }
+        // A request that hangs may outlast the shutdown, so the other cursors don't wait for it.
+        while deliveries.save_cursors(&self.store, lease).await?
+            && let Some(turn) = turns.next().await
+        {
+            self.finish_turn(&mut deliveries, turn);
         }
         Ok(())
     }
 
-    /// Sends the next events of one log. False if the lease is lost.
-    async fn send_page(
+    /// Queues the namespaces that have new events, and those whose backoff is over.
+    async fn poll_logs(
         &self,
         lease: &EndpointLease,
-        webhook: &Webhook,
-        namespace: &Namespace,
-        cursor: Position,
-    ) -> Result<bool, Error> {
-        let (mut reached, page) = self.read(namespace, cursor).await?;
-        let mut saved = Instant::now();
-        for logged in page {
-            if self.endpoint.subscribes_to_entry(&logged)
-                && !self.send_event(webhook, namespace, &logged).await?
-            {
-                break;
-            }
-            reached = Position { revision: logged.revision, tag: logged.tag };
-            if saved.elapsed() >= CURSOR_SAVE_INTERVAL {
-                if !self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await? {
-                    return Ok(false);
-                }
-                saved = Instant::now();
-            }
+        deliveries: &mut Deliveries,
+    ) -> Result<(), Error> {
+        deliveries.read_ahead.clear();
+        let schedule = &mut deliveries.schedule;
+        for (namespace, cursor) in self.undelivered_logs(lease).await? {
+            schedule.insert(namespace, cursor);
         }
-        Ok(self.store.move_cursors(lease, &[(namespace.clone(), reached)]).await?)
+        schedule.queue_due_retries(Instant::now());
+        let oldest = schedule.oldest_event_time();
+        self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
+        Ok(())
     }
 
-    /// Retries an event until the receiver accepts it. Returns false if the server shuts down
-    /// first.
+    async fn run_turn(&self, webhook: &Webhook, backlog: Backlog, tail: TailPage) -> Turn {
+        let mut turn =
+            Turn { backlog, has_delivered: false, event_time: None, end: TurnEnd::HasMore };
+        turn.end = self.send_page(webhook, &mut turn, tail).await.unwrap_or_else(TurnEnd::Failed);
+        turn
+    }
+
+    /// Makes one attempt for each event, and moves the turn's cursor past those that succeed.
+    async fn send_page(
+        &self,
+        webhook: &Webhook,
+        turn: &mut Turn,
+        tail: TailPage,
+    ) -> Result<TurnEnd, SendError> {
+        let deadline = Instant::now() + MAX_TURN_DURATION;
+        let namespace = &turn.backlog.namespace;
+        let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
+        turn.backlog.cursor = page.start;
+        for logged in page.events {
+            if self.endpoint.subscribes_to_entry(&logged) {
+                if self.draining.is_cancelled() || Instant::now() >= deadline {
+                    return Ok(TurnEnd::HasMore);
+                }
+                turn.event_time = Some(logged.entry.time());
+                self.send_event(webhook, namespace, &logged).await?;
+                self.metrics.delivered.inc();
+                turn.has_delivered = true;
+            }
+            turn.backlog.cursor = logged.position();
+        }
+        Ok(if page.has_more { TurnEnd::HasMore } else { TurnEnd::CaughtUp })
+    }
+
     async fn send_event(
         &self,
         webhook: &Webhook,
         namespace: &Namespace,
         logged: &LoggedEvent,
-    ) -> Result<bool, Error> {
-        self.metrics.waiting_since.set(logged.entry.time().as_second());
+    ) -> Result<(), SendError> {
         // A restored database reuses revisions for other events, so the tag distinguishes them.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
         let policy = self.access.borrow().policy.clone();
-        let json = body(namespace, logged, &policy, &self.endpoint)?;
-        let mut backoff = Backoff::default();
-        while !self.draining.is_cancelled() {
-            match self.attempt(&mut backoff, webhook.send(&id, &json)).await {
-                Ok(()) => return Ok(true),
-                Err(delay) => self.sleep_unless_draining(delay).await,
-            }
+        let json =
+            body(namespace, logged, &policy, &self.endpoint).map_err(SendError::retryable)?;
+        webhook.send(&id, &json).await
+    }
+
+    fn finish_turn(&self, deliveries: &mut Deliveries, turn: Turn) {
+        let namespace = &turn.backlog.namespace;
+        deliveries.unsaved_cursors.insert(namespace.clone(), turn.backlog.cursor);
+        let schedule = &mut deliveries.schedule;
+        match &turn.end {
+            // Polls ignored the events that were appended during the turn.
+            TurnEnd::CaughtUp => self.changed.insert(namespace),
+            TurnEnd::HasMore => {}
+            TurnEnd::Failed(failure) => self.report_failure(&turn, failure),
         }
-        Ok(false)
+        let has_delivered = turn.has_delivered;
+        schedule.finish_turn(turn, Instant::now());
+        if has_delivered && !schedule.has_stuck_namespace() {
+            self.outage.record_success();
+        }
+    }
+
+    fn report_failure(&self, turn: &Turn, failure: &SendError) {
+        self.metrics.failed.inc();
+        if self.metrics.waiting_since.get() == 0 {
+            self.metrics.waiting_since.set(turn.event_time.map_or(0, Timestamp::as_second));
+        }
+        let namespace = &turn.backlog.namespace;
+        let revision = turn.backlog.cursor.revision + 1;
+        let why = format!("namespace {namespace} is stuck at revision {revision}: {failure}");
+        // An ongoing outage logs only once a minute, but each stuck event must be named.
+        if self.outage.is_ongoing() && (turn.has_delivered || !turn.backlog.is_retry()) {
+            tracing::warn!(endpoint = self.endpoint.name, "{why}");
+        }
+        self.record_outage(failure, &why);
     }
 }
 

@@ -13,7 +13,7 @@ use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
 use approval_store::{
     Store,
     endpoints::{EndpointLease, LEASE},
-    log::{Position, changed::ChangedLogs, events::LoggedEvent},
+    log::{Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
 };
 use prometheus::{IntCounter, IntGauge};
 use tokio::{
@@ -31,13 +31,23 @@ use crate::config::PublicUrl;
 /// How often the logs, or another server's lease, are polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The maximum number of events in one read. Each can have the largest context.
-const PAGE_SIZE: i64 = 64;
+/// The maximum number of logs in one read, and of events. Each event can have the largest context.
+pub(super) const MAX_READ_SIZE: u8 = 64;
+
+/// Consecutive events of one log.
+pub(super) struct Page {
+    /// The position before the first event.
+    pub(super) start: Position,
+    pub(super) events: Vec<LoggedEvent>,
+    pub(super) has_more: bool,
+}
 
 pub(super) struct EndpointWorker {
     pub(super) endpoint: Endpoint,
     /// Everybody who has a topic in the endpoint's group.
     pub(super) team: watch::Receiver<Vec<OnBehalfOf>>,
+    /// A new endpoint gets the events since then.
+    pub(super) start: Instant,
     pub(super) store: Store,
     pub(super) changed: Arc<ChangedLogs>,
     pub(super) access: watch::Receiver<Arc<Access>>,
@@ -50,8 +60,8 @@ pub(super) struct EndpointWorker {
 }
 
 pub(super) struct EndpointMetrics {
-    delivered: IntCounter,
-    failed: IntCounter,
+    pub(super) delivered: IntCounter,
+    pub(super) failed: IntCounter,
     /// The Unix time of the oldest undelivered event. 0 if there is none, or if another server
     /// delivers to the endpoint.
     pub(super) waiting_since: IntGauge,
@@ -90,7 +100,7 @@ impl EndpointWorker {
         };
         self.changed.insert_all();
         let deliver = async {
-            if !store.begin_cursors(&lease, &endpoint.namespaces).await? {
+            if !store.begin_cursors(&lease, &endpoint.namespaces, self.start).await? {
                 return Ok(());
             }
             match &endpoint.receiver {
@@ -124,7 +134,8 @@ impl EndpointWorker {
         }
     }
 
-    /// The changed logs with events after the endpoint's saved cursor, and that cursor.
+    /// The changed logs with events after the endpoint's saved cursor, and that cursor. Mark a log
+    /// as changed again to get it from the next call, too.
     pub(super) async fn undelivered_logs(
         &self,
         lease: &EndpointLease,
@@ -140,33 +151,35 @@ impl EndpointWorker {
                 Selector::Some(logs)
             }
         };
-        let undelivered = self.store.logs_with_undelivered_events(lease, &logs).await?;
-        // Keep them marked as changed until the cursor reaches the end.
-        undelivered.iter().for_each(|(log, _)| self.changed.insert(log));
-        Ok(undelivered)
+        Ok(self.store.logs_with_undelivered_events(lease, &logs).await?)
     }
 
-    /// Reads the events after a position, or after the beginning of the log if the position is no
-    /// longer in it. Returns the position before the first of them, too.
-    pub(super) async fn read(
+    /// The events that were read after a position. If the position is no longer in the log, returns
+    /// an empty page at the log's beginning.
+    pub(super) fn page(
         &self,
         namespace: &Namespace,
         after: Position,
-    ) -> Result<(Position, Vec<LoggedEvent>), Error> {
-        let page = self.store.events_after(namespace, after, PAGE_SIZE).await;
-        let Err(error @ (Error::CursorExpired | Error::HistoryChanged)) = page else {
-            return Ok((after, page?));
-        };
-        let log = self.store.confirmed_log(namespace).await?;
+        TailPage { log, events }: TailPage,
+    ) -> Result<Page, Error> {
         let beginning = Position { revision: log.floor, tag: log.floor_tag };
+        let error = match events {
+            Ok(events) => {
+                let has_more = events.last().is_some_and(|last| last.revision < log.head);
+                return Ok(Page { start: after, events, has_more });
+            }
+            Err(error @ (Error::CursorExpired | Error::HistoryChanged)) if after != beginning => {
+                error
+            }
+            Err(error) => return Err(error),
+        };
         tracing::warn!(
             %error, %namespace, endpoint = self.endpoint.name, after = after.revision, beginning = beginning.revision,
             "the events after the endpoint's cursor were deleted; resuming from the start of \
              the log"
         );
         self.metrics.lost_cursors.inc();
-        let page = self.store.events_after(namespace, beginning, PAGE_SIZE).await?;
-        Ok((beginning, page))
+        Ok(Page { start: beginning, events: Vec::new(), has_more: true })
     }
 
     /// Makes one attempt to send. After a failure, returns the delay before the next one.
@@ -182,12 +195,15 @@ impl EndpointWorker {
             return Ok(());
         };
         self.metrics.failed.inc();
-        let delay = backoff.next_delay(&failure);
+        self.record_outage(&failure, &failure.to_string());
+        Err(backoff.next_delay(&failure))
+    }
+
+    pub(super) fn record_outage(&self, failure: &SendError, why: &str) {
         match failure {
-            SendError::Gone | SendError::Refused(_) => self.outage.record_refusal(&failure),
-            SendError::Retryable { .. } => self.outage.record_failure(&failure),
+            SendError::Gone | SendError::Refused(_) => self.outage.record_refusal(why),
+            SendError::Retryable { .. } => self.outage.record_failure(why),
         }
-        Err(delay)
     }
 
     /// Sleeps, but returns early when the server shuts down.

@@ -4,16 +4,17 @@
 //! the lease expires and another server resumes after the last saved cursor. Unlike a session-level
 //! lock, a row works behind any pooler.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
+use tokio::time::Instant;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use super::{
     Store, StoreError,
     client::rows::{Columns, interval_milliseconds},
-    log::{Position, changed::names_or_null},
+    log::{Position, changed::names_or_null, tag},
 };
 
 /// How long delivery pauses after the server with the lease has died.
@@ -38,6 +39,15 @@ WHERE name = $1 AND holder = $2";
 
 const CURSORS: &str = "-- endpoint_cursors(): the logs in which an endpoint has a cursor
 SELECT c.namespace FROM approval_authority.endpoint_cursors AS c WHERE c.endpoint = $1";
+
+const ENDS_AT: &str = "-- log_ends_at(): the last event of each log up to a time
+SELECT n.namespace, coalesce(e.revision, l.floor_revision, 0) AS revision, e.batch_id, coalesce(l.floor_tag, 0) AS floor_tag
+FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
+LEFT JOIN approval_authority.logs AS l ON l.namespace = n.namespace
+LEFT JOIN LATERAL (
+    SELECT e.revision, e.batch_id FROM approval_authority.events AS e
+    WHERE e.namespace = n.namespace AND e.event_time <= $2 ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
+) AS e ON true";
 
 const MOVE: &str = "-- move_cursors(): unless another server has taken the endpoint
 WITH held AS (
@@ -95,29 +105,41 @@ impl Store {
         Ok(self.write(EXTEND, &parameters).await? > 0)
     }
 
-    /// Gives an endpoint a cursor at the end of each log in which it has none. Once it has begun to
-    /// follow all logs, a log without a cursor is a new one, which it reads from the beginning.
-    /// Returns false if another server has taken the endpoint.
+    /// Gives an endpoint a cursor in each log in which it has none, so that it gets all events
+    /// since `start`. Once it has begun to follow all logs, a log without a cursor is a new one,
+    /// which it reads from the beginning. Returns false if another server has taken the endpoint.
     pub async fn begin_cursors(
         &self,
         lease: &EndpointLease,
         namespaces: &Selector<Namespace>,
+        start: Instant,
     ) -> Result<bool, StoreError> {
         let rows = self.reading_connection().await?.rows(CURSORS, &[&lease.endpoint]).await?;
-        let known: Vec<&str> =
+        let known: HashSet<&str> =
             rows.iter().map(|row| Columns::of(row).get("namespace")).collect::<Result<_, _>>()?;
-        let (wanted, mark) = match namespaces {
-            Selector::All if known.contains(&ALL_NAMESPACES) => return Ok(true),
-            Selector::All => (self.namespaces().await?, Some(ALL_NAMESPACES)),
-            Selector::Some(namespaces) => (namespaces.clone(), None),
-        };
-        let mut begin = Vec::new();
-        for namespace in wanted.iter().filter(|wanted| !known.contains(&wanted.as_str())) {
-            begin.push((namespace.as_str(), self.confirmed_log(namespace).await?.end()));
-        }
-        begin.extend(mark.map(|all| (all, Position { revision: 0, tag: 0 })));
-        if begin.is_empty() {
+        let names = names_or_null(namespaces);
+        if names.as_deref().unwrap_or(&[ALL_NAMESPACES]).iter().all(|name| known.contains(name)) {
             return Ok(true);
+        }
+        // Events have the database's time. Reading it first makes the result early, never late.
+        let now = self.clock().await?;
+        let start_time = now.checked_sub(start.elapsed()).map_err(StoreError::corrupt)?;
+        let connection = self.reading_connection().await?;
+        let ends = connection.rows(ENDS_AT, &[&names, &start_time]).await?;
+        self.confirm(connection).await?;
+        let mut begin = Vec::new();
+        for row in &ends {
+            let columns = Columns::of(row);
+            let namespace: &str = columns.get("namespace")?;
+            let revision = columns.get("revision")?;
+            let batch_id: Option<Uuid> = columns.get("batch_id")?;
+            let tag = batch_id.map_or(columns.get::<i64>("floor_tag")?, tag);
+            if !known.contains(namespace) {
+                begin.push((namespace, Position { revision, tag }));
+            }
+        }
+        if names.is_none() {
+            begin.push((ALL_NAMESPACES, Position { revision: 0, tag: 0 }));
         }
         self.set_cursors(lease, &begin).await
     }

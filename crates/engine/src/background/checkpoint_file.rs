@@ -286,7 +286,8 @@ mod tests {
         save(&mut file, "other", 1);
         assert_eq!([saved_size(&path, "acme"), saved_size(&path, "other")], [1000, 1]);
 
-        for damaged in [before[..50].to_vec(), [&before[..], &b"acme\n"[..], &before[..]].concat()] {
+        for damaged in [before[..50].to_vec(), [&before[..], &b"acme\n"[..], &before[..]].concat()]
+        {
             fs::write(&path, damaged).unwrap();
             assert!(CheckpointFile::open(&path).is_err());
         }

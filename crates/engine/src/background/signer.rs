@@ -10,7 +10,10 @@ use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{
     Store, StoreError,
-    evidence::{growth::Growth, trees::{Tree, TreeRoot}},
+    evidence::{
+        growth::Growth,
+        trees::{Tree, TreeRoot},
+    },
     log::changed::ChangedLogs,
 };
 use tokio::time::{Instant, MissedTickBehavior, interval};

@@ -107,7 +107,7 @@ impl Store {
             column(&locked, |one| (one.tree, Frontier::tile_ids(one.start().cast_unsigned())));
         let tiles = read_tiles(&tx, &edges).await?;
         let starts = column(&locked, |one| (one.tree, one.start()));
-    let share = CHUNK_SIZE / sql_limit(starts.len()).clamp(1, CHUNK_SIZE);
+        let share = CHUNK_SIZE / sql_limit(starts.len()).clamp(1, CHUNK_SIZE);
         let leaves = read_leaves(&tx, &starts, share).await?;
 
         let mut results = column(trees, |_| Growth::Skipped);
@@ -196,7 +196,8 @@ impl<'a> LockedTree<'a> {
 
     /// At least one leaf after a revision.
     async fn next_chunk(&self, tx: &Transaction, after: i64) -> Result<Vec<Hash>, StoreError> {
-        let rows = read_leaves(tx, &[(self.tree, after)], CHUNK_SIZE).await?.pop().unwrap_or_default();
+        let rows =
+            read_leaves(tx, &[(self.tree, after)], CHUNK_SIZE).await?.pop().unwrap_or_default();
         let hashes = self.leaf_hashes(after, &rows, CHUNK_SIZE)?;
         if hashes.is_empty() {
             let why = format!("the newest events of the log {} are missing", self.tree.namespace);

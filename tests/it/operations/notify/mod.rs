@@ -16,6 +16,7 @@ mod postfix;
 pub mod programs;
 pub mod receiver;
 mod teams;
+mod tenants;
 
 use receiver::{Received, Receiver};
 

@@ -55,6 +55,8 @@ struct HandlerState {
     first: Arc<Mutex<VecDeque<Answer>>>,
     /// ntfy's `message-size-limit`.
     message_size: Arc<AtomicUsize>,
+    /// The status for bodies that contain a string.
+    rejection: Arc<Mutex<Option<(&'static str, StatusCode)>>>,
     hangs: Arc<AtomicBool>,
     can_clear: Arc<AtomicBool>,
 }
@@ -78,6 +80,7 @@ impl Receiver {
             answer,
             first: Arc::default(),
             message_size,
+            rejection: Arc::default(),
             hangs: Arc::default(),
         };
         let address = crate::port::unused_address();
@@ -132,6 +135,11 @@ impl Receiver {
     /// if the whole request is twice as long.
     pub fn refuses_messages_of(&self, bytes: usize) {
         self.desk.message_size.store(bytes, Ordering::Release);
+    }
+
+    /// From now on, responds with a status if the body contains a string.
+    pub fn rejects_text(&self, rejection: Option<(&'static str, StatusCode)>) {
+        *self.desk.rejection.lock().unwrap() = rejection;
     }
 
     /// Takes the next request, and never responds to it.
@@ -191,6 +199,12 @@ async fn take(
         if message["message"].as_str().is_some_and(|text| text.len() >= most) {
             status = StatusCode::BAD_REQUEST;
         }
+    }
+    let rejection = *desk.rejection.lock().unwrap();
+    if let Some((text, rejected)) = rejection
+        && String::from_utf8_lossy(&body).contains(text)
+    {
+        status = rejected;
     }
     let hangs = desk.hangs.swap(false, Ordering::AcqRel);
     let _ = desk.received.send(Received {

@@ -182,7 +182,9 @@ async fn notifications(store: &Store) {
     let all = Selector::All;
     let lease = store.take_endpoint("new", false).await.expect("asked").expect("free");
     let default = Selector::Some(vec![Namespace::default_namespace()]);
-    assert!(store.begin_cursors(&lease, &default).await.expect("begun"));
+    assert!(
+        store.begin_cursors(&lease, &default, tokio::time::Instant::now()).await.expect("begun")
+    );
     assert!(store.extend_lease(&lease, LEASE).await.expect("asked"));
     let news = store.logs_with_undelivered_events(&lease, &all).await.expect("logs");
     assert!(news.len() >= 1_000, "{}", news.len());

@@ -1,0 +1,167 @@
+//! Tenants that share an endpoint do not delay each other.
+
+use approval_api::names::Namespace;
+use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
+use axum::http::StatusCode;
+
+use super::{Endpoint, Receiver, programs::until_followed};
+use crate::{
+    database::Database,
+    harness::{Caller, id, request},
+    poll,
+    server::ServerBuilder,
+};
+
+async fn require(backend: &Caller, namespace: &str, workspace: &str) {
+    let namespace = namespace.to_owned();
+    let call = RequireApprovalRequest { namespace, ..request(workspace, "delete_workspace") };
+    backend.ask(call).await.expect("held");
+}
+
+async fn next_workspace(receiver: &mut Receiver) -> serde_json::Value {
+    receiver.next_taken().await.json()["approval"]["workspaceId"].clone()
+}
+
+async fn next_body(receiver: &mut Receiver) -> String {
+    receiver.next_taken().await.json().to_string()
+}
+
+async fn saved_cursor(database: &Database, namespace: &str) -> i64 {
+    let query = format!(
+        "SELECT coalesce(max(revision), 0) FROM approval_authority.endpoint_cursors
+        WHERE namespace = '{namespace}'"
+    );
+    database.count(&query).await
+}
+
+fn chat_endpoint(chat: &Receiver, more: &str) -> Endpoint {
+    let more = format!("namespaces = [\"*\"]\n{more}");
+    Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), &more)
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn rejected_event_blocks_only_its_own_namespace() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    receiver.rejects_text(Some(("rejected", StatusCode::INTERNAL_SERVER_ERROR)));
+    let endpoint = Endpoint::audit(&receiver);
+    let mut server = endpoint.server(&database.url).await;
+    until_followed(&database, "audit").await;
+    let backend = server.caller("backend").await;
+    for workspace in ["first", "rejected", "third"] {
+        require(&backend, "acme", workspace).await;
+    }
+    assert_eq!(next_workspace(&mut receiver).await, "first");
+    require(&backend, "other", "unrelated").await;
+    assert_eq!(next_workspace(&mut receiver).await, "unrelated");
+    server.logs("namespace acme is stuck at revision 2").await;
+    require(&backend, "other", "rejected").await;
+    server.logs("namespace other is stuck at revision 2").await;
+    server.stop().await;
+    assert_eq!(saved_cursor(&database, "acme").await, 1);
+
+    receiver.rejects_text(Some(("\"other\"", StatusCode::GONE)));
+    let _server = endpoint.server(&database.url).await;
+    for workspace in ["rejected", "third"] {
+        assert_eq!(next_workspace(&mut receiver).await, workspace);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn hanging_request_blocks_only_its_own_namespace() {
+    let database = Database::new().await;
+    let mut receiver = Receiver::new().await;
+    receiver.hangs_once();
+    let server = Endpoint::audit(&receiver).server(&database.url).await;
+    until_followed(&database, "audit").await;
+    let backend = server.caller("backend").await;
+    require(&backend, "acme", "hanging").await;
+    receiver.next().await;
+    receiver.rejects_text(Some(("hanging", StatusCode::INTERNAL_SERVER_ERROR)));
+    require(&backend, "other", "unrelated").await;
+    assert_eq!(receiver.next().await.json()["namespace"], "other");
+    while saved_cursor(&database, "other").await == 0 {
+        poll::pause().await;
+    }
+    assert_eq!(saved_cursor(&database, "acme").await, 0);
+}
+
+#[tokio::test]
+async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
+    let database = Database::new().await;
+    let without = ServerBuilder::new(&database.url).spawn().await;
+    require(&without.caller("backend").await, "acme", "before").await;
+    without.stop().await;
+    let holder = database.connect().await;
+    holder.batch_execute("BEGIN; LOCK approval_authority.endpoint_cursors").await.unwrap();
+    let mut receiver = Receiver::new().await;
+    let server = Endpoint::audit(&receiver).server(&database.url).await;
+    let backend = server.caller("backend").await;
+    require(&backend, "acme", "during").await;
+    holder.batch_execute("ROLLBACK").await.unwrap();
+    until_followed(&database, "audit").await;
+    require(&backend, "acme", "after").await;
+    for workspace in ["during", "after"] {
+        assert_eq!(next_workspace(&mut receiver).await, workspace);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn retry_omits_what_was_erased() {
+    let database = Database::new().await;
+    let mut receivers = [Receiver::new().await, Receiver::new().await];
+    for receiver in &receivers {
+        receiver.rejects_text(Some(("samantha", StatusCode::SERVICE_UNAVAILABLE)));
+    }
+    let webhook = Endpoint::audit(&receivers[0]);
+    let chat = chat_endpoint(&receivers[1], "events = [\"WITHDRAWN\"]");
+    let config = format!("{}{}", webhook.config, chat.config);
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let mut backend = server.caller("backend").await;
+    let on_behalf_of = "samantha".to_owned();
+    let call = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
+    let approval_id = id(&backend.ask(call).await.expect("held"));
+    let uuid: uuid::Uuid = approval_id.parse().unwrap();
+    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+    backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    for receiver in &mut receivers {
+        assert_eq!(receiver.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
+    }
+    let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
+    erased.unwrap().expect("erased");
+    for receiver in &mut receivers {
+        let body = next_body(receiver).await;
+        assert!(body.contains("w1"), "{body}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = chat_endpoint(&chat, "");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    server.stop().await;
+    let without = ServerBuilder::new(&database.url).spawn().await;
+    let mut alice = without.caller("alice").await;
+    for (number, namespace) in ["acme", "acme", "acme", "other"].into_iter().enumerate() {
+        let stop = StopRequest {
+            namespace: namespace.to_owned(),
+            requester: format!("agent{number}"),
+            reason: "a drill".to_owned(),
+            ..Default::default()
+        };
+        alice.approvals.stop(stop).await.expect("stopped");
+    }
+    chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
+    let _server = endpoint.server(&database.url).await;
+    for expected in ["agent0", "agent3", "Operations are stopped", "agent2"] {
+        let body = next_body(&mut chat).await;
+        assert!(body.contains(expected), "{expected} is not in {body}");
+    }
+}
