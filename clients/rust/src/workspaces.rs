@@ -7,7 +7,7 @@ use crate::{
     methods::{pages, required},
     proto::{
         DeleteWorkspaceRequest, ListWorkspacesRequest, PutWorkspaceRequest, Workspace,
-        workspace_service_client::WorkspaceServiceClient,
+        WorkspaceTags, workspace_service_client::WorkspaceServiceClient,
     },
     rpc,
 };
@@ -50,6 +50,13 @@ impl WorkspaceSpec {
     /// Sets the name that approvers read. Without it, a put removes the name.
     pub fn display_name(mut self, name: impl Into<String>) -> Self {
         self.workspace.display_name = name.into();
+        self
+    }
+
+    /// Replaces the tags, which the policy's conditions can read. An empty list removes them.
+    /// Without it, a put keeps them. At most 16, each of 1 to 63 characters of `a-z0-9_.-`.
+    pub fn tags(mut self, names: Vec<String>) -> Self {
+        self.workspace.tags = Some(WorkspaceTags { names });
         self
     }
 }

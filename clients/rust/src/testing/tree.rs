@@ -11,6 +11,8 @@ use super::{State, approvals::cancel_if_open, or_default, refusal, truncate_to_p
 use crate::proto::{self, Approval, CancellationCause, Workspace};
 
 const MAX_NAME_CHARS: usize = 200;
+const MAX_TAGS: usize = 16;
+const MAX_TAG_BYTES: usize = 63;
 
 /// The workspaces of one namespace. Deleted ones keep their place.
 #[derive(Debug, Default)]
@@ -52,7 +54,7 @@ impl State {
         request: &proto::PutWorkspaceRequest,
     ) -> Result<proto::PutWorkspaceResponse, Status> {
         let mut new = request.workspace.clone().unwrap_or_default();
-        if new.id.is_empty() {
+        if new.id.is_empty() || !new.tags.iter().all(are_valid) {
             return Err(refusal(Code::InvalidArgument, "FIELD_INVALID"));
         }
         let tree = self.tree(&new.namespace);
@@ -67,12 +69,23 @@ impl State {
         new.namespace = or_default(&new.namespace).to_owned();
         new.display_name = clean_name(&new.display_name);
         let old = tree.workspaces.remove(&new.id);
+        let kept_tags = old.as_ref().and_then(|old| old.tags.clone());
+        let tags = new.tags.get_or_insert(kept_tags.unwrap_or_default());
+        tags.names.sort();
+        tags.names.dedup();
         tree.workspaces.insert(new.id.clone(), new.clone());
         tree.deleted.remove(&new.id);
 
         match old {
             Some(old) if old.parent_id != new.parent_id => {
                 self.cancel_subtree(&new.namespace, &new.id, CancellationCause::WorkspaceMoved);
+            }
+            Some(old) if old.tags != new.tags => {
+                self.cancel_subtree(
+                    &new.namespace,
+                    &new.id,
+                    CancellationCause::WorkspaceTagsChanged,
+                );
             }
             _ => {}
         }
@@ -128,4 +141,12 @@ fn clean_name(name: &str) -> String {
         return name;
     }
     name.chars().take(MAX_NAME_CHARS - 1).chain(['…']).collect()
+}
+
+fn are_valid(tags: &proto::WorkspaceTags) -> bool {
+    let is_valid = |tag: &String| {
+        (1..=MAX_TAG_BYTES).contains(&tag.len())
+            && tag.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_' | '.' | '-'))
+    };
+    tags.names.len() <= MAX_TAGS && tags.names.iter().all(is_valid)
 }

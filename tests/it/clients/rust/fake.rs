@@ -81,8 +81,12 @@ impl Fake {
         let connections = TcpListenerStream::new(listener).inspect(move |connection| {
             let connection = connection.as_ref().expect("a connection");
             let same = connection.as_fd().try_clone_to_owned().expect("another descriptor");
-            let client = connection.peer_addr().expect("an address");
-            lock(&shared.connections).insert(client, same.into());
+            let mut connections = lock(&shared.connections);
+            // A closed connection has no peer. Its descriptor would otherwise stay open.
+            connections.retain(|_, connection| connection.peer_addr().is_ok());
+            if let Ok(client) = connection.peer_addr() {
+                connections.insert(client, same.into());
+            }
         });
         let serving = tonic::transport::Server::builder().add_service(fake.clone());
         tokio::spawn(serving.serve_with_incoming(connections));
@@ -99,9 +103,11 @@ impl Fake {
         match status.message() {
             SILENCE => std::future::pending().await,
             LOST => {
-                let connection =
-                    lock(&self.shared.connections)[&client.expect("known")].try_clone();
-                connection.expect("a descriptor").shutdown(Shutdown::Both).expect("broken");
+                let connection = client.and_then(|client| lock(&self.shared.connections).remove(&client));
+                if let Some(connection) = connection {
+                    // The client may have closed it already.
+                    let _ = connection.shutdown(Shutdown::Both);
+                }
                 std::future::pending().await
             }
             _ => status,

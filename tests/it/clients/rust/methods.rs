@@ -97,7 +97,14 @@ async fn scenario(backend: Gate) -> Result<(), ApprovalError> {
     let another = || backend.require(operation("w").context(json!({})));
     assert_eq!(call_error(another().await).reason(), "WORKSPACE_DELETED");
     admin.put_workspace(child("w", "a")).await?;
-    pending(another().await);
+    let before_tags = pending(another().await);
+
+    admin.put_workspace(child("w", "a").tags(vec!["trial".into()])).await?;
+    assert_ne!(pending(another().await), before_tags);
+    let kept = admin.put_workspace(child("w", "a")).await?;
+    assert_eq!(kept.tags.unwrap_or_default().names, ["trial"]);
+    let cleared = admin.put_workspace(child("w", "a").tags(Vec::new())).await?;
+    assert!(cleared.tags.unwrap_or_default().names.is_empty());
     Ok(())
 }
 
