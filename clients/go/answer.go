@@ -17,7 +17,7 @@ func validateResponse(request *pb.RequireApprovalRequest, hash string, response 
 	}
 	switch outcome {
 	case pb.Outcome_OUTCOME_PENDING:
-		return nil, &Pending{approval}
+		return nil, &Pending{approval, response.GetUrl(), response.GetBlockedReason()}
 	case pb.Outcome_OUTCOME_DENIED:
 		return nil, &Denied{approval, response.GetRetryAfter().AsDuration()}
 	case pb.Outcome_OUTCOME_APPROVED:

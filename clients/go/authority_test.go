@@ -113,7 +113,7 @@ func TestReadmeExampleRuns(t *testing.T) {
 	}
 	another, _, _ := strings.Cut(output(), " ")
 	approver.decide(another, pb.Decision_DECISION_DENY)
-	if denied := output(); another == id || denied != "held: approval "+another+" was denied: as discussed" {
+	if denied := output(); another == id || denied != "denied: as discussed" {
 		t.Fatal(denied)
 	}
 }
@@ -239,16 +239,16 @@ func TestResumedCallConsumesOnlyItsApproval(t *testing.T) {
 	}
 	id := asked.GetApproval().GetId()
 	var pending *approvals.Pending
-	if _, err := gate.RequireApproval(ctx, operation("go-6"), id); !errors.As(err, &pending) {
+	if _, err := gate.Require(ctx, operation("go-6"), approvals.WithApprovalID(id)); !errors.As(err, &pending) {
 		t.Fatal(err)
 	}
 	approver.decide(id, pb.Decision_DECISION_APPROVE)
-	permit, err := gate.RequireApproval(ctx, operation("go-6"), id)
+	permit, err := gate.Require(ctx, operation("go-6"), approvals.WithApprovalID(id))
 	if err != nil || permit.Approval.GetId() != id {
 		t.Fatal(permit, err)
 	}
 	var used *approvals.Refused
-	if _, err := gate.RequireApproval(ctx, operation("go-6"), id); !errors.As(err, &used) || used.State != "CONSUMED" {
+	if _, err := gate.Require(ctx, operation("go-6"), approvals.WithApprovalID(id)); !errors.As(err, &used) || used.State != "CONSUMED" {
 		t.Error(err)
 	}
 	ungated := approvals.Operation{WorkspaceID: "go-6", Action: "unlisted", OnBehalfOf: approvals.Nobody}

@@ -29,24 +29,17 @@ func NewGate(config Config) (*Gate, error) {
 	return &Gate{servers}, nil
 }
 
-// Close closes the connections.
+// Close ends all calls and subscriptions of this gate and of those made from it by WithToken, and
+// closes their connections. Later calls fail with *Unavailable.
+//
+// Closing a gate from WithToken leaves the original gate open.
 func (g *Gate) Close() {
 	g.servers.close()
 }
 
-// Require returns no error if the operation may be executed now, once. After any error, such as
-// *Pending, *Denied, *Refused or *Unavailable, the operation must not be executed.
-//
-// Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
-// the same key. If the context is cancelled meanwhile, the approval may be consumed even though
-// nothing was executed.
-func (g *Gate) Require(ctx context.Context, operation Operation) (*Permit, error) {
-	return g.RequireApproval(ctx, operation, "")
-}
-
 // PrepareApproval requests approval for an operation that you want to execute later. This alone
-// never permits the operation: call RequireApproval with the approval's ID first. The response has
-// no approval if none is needed.
+// never permits the operation: call Require with the approval's ID first. The response has no
+// approval if none is needed.
 func (g *Gate) PrepareApproval(ctx context.Context, operation Operation) (*pb.PrepareApprovalResponse, error) {
 	validated, hash, err := requestFor(operation)
 	if err != nil {
@@ -66,20 +59,62 @@ func (g *Gate) PrepareApproval(ctx context.Context, operation Operation) (*pb.Pr
 	return response, nil
 }
 
-// RequireApproval is Require for use after a pause. It consumes only the approval that you waited
-// for, and never creates a new request. If the approval is closed, the error is *Refused with
-// its State.
-func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approvalID string) (*Permit, error) {
+// RequireOption is an option of Require.
+type RequireOption func(*pb.RequireApprovalRequest) error
+
+// WithApprovalID consumes only this approval, and never creates a new request. Use it after a
+// pause. If the approval is closed, the error is *Refused with its State. An empty ID is invalid.
+func WithApprovalID(id string) RequireOption {
+	return func(request *pb.RequireApprovalRequest) error {
+		if id == "" {
+			return invalidOperation("the approval ID is empty")
+		}
+		request.ApprovalId = id
+		return nil
+	}
+}
+
+// WithIdempotencyKey uses your own key, of 1 to 128 bytes, so that a worker that crashed can get
+// its permit again. That works until the result is reported, for at most 10 minutes. A key is
+// invalid without WithApprovalID.
+//
+// Two calls with one key are both permitted, so hold a lock while you call and execute, and check
+// Permit.Replayed. Generate the key randomly, and never take it from an agent.
+func WithIdempotencyKey(key string) RequireOption {
+	return func(request *pb.RequireApprovalRequest) error {
+		if key == "" {
+			return invalidOperation("the idempotency key is empty")
+		}
+		request.IdempotencyKey = key
+		return nil
+	}
+}
+
+// Require returns no error if the operation may be executed now, once. After any error, such as
+// *Pending, *Denied, *Refused or *Unavailable, the operation must not be executed.
+//
+// Each call is a new attempt with its own idempotency key. If a response is lost, it retries with
+// the same key. If the context is cancelled meanwhile, the approval may be consumed even though
+// nothing was executed.
+func (g *Gate) Require(ctx context.Context, operation Operation, options ...RequireOption) (*Permit, error) {
 	request, hash, err := requestFor(operation)
 	if err != nil {
 		return nil, err
 	}
-	request.ApprovalId = approvalID
-	var key [16]byte
-	if _, err := rand.Read(key[:]); err != nil {
-		return nil, fmt.Errorf("cannot generate an idempotency key: %w", err)
+	for _, option := range options {
+		if err := option(request); err != nil {
+			return nil, err
+		}
 	}
-	request.IdempotencyKey = fmt.Sprintf("%x", key)
+	if request.IdempotencyKey == "" {
+		var key [16]byte
+		if _, err := rand.Read(key[:]); err != nil {
+			return nil, fmt.Errorf("cannot generate an idempotency key: %w", err)
+		}
+		request.IdempotencyKey = fmt.Sprintf("%x", key)
+	} else if request.ApprovalId == "" {
+		return nil, invalidOperation("WithIdempotencyKey needs WithApprovalID")
+	}
 	message := func(wait time.Duration) proto.Message {
 		request.Wait = nil
 		if wait > 0 {
@@ -95,11 +130,11 @@ func (g *Gate) RequireApproval(ctx context.Context, operation Operation, approva
 	if err != nil {
 		return nil, err
 	}
-	return &Permit{gate: g, Operation: operation, Approval: approval}, nil
+	return &Permit{gate: g, Operation: operation, Approval: approval, Replayed: response.GetReplayed()}, nil
 }
 
-// Call makes any other API call, chosen by the message types, and fills in response. Errors are
-// *InvalidOperation, *Refused or *Unavailable.
+// Call makes any API call, chosen by the message types, and fills in response. Every stable RPC
+// also has its own method. Errors are *InvalidOperation, *Refused or *Unavailable.
 //
 // It retries temporary errors. An attempt that got no response may still have succeeded.
 func (g *Gate) Call(ctx context.Context, request, response proto.Message) error {
@@ -113,6 +148,10 @@ type Permit struct {
 	Operation Operation
 	// Approval is the approval that was used. It is nil if the policy requires none.
 	Approval *pb.Approval
+	// Replayed is true if the authority had already permitted this idempotency key. With your own
+	// key, the operation may then have run before. Otherwise a response was merely lost.
+	Replayed bool
+	started  atomic.Bool
 	reported atomic.Bool
 }
 
@@ -131,7 +170,17 @@ const (
 // Run executes the operation and reports that it succeeded. It returns the error of execute. After
 // an error such as a timeout the operation may have taken effect, so the result is then Unknown. If
 // you know that it failed, call Report in execute.
+//
+// A permit works once. After Run or Report, Run executes nothing and returns *Refused with the
+// State "CONSUMED".
 func (p *Permit) Run(ctx context.Context, execute func() error) error {
+	if p.started.Swap(true) || p.reported.Load() {
+		return &Refused{"NOT_APPROVED", "CONSUMED", "this permit was already used"}
+	}
+	return p.executeAndReport(ctx, execute)
+}
+
+func (p *Permit) executeAndReport(ctx context.Context, execute func() error) error {
 	result := Unknown
 	defer func() { p.tryReport(ctx, result) }()
 	err := execute()

@@ -3,6 +3,8 @@ package approvals_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math/rand"
 	"os"
 	"path/filepath"
 	"testing"
@@ -83,15 +85,19 @@ func TestConformanceCases(t *testing.T) {
 		Operation fields
 		Deadline  int
 		Cases     []struct {
-			Name       string
-			Operation  fields
-			Endpoints  []string
-			Gate       string
-			Reason     *string
-			RetryAfter int `json:"retry_after"`
-			Deadline   int
-			Attempts   int
-			ApprovalID string `json:"approval_id"`
+			Name          string
+			Operation     fields
+			Endpoints     []string
+			Gate          string
+			Reason        *string
+			RetryAfter    int `json:"retry_after"`
+			Deadline      int
+			Attempts      int
+			ApprovalID    string `json:"approval_id"`
+			OwnKey        bool   `json:"own_key"`
+			Replayed      []bool
+			URL           string
+			BlockedReason string `json:"blocked_reason"`
 		}
 	}
 	all := cases[gates]("gate.json")
@@ -111,8 +117,23 @@ func TestConformanceCases(t *testing.T) {
 			}
 			gate := gateWith(t, approvals.Config{Endpoints: urls, TokenFile: run.Tokens.Backend, Deadline: deadline})
 			operation := c.Operation.over(all.Operation.over(approvals.Operation{WorkspaceID: c.Name}))
-			for range max(c.Attempts, 1) {
-				_, err := gate.RequireApproval(context.Background(), operation, c.ApprovalID)
+			var options []approvals.RequireOption
+			if c.ApprovalID != "" {
+				options = append(options, approvals.WithApprovalID(c.ApprovalID))
+			}
+			if c.OwnKey {
+				options = append(options, approvals.WithIdempotencyKey(fmt.Sprint(rand.Int())))
+			}
+			for attempt := range max(c.Attempts, 1) {
+				permit, err := gate.Require(context.Background(), operation, options...)
+				if err != nil {
+					errorOfType[approvals.ApprovalError](t, err)
+				} else if c.Replayed != nil && permit.Replayed != c.Replayed[attempt] {
+					t.Error(attempt, permit.Replayed)
+				}
+				if pending, ok := err.(*approvals.Pending); ok && (pending.URL != c.URL || pending.BlockedReason != c.BlockedReason) {
+					t.Errorf("%+v", *pending)
+				}
 				outcome, reason, retryAfter := describeOutcome(err)
 				if outcome != c.Gate || c.Reason != nil && reason != *c.Reason || retryAfter != time.Duration(c.RetryAfter)*time.Second {
 					t.Errorf("%s, %s, %s: %v", outcome, reason, retryAfter, err)

@@ -122,6 +122,12 @@ func respond(w http.ResponseWriter, err error) {
 	switch {
 	case errors.As(err, &pending):
 		code, body = http.StatusAccepted, approvalFields("pending_approval", pending.Approval, pending.Approval.GetReason())
+		if pending.URL != "" {
+			body["url"] = pending.URL
+		}
+		if pending.BlockedReason != "" {
+			body["blocked_reason"] = pending.BlockedReason
+		}
 	case errors.As(err, &denied):
 		code, body = http.StatusForbidden, approvalFields("denied", denied.Approval, denied.Reason())
 		// Rounded up, because a client that returns too early is refused again.

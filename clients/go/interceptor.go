@@ -36,7 +36,8 @@ func UnaryServerInterceptor(
 		// The handler finishes even if the client disconnects.
 		ctx = context.WithValue(context.WithoutCancel(ctx), permitKey{}, permit)
 		var response any
-		err = permit.Run(ctx, func() (err error) {
+		// The permit's one Run is left to the handler.
+		err = permit.executeAndReport(ctx, func() (err error) {
 			response, err = next(ctx, request)
 			if isRefusal(err) {
 				permit.tryReport(ctx, Failed)

@@ -24,6 +24,7 @@ var heldCases = []struct {
 	grpc      codes.Code
 }{
 	{"the approval is pending", 202, "pending_approval", codes.FailedPrecondition},
+	{"nobody can approve", 202, "pending_approval", codes.FailedPrecondition},
 	{"another user was denied the same", 403, "denied", codes.PermissionDenied},
 	{"INVALID_ARGUMENT", 400, "invalid", codes.InvalidArgument},
 	{"STOPPED", 403, "refused", codes.PermissionDenied},
@@ -74,6 +75,9 @@ func TestMiddleware(t *testing.T) {
 		}
 		if response.StatusCode != c.http || body["status"] != c.body || (response.Header.Get("Retry-After") == "900") != (c.body == "denied") {
 			t.Errorf("%s: %v %v", c.workspace, response, body)
+		}
+		if c.workspace == "nobody can approve" && (body["url"] == "" || body["blocked_reason"] != "too few approvers") {
+			t.Error(body)
 		}
 		if c.http == 202 && (body["reason"] != "unused" || body["action"] != "delete_workspace" || body["approval_id"] == "") {
 			t.Error(body)

@@ -2,6 +2,7 @@ package approvals_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand"
@@ -64,29 +65,29 @@ func TestSecretDigests(t *testing.T) {
 func TestFakeHoldsApprovesOnceAndDenies(t *testing.T) {
 	ctx := context.Background()
 	fake := approvalstest.New(t)
-	require := func(user string, count int, id string) error {
+	require := func(user string, count int, options ...approvals.RequireOption) error {
 		operation := approvals.Operation{WorkspaceID: "w1", Action: "delete", OnBehalfOf: user, Context: map[string]any{"count": count}}
-		permit, err := fake.Gate.RequireApproval(ctx, operation, id)
+		permit, err := fake.Gate.Require(ctx, operation, options...)
 		if err != nil {
 			return err
 		}
 		return permit.Run(ctx, func() error { return nil })
 	}
 	held := func(user string, count int) string {
-		return errorOfType[*approvals.Pending](t, require(user, count, "")).Approval.Id
+		return errorOfType[*approvals.Pending](t, require(user, count)).Approval.Id
 	}
 	first := held("sam", 1)
 	fake.Approve(held("sam", 1))
 	held("sam", 2)
 	held("kim", 1)
-	if err := require("sam", 1, ""); err != nil || fake.Approvals()[0].Result != pb.OperationResult_OPERATION_RESULT_SUCCEEDED {
+	if err := require("sam", 1); err != nil || fake.Approvals()[0].Result != pb.OperationResult_OPERATION_RESULT_SUCCEEDED {
 		t.Fatal(err, fake.Approvals())
 	}
-	if refused := errorOfType[*approvals.Refused](t, require("sam", 1, first)); refused.State != "CONSUMED" {
+	if refused := errorOfType[*approvals.Refused](t, require("sam", 1, approvals.WithApprovalID(first))); refused.State != "CONSUMED" {
 		t.Error(refused)
 	}
 	fake.Deny(held("sam", 1), "not now")
-	if denied := errorOfType[*approvals.Denied](t, require("kim", 1, "")); denied.Reason() != "not now" {
+	if denied := errorOfType[*approvals.Denied](t, require("kim", 1)); denied.Reason() != "not now" {
 		t.Error(denied)
 	}
 }
@@ -100,7 +101,13 @@ func TestPermitOfATestRunsWithoutAGate(t *testing.T) {
 func TestReadmeApprovesASecretInATenant(t *testing.T) {
 	command := exec.Command(snippet(t, 3, ""))
 	command.Env = []string{"ADMIN_TOKEN=" + tokenIn(run.Tokens.Admin), "USER_TOKEN=" + tokenIn(run.Tokens.Approver), "DIGEST_KEY=" + strings.Repeat("k", 32)}
-	if output, _ := command.CombinedOutput(); string(output) != "Write a secret in w1 (Payments)\nAPPROVAL_STATE_APPROVED\n" {
+	output, _ := command.CombinedOutput()
+	body, state, _ := strings.Cut(string(output), "\n")
+	var shown map[string]any
+	if err := json.Unmarshal([]byte(body), &shown); err != nil {
+		t.Fatalf("%s", output)
+	}
+	if shown["title"] != "Write a secret in w1 (Payments)" || shown["workspaceId"] != "w1" || state != "APPROVAL_STATE_APPROVED\n" {
 		t.Errorf("%s", output)
 	}
 }

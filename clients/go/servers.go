@@ -25,6 +25,10 @@ const minAttemptTimeout = 500 * time.Millisecond
 
 var serverFailureCodes = []codes.Code{codes.Internal, codes.Unknown, codes.DataLoss}
 
+// gRPC reports HTTP 431 only in its message. If it knows the server's limit, it does not even send
+// the call.
+var oversizedHeaders = regexp.MustCompile("^(unexpected HTTP status code received from server: 431|header list size to send violates)")
+
 var isName = regexp.MustCompile("^[A-Za-z0-9_-]*$")
 
 // servers are the servers of one authority.
@@ -33,13 +37,14 @@ type servers struct {
 	connections []*grpc.ClientConn
 	// preferred is the server that answered last.
 	preferred *atomic.Int64
+	lifetime  *lifetime
 }
 
 func newServers(config Config) (*servers, error) {
 	if err := config.check(); err != nil {
 		return nil, err
 	}
-	s := &servers{config: config, preferred: new(atomic.Int64)}
+	s := &servers{config: config, preferred: new(atomic.Int64), lifetime: newLifetime(nil)}
 	if config.TokenFile != "" {
 		token, err := fileToken(config.TokenFile)
 		if err != nil {
@@ -59,6 +64,10 @@ func newServers(config Config) (*servers, error) {
 }
 
 func (s *servers) close() {
+	s.lifetime.end()
+	if s.lifetime.parent != nil {
+		return // The connections belong to the original gate.
+	}
 	for _, connection := range s.connections {
 		connection.Close()
 	}
@@ -89,6 +98,11 @@ func (s *servers) call(
 	if err != nil {
 		return invalidOperation("%v", err)
 	}
+	if s.lifetime.hasEnded() {
+		return &Unavailable{message: "the gate is closed"}
+	}
+	ctx, unbind := s.lifetime.bind(ctx)
+	defer unbind()
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()
 	waitEnd := time.Now().Add(wait)
@@ -122,9 +136,9 @@ func (s *servers) call(
 			}
 		}
 		if details.code == codes.InvalidArgument {
-			return invalidOperation("the authority refused the call: %s", details.message)
+			return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
 		}
-		if !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
+		if details.hasOversizedHeaders() || !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
 			return &Refused{details.reason, details.state, details.message}
 		}
 		// A later "nothing was changed" is true only of its own attempt.
@@ -195,6 +209,11 @@ func detailsOf(err error) errorDetails {
 	return details
 }
 
+// hasOversizedHeaders usually means that the token is too long.
+func (d errorDetails) hasOversizedHeaders() bool {
+	return slices.Contains(serverFailureCodes, d.code) && oversizedHeaders.MatchString(d.message)
+}
+
 // retryBackoff is exponential up to 5 s, with jitter so that callers do not all retry at once.
 type retryBackoff struct {
 	maxDelay time.Duration
@@ -207,10 +226,12 @@ func (b *retryBackoff) next() time.Duration {
 
 // sleep returns false if the context is done first.
 func sleep(ctx context.Context, delay time.Duration) bool {
+	timer := time.NewTimer(delay)
+	defer timer.Stop()
 	select {
 	case <-ctx.Done():
 		return false
-	case <-time.After(delay):
+	case <-timer.C:
 		return true
 	}
 }

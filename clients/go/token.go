@@ -10,7 +10,8 @@ import (
 )
 
 // TokenSource returns the current bearer token. It is called for each attempt, possibly from
-// several goroutines. If it fails, the call is not sent, and its error is *Unavailable.
+// several goroutines. If it fails, the call is not sent, and its error is *Unavailable. It must
+// return when its context is done.
 type TokenSource func(context.Context) (string, error)
 
 // StaticToken returns a source of one token.
@@ -19,7 +20,7 @@ func StaticToken(token string) TokenSource {
 }
 
 // WithToken returns a gate that calls with another token, such as that of a signed-in user. It
-// shares this gate's connections, so make one for each call, and don't close it.
+// shares this gate's connections, so make one for each call. You need not close it.
 func (g *Gate) WithToken(token TokenSource) *Gate {
 	if token == nil {
 		// Calls must fail, rather than go out with the gate's client certificate alone.
@@ -27,6 +28,7 @@ func (g *Gate) WithToken(token TokenSource) *Gate {
 	}
 	servers := *g.servers
 	servers.config.Token = token
+	servers.lifetime = newLifetime(servers.lifetime)
 	return &Gate{&servers}
 }
 

@@ -2,9 +2,9 @@
 package approvalstest
 
 import (
+	"cmp"
 	"net"
 	"path"
-	"strconv"
 	"sync"
 	"testing"
 
@@ -13,14 +13,14 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"example.com/approvals"
 	pb "example.com/approvals/approvalsv1"
 )
 
-// Fake holds every operation until the test decides. It has no policy, quorums, expiry or
-// subscriptions.
+// Fake holds every operation until the test decides. Its gate can require, prepare, get, list,
+// decide, withdraw and report, and has a tree of workspaces. It has no policy, roles, quorums,
+// expiry or subscriptions.
 type Fake struct {
 	// Gate replaces the real gate in the code under test.
 	Gate *approvals.Gate
@@ -28,6 +28,11 @@ type Fake struct {
 	t         testing.TB
 	mutex     sync.Mutex
 	approvals []*pb.Approval
+	// keys has the approval that each idempotency key consumed.
+	keys map[string]*pb.Approval
+	// denials are the denied approvals that have a cooldown.
+	denials []*pb.Approval
+	trees   map[string]*tree
 }
 
 // New starts a fake in this process, until the test ends.
@@ -37,7 +42,7 @@ func New(t testing.TB) *Fake {
 	if err != nil {
 		t.Fatal(err)
 	}
-	fake := &Fake{t: t}
+	fake := &Fake{t: t, keys: map[string]*pb.Approval{}, trees: map[string]*tree{}}
 	server := grpc.NewServer(grpc.UnknownServiceHandler(fake.handle))
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
@@ -50,12 +55,12 @@ func New(t testing.TB) *Fake {
 
 // Approve lets a pending operation run once.
 func (f *Fake) Approve(id string) {
-	f.decide(id, pb.ApprovalState_APPROVAL_STATE_APPROVED, &pb.Verdict{Decision: pb.Decision_DECISION_APPROVE})
+	f.mustDecide(&pb.DecideRequest{ApprovalId: id, Decision: approvals.Approve})
 }
 
 // Deny denies a pending operation for all users, for the rest of the test.
 func (f *Fake) Deny(id, reason string) {
-	f.decide(id, pb.ApprovalState_APPROVAL_STATE_DENIED, &pb.Verdict{Decision: pb.Decision_DECISION_DENY, Reason: reason})
+	f.mustDecide(&pb.DecideRequest{ApprovalId: id, Decision: approvals.Deny, Reason: reason})
 }
 
 // Approvals returns all approvals, oldest first, with their states and reported results.
@@ -68,15 +73,17 @@ func (f *Fake) Approvals() (all []*pb.Approval) {
 	return all
 }
 
-func (f *Fake) decide(id string, state pb.ApprovalState, verdict *pb.Verdict) {
+func (f *Fake) mustDecide(request *pb.DecideRequest) {
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	approval, _ := find(f.approvals, id)
-	if approval.GetState() != pb.ApprovalState_APPROVAL_STATE_PENDING {
-		f.t.Fatalf("approval %q is not pending", id)
+	for _, approval := range f.approvals {
+		if approval.Id == request.ApprovalId {
+			request.Namespace = approval.Namespace
+		}
 	}
-	approval.State = state
-	approval.Verdicts = []*pb.Verdict{verdict}
+	if _, err := f.decide(request); err != nil {
+		f.t.Fatalf("cannot decide %q: %v", request.ApprovalId, err)
+	}
 }
 
 func (f *Fake) handle(_ any, stream grpc.ServerStream) error {
@@ -90,6 +97,20 @@ func (f *Fake) handle(_ any, stream grpc.ServerStream) error {
 		return unary(stream, f.prepare)
 	case "ReportResult":
 		return unary(stream, f.report)
+	case "GetApproval":
+		return unary(stream, f.get)
+	case "ListApprovals":
+		return unary(stream, f.list)
+	case "Decide":
+		return unary(stream, f.decide)
+	case "WithdrawApproval":
+		return unary(stream, f.withdraw)
+	case "PutWorkspace":
+		return unary(stream, f.putWorkspace)
+	case "ListWorkspaces":
+		return unary(stream, f.listWorkspaces)
+	case "DeleteWorkspace":
+		return unary(stream, f.deleteWorkspace)
 	}
 	return status.Errorf(codes.Unimplemented, "the fake gate does not support %s", method)
 }
@@ -106,86 +127,27 @@ func unary[Request any](stream grpc.ServerStream, respond func(*Request) (proto.
 	return stream.SendMsg(response)
 }
 
-func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error) {
-	approval, err := f.approvalFor(request, request.ApprovalId)
+func refusal(code codes.Code, reason string) error {
+	return errorWithInfo(code, &errdetails.ErrorInfo{Reason: reason})
+}
+
+func errorWithInfo(code codes.Code, info *errdetails.ErrorInfo) error {
+	detailed, err := status.New(code, info.Reason).WithDetails(info)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	response := &pb.RequireApprovalResponse{Approval: approval}
-	switch approval.State {
-	case pb.ApprovalState_APPROVAL_STATE_PENDING:
-		response.Outcome = pb.Outcome_OUTCOME_PENDING
-	case pb.ApprovalState_APPROVAL_STATE_DENIED:
-		response.Outcome = pb.Outcome_OUTCOME_DENIED
-	case pb.ApprovalState_APPROVAL_STATE_APPROVED:
-		approval.State = pb.ApprovalState_APPROVAL_STATE_CONSUMED
-		response.Outcome = pb.Outcome_OUTCOME_APPROVED
-	default:
-		info := &errdetails.ErrorInfo{Reason: "NOT_APPROVED", Metadata: map[string]string{"state": "CONSUMED"}}
-		used, _ := status.New(codes.FailedPrecondition, "the approval was already used").WithDetails(info)
-		return nil, used.Err()
-	}
-	return response, nil
+	return detailed.Err()
 }
 
-func (f *Fake) prepare(request *pb.PrepareApprovalRequest) (proto.Message, error) {
-	approval, err := f.approvalFor(request, "")
-	return &pb.PrepareApprovalResponse{Approval: approval}, err
+func orDefault(namespace string) string {
+	return cmp.Or(namespace, "default")
 }
 
-func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
-	approval, err := find(f.approvals, request.ApprovalId)
-	if err == nil {
-		approval.Result = request.Result
+// firstPage also returns the next page's token, which is the ID of this page's last item.
+func firstPage[T interface{ GetId() string }](items []T, pageSize int32) ([]T, string) {
+	size := min(cmp.Or(max(int(pageSize), 0), 50), 500)
+	if len(items) <= size {
+		return items, ""
 	}
-	return &pb.ReportResultResponse{}, err
-}
-
-// operation has the fields that RequireApproval and PrepareApproval share.
-type operation interface {
-	GetNamespace() string
-	GetWorkspaceId() string
-	GetAction() string
-	GetContext() *structpb.Struct
-	GetOnBehalfOf() string
-	GetReason() string
-}
-
-func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
-	hash, err := approvals.RequestHash(request.GetWorkspaceId(), request.GetAction(), request.GetContext().AsMap())
-	if err != nil {
-		return nil, err
-	}
-	var own []*pb.Approval
-	for _, approval := range f.approvals {
-		switch {
-		case approval.Namespace != request.GetNamespace() || approval.RequestHash != hash:
-		case approval.State == pb.ApprovalState_APPROVAL_STATE_DENIED:
-			return approval, nil
-		case approval.OnBehalfOf == request.GetOnBehalfOf():
-			own = append(own, approval)
-		}
-	}
-	if id != "" {
-		return find(own, id)
-	}
-	if len(own) > 0 && own[len(own)-1].State != pb.ApprovalState_APPROVAL_STATE_CONSUMED {
-		return own[len(own)-1], nil
-	}
-	approval := &pb.Approval{
-		Id: "fake-" + strconv.Itoa(len(f.approvals)+1), State: pb.ApprovalState_APPROVAL_STATE_PENDING,
-		Namespace: request.GetNamespace(), WorkspaceId: request.GetWorkspaceId(), Action: request.GetAction(),
-		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
-	}
-	f.approvals = append(f.approvals, approval)
-	return approval, nil
-}
-
-func find(all []*pb.Approval, id string) (*pb.Approval, error) {
-	for _, approval := range all {
-		if approval.Id == id {
-			return approval, nil
-		}
-	}
-	return nil, status.Errorf(codes.NotFound, "there is no approval %s for this call", id)
+	return items[:size], items[size-1].GetId()
 }

@@ -141,6 +141,12 @@ async fn go_client_passes_its_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Go"]
+async fn go_subscriptions_leave_nothing_behind() {
+    run("go/internal/endings").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "downloads more than 1 GB: make agent-test"]
 async fn large_agents_are_gated() {
     tokio::join!(run("python/tests/large"), run("typescript/tests/large"));

@@ -7,9 +7,28 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
+// ApprovalError is any error of a call to the authority, including outages and wrong tokens. Tell
+// the requester about *Pending and *Denied, and treat the rest like your other errors.
+type ApprovalError interface {
+	error
+	approvalError()
+}
+
+func (*Pending) approvalError()          {}
+func (*Denied) approvalError()           {}
+func (*InvalidOperation) approvalError() {}
+func (*Refused) approvalError()          {}
+func (*Unavailable) approvalError()      {}
+func (*InvalidResponse) approvalError()  {}
+
 // Pending is the error returned while approvers decide. Retry the same operation later.
 type Pending struct {
 	Approval *pb.Approval
+	// URL is its page in the inbox, or empty if the authority has no inbox. It grants no access.
+	URL string
+	// BlockedReason says why it cannot be approved, such as too few approvers. It is empty if the
+	// authority knows of no obstacle.
+	BlockedReason string
 }
 
 func (p *Pending) Error() string {
@@ -40,6 +59,9 @@ func (d *Denied) Reason() string {
 
 // InvalidOperation is the error for an invalid operation or request.
 type InvalidOperation struct {
+	// Reason is the authority's ErrorReason, such as "WORKSPACE_CYCLE". It is empty if the client
+	// found the problem.
+	Reason  string
 	message string
 }
 
@@ -48,7 +70,7 @@ func (i *InvalidOperation) Error() string {
 }
 
 func invalidOperation(format string, arguments ...any) error {
-	return &InvalidOperation{fmt.Sprintf(format, arguments...)}
+	return &InvalidOperation{message: fmt.Sprintf(format, arguments...)}
 }
 
 // Refused is the error after the authority refused the call, for example during an emergency stop.

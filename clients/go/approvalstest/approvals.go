@@ -1,0 +1,240 @@
+package approvalstest
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"example.com/approvals"
+	pb "example.com/approvals/approvalsv1"
+)
+
+const (
+	pending   = pb.ApprovalState_APPROVAL_STATE_PENDING
+	approved  = pb.ApprovalState_APPROVAL_STATE_APPROVED
+	denied    = pb.ApprovalState_APPROVAL_STATE_DENIED
+	consumed  = pb.ApprovalState_APPROVAL_STATE_CONSUMED
+	withdrawn = pb.ApprovalState_APPROVAL_STATE_WITHDRAWN
+	revoked   = pb.ApprovalState_APPROVAL_STATE_REVOKED
+	cancelled = pb.ApprovalState_APPROVAL_STATE_CANCELLED
+)
+
+func (f *Fake) require(request *pb.RequireApprovalRequest) (proto.Message, error) {
+	approval, err := f.approvalFor(request, request.ApprovalId)
+	if err != nil {
+		return nil, err
+	}
+	earlier, replayed := f.keys[request.IdempotencyKey]
+	response := &pb.RequireApprovalResponse{Approval: approval, Replayed: replayed}
+	switch {
+	case replayed && earlier != approval:
+		return nil, refusal(codes.Aborted, "IDEMPOTENCY_KEY_REUSED")
+	case replayed && approval.Result != pb.OperationResult_OPERATION_RESULT_UNSPECIFIED:
+		return nil, refusal(codes.Aborted, "IDEMPOTENCY_KEY_SPENT")
+	case replayed || approval.State == approved:
+		approval.State = consumed
+		f.keys[request.IdempotencyKey] = approval
+		response.Outcome = pb.Outcome_OUTCOME_APPROVED
+	case approval.State == pending:
+		response.Outcome = pb.Outcome_OUTCOME_PENDING
+	case approval.State == denied:
+		response.Outcome = pb.Outcome_OUTCOME_DENIED
+	default:
+		return nil, wrongState("NOT_APPROVED", approval)
+	}
+	return response, nil
+}
+
+func (f *Fake) prepare(request *pb.PrepareApprovalRequest) (proto.Message, error) {
+	approval, err := f.approvalFor(request, "")
+	return &pb.PrepareApprovalResponse{Approval: approval}, err
+}
+
+func (f *Fake) get(request *pb.GetApprovalRequest) (proto.Message, error) {
+	approval, err := f.find(request.Namespace, request.ApprovalId)
+	return &pb.GetApprovalResponse{Approval: approval}, err
+}
+
+func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
+	if request.Person != "" || request.StartTime != nil || request.EndTime != nil {
+		return nil, status.Error(codes.Unimplemented, "the fake gate does not support filters by person or time")
+	}
+	var listed []*pb.Approval
+	for _, approval := range f.approvals {
+		if approval.Id == cmp.Or(request.PageToken, request.BeforeId) {
+			break
+		}
+		isIn := func(id string) bool {
+			return approval.WorkspaceId == id || request.IncludeDescendants && f.tree(request.Namespace).isInSubtree(approval.WorkspaceId, id)
+		}
+		if approval.Namespace == orDefault(request.Namespace) &&
+			request.BudgetUses != pb.BudgetUses_BUDGET_USES_ONLY &&
+			(len(request.WorkspaceIds) == 0 || slices.ContainsFunc(request.WorkspaceIds, isIn)) &&
+			(len(request.States) == 0 || slices.Contains(request.States, approval.State)) &&
+			(len(request.Actions) == 0 || slices.Contains(request.Actions, approval.Action)) {
+			listed = append(listed, approval)
+		}
+	}
+	slices.Reverse(listed)
+	page, token := firstPage(listed, request.PageSize)
+	return &pb.ListApprovalsResponse{Approvals: page, NextPageToken: token}, nil
+}
+
+func (f *Fake) decide(request *pb.DecideRequest) (proto.Message, error) {
+	var state pb.ApprovalState
+	switch {
+	case request.Decision == approvals.Approve && !request.AllowRetry:
+		state = approved
+	case request.Decision == approvals.Deny && strings.TrimSpace(request.Reason) != "":
+		state = denied
+	default:
+		return nil, refusal(codes.InvalidArgument, "FIELD_INVALID")
+	}
+	approval, err := f.find(request.Namespace, request.ApprovalId)
+	if err != nil {
+		return nil, err
+	}
+	if request.RequestHash != "" && request.RequestHash != approval.RequestHash {
+		return nil, refusal(codes.Aborted, "HASH_MISMATCH")
+	}
+	if approval.State == pending {
+		approval.State = state
+		approval.Verdicts = []*pb.Verdict{{Decision: request.Decision, Reason: request.Reason}}
+		if state == denied {
+			f.applyDenial(approval, !request.AllowRetry)
+		}
+	} else if approval.State != state {
+		return nil, wrongState("NOT_PENDING", approval)
+	}
+	return &pb.DecideResponse{Approval: approval}, nil
+}
+
+// applyDenial closes the duplicates of a denied request.
+func (f *Fake) applyDenial(denial *pb.Approval, hasCooldown bool) {
+	if hasCooldown {
+		f.denials = append(f.denials, denial)
+	}
+	for _, approval := range f.approvals {
+		switch {
+		case !isDuplicate(approval, denial):
+		case approval.State == approved:
+			approval.State = revoked
+		case approval.State == pending && hasCooldown:
+			approval.State = cancelled
+			approval.Cancellation = &pb.Cancellation{Cause: pb.CancellationCause_CANCELLATION_CAUSE_DENIAL, DenialId: denial.Id}
+		}
+	}
+}
+
+func (f *Fake) withdraw(request *pb.WithdrawApprovalRequest) (proto.Message, error) {
+	approval, err := f.find(request.Namespace, request.ApprovalId)
+	if err != nil {
+		return nil, err
+	}
+	if isOpen(approval) {
+		approval.State = withdrawn
+		approval.CloseReason = request.Reason
+	} else if approval.State != withdrawn {
+		return nil, wrongState("NOT_PENDING", approval)
+	}
+	return &pb.WithdrawApprovalResponse{Approval: approval}, nil
+}
+
+func (f *Fake) report(request *pb.ReportResultRequest) (proto.Message, error) {
+	approval, err := f.find(request.Namespace, request.ApprovalId)
+	if err != nil {
+		return nil, err
+	}
+	if approval.State != consumed {
+		return nil, wrongState("NOT_CONSUMED", approval)
+	}
+	switch approval.Result {
+	case pb.OperationResult_OPERATION_RESULT_UNSPECIFIED, pb.OperationResult_OPERATION_RESULT_UNKNOWN, request.Result:
+		approval.Result = request.Result
+		return &pb.ReportResultResponse{Approval: approval}, nil
+	}
+	return nil, refusal(codes.FailedPrecondition, "RESULT_RECORDED")
+}
+
+// operation has the fields that RequireApproval and PrepareApproval share.
+type operation interface {
+	GetNamespace() string
+	GetWorkspaceId() string
+	GetAction() string
+	GetContext() *structpb.Struct
+	GetOnBehalfOf() string
+	GetReason() string
+}
+
+func (f *Fake) approvalFor(request operation, id string) (*pb.Approval, error) {
+	hash, err := approvals.RequestHash(request.GetWorkspaceId(), request.GetAction(), request.GetContext().AsMap())
+	if err != nil {
+		return nil, err
+	}
+	requested := &pb.Approval{
+		Id: "fake-" + strconv.Itoa(len(f.approvals)+1), State: pending, ApprovalsRequired: 1,
+		Namespace: orDefault(request.GetNamespace()), WorkspaceId: request.GetWorkspaceId(), Action: request.GetAction(),
+		Context: request.GetContext(), RequestHash: hash, OnBehalfOf: request.GetOnBehalfOf(), Reason: request.GetReason(),
+	}
+	if id != "" {
+		return f.named(requested, id)
+	}
+	if f.tree(requested.Namespace).deleted[requested.WorkspaceId] {
+		return nil, refusal(codes.FailedPrecondition, "WORKSPACE_DELETED")
+	}
+	for _, denial := range f.denials {
+		if isDuplicate(denial, requested) {
+			return denial, nil
+		}
+	}
+	for _, approval := range f.approvals {
+		if isOpen(approval) && isDuplicate(approval, requested) && approval.OnBehalfOf == requested.OnBehalfOf {
+			return approval, nil
+		}
+	}
+	f.approvals = append(f.approvals, requested)
+	return requested, nil
+}
+
+// named returns the approval that a call names, or the denial that cancelled it.
+func (f *Fake) named(requested *pb.Approval, id string) (*pb.Approval, error) {
+	approval, err := f.find(requested.Namespace, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case !isDuplicate(approval, requested) || approval.OnBehalfOf != requested.OnBehalfOf:
+		return nil, refusal(codes.Aborted, "OPERATION_MISMATCH")
+	case approval.Cancellation.GetDenialId() != "":
+		return f.find(approval.Namespace, approval.Cancellation.DenialId)
+	}
+	return approval, nil
+}
+
+func (f *Fake) find(namespace, id string) (*pb.Approval, error) {
+	for _, approval := range f.approvals {
+		if approval.Id == id && approval.Namespace == orDefault(namespace) {
+			return approval, nil
+		}
+	}
+	return nil, refusal(codes.NotFound, "APPROVAL_NOT_FOUND")
+}
+
+func isOpen(approval *pb.Approval) bool {
+	return approval.State == pending || approval.State == approved
+}
+
+func isDuplicate(a, b *pb.Approval) bool {
+	return a.Namespace == b.Namespace && a.RequestHash == b.RequestHash
+}
+
+func wrongState(reason string, approval *pb.Approval) error {
+	state := strings.TrimPrefix(approval.State.String(), "APPROVAL_STATE_")
+	return errorWithInfo(codes.FailedPrecondition, &errdetails.ErrorInfo{Reason: reason, Metadata: map[string]string{"state": state}})
+}
