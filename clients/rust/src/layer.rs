@@ -258,7 +258,11 @@ mod tests {
 
     #[test]
     fn pending_response_has_the_url_and_the_blocked_reason() {
-        let pending = Pending { approval: Box::default(), url: "page".into(), blocked_reason: "nobody".into() };
+        let pending = Pending {
+            approval: Box::default(),
+            url: "page".into(),
+            blocked_reason: "nobody".into(),
+        };
         let body = response::<String>(&ApprovalError::Pending(pending)).into_body();
         assert!(body.contains(r#""url":"page""#), "{body}");
         assert!(body.contains(r#""blocked_reason":"nobody""#), "{body}");

@@ -134,8 +134,12 @@ async fn end_subscriptions(servers: HashMap<String, String>) {
         subscription
     }));
     // An outage is retried for longer than a bad token, and this outlasts every timer.
-    let outages = [("gone", VIEWER, ""), ("silent", VIEWER, ""), ("server", VIEWER, "every stream is silent")];
-let outages = join_all(outages.map(async |situation| {
+    let outages = [
+        ("gone", VIEWER, ""),
+        ("silent", VIEWER, ""),
+        ("server", VIEWER, "every stream is silent"),
+    ];
+    let outages = join_all(outages.map(async |situation| {
         let (mut subscription, _gate) = subscribe(situation);
         let reading = timeout(Duration::from_secs(130), read_to_end(&mut subscription));
         reading.await.expect_err("it continues");

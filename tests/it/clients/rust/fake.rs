@@ -103,7 +103,8 @@ impl Fake {
         match status.message() {
             SILENCE => std::future::pending().await,
             LOST => {
-                let connection = client.and_then(|client| lock(&self.shared.connections).remove(&client));
+                let connection =
+                    client.and_then(|client| lock(&self.shared.connections).remove(&client));
                 if let Some(connection) = connection {
                     // The client may have closed it already.
                     let _ = connection.shutdown(Shutdown::Both);
