@@ -16,7 +16,7 @@ from fastapi.testclient import TestClient
 from pydantic import BaseModel, SecretStr
 
 import models
-from approval_client import AsyncGate, AsyncPermit, Gate, Operation, tools
+from approval_client import AsyncGate, AsyncPermit, Gate, Operation, Pending, proto, tools
 from approval_client.asgi import HeldMiddleware
 from approval_client.fastapi import gated
 
@@ -99,6 +99,11 @@ def test_tools(run):
         assert asyncio.run(tool(workspace="an approval is consumed", project="q")) == "deleted"
         assert done.pop() == "q"
     assert len(later._channels) == 1, "the channels of closed loops are dropped"
+
+
+def test_model_reads_why_a_request_cannot_be_approved():
+    message = tools.message_for_model(Pending(proto.Approval(id="a1"), blocked_reason="too few approvers"))
+    assert "cannot be approved: too few approvers" in message
 
 
 class Size(enum.Enum):

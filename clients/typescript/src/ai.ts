@@ -181,10 +181,7 @@ export async function prepareResume(
 }
 
 async function waitsForApprovers(gate: Gate, { namespace, approval: approvalId }: Pause): Promise<boolean> {
-  const { approval } = await gate.call((approvals, options) =>
-    approvals.getApproval({ namespace, approvalId }, options),
-  );
-  return approval?.state === ApprovalState.PENDING;
+  return (await gate.getApproval({ namespace, approvalId })).state === ApprovalState.PENDING;
 }
 
 function parsePause(reason = ""): Pause | undefined {

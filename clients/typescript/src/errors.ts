@@ -124,6 +124,9 @@ export function messageForModel(held: ApprovalError): string {
   if (reason === "REFUSED_BY_POLICY") {
     return `Not executed: ${held.message}. Do not repeat the call or work around it.`;
   }
+  if (held instanceof Pending && held.blockedReason) {
+    return `Not executed: ${held.message}, but it cannot be approved: ${held.blockedReason}. Tell the user.`;
+  }
   const advice =
     " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;

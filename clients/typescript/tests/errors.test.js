@@ -64,3 +64,8 @@ test("a model is told to ask again after an expiry, but not after a cancellation
   assert.match(message("EXPIRED"), /Call this again/);
   assert.match(message("CANCELLED"), /Do not repeat/);
 });
+
+test("the model reads why a request cannot be approved", () => {
+  const pending = new Pending(create(ApprovalSchema, { id: "a1" }), "", "too few approvers");
+  assert.match(client.messageForModel(pending), /cannot be approved: too few approvers/);
+});

@@ -29,6 +29,8 @@ def message_for_model(held: ApprovalError) -> str:
         return f"Not executed: {held}. Do not repeat the call unless the user asks you to."
     if reason == "REFUSED_BY_POLICY":
         return f"Not executed: {held}. Do not repeat the call or work around it."
+    if isinstance(held, Pending) and held.blocked_reason:
+        return f"Not executed: {held}, but it cannot be approved: {held.blocked_reason}. Tell the user."
     # A model that reads "call again later" calls again at once.
     advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
@@ -200,8 +202,8 @@ def _complete(name: str, result: object) -> object:
 
 async def is_decided(gate: AsyncGate, approval_id: str, namespace: str) -> bool:
     """Whether a paused run can resume the call that waits for this approval."""
-    request = proto.GetApprovalRequest(namespace=namespace, approval_id=approval_id)
-    return bool((await gate.call(request)).approval.state != proto.APPROVAL_STATE_PENDING)
+    approval = await gate.get_approval(approval_id, namespace=namespace)
+    return approval.state != proto.APPROVAL_STATE_PENDING
 
 
 async def require_after_pause(gate: AsyncGate, operation: Operation, approval_id: str) -> AsyncPermit:
