@@ -297,6 +297,25 @@ COMMENT ON INDEX approval_authority.denials_denial_hash_idx IS 'Finds the denial
 CREATE INDEX denials_action_idx ON approval_authority.denials (namespace, workspace_id, action, deny_time);
 COMMENT ON INDEX approval_authority.denials_action_idx IS 'Counts recent denials';
 
+CREATE TABLE approval_authority.lifted_denials (
+    namespace   text COLLATE "C" NOT NULL,
+    denial_hash bytea       NOT NULL,
+    approval_id uuid        NOT NULL,
+    lifted_by   text        NOT NULL,
+    alias       text,
+    end_time    timestamptz NOT NULL,
+    CONSTRAINT lifted_denials_pkey PRIMARY KEY (namespace, denial_hash, approval_id)
+);
+COMMENT ON TABLE approval_authority.lifted_denials IS
+    'The denials that were lifted by another principal than the one that denied';
+COMMENT ON COLUMN approval_authority.lifted_denials.namespace IS 'The namespace';
+COMMENT ON COLUMN approval_authority.lifted_denials.denial_hash IS 'As in denials';
+COMMENT ON COLUMN approval_authority.lifted_denials.approval_id IS 'The approval that was denied';
+COMMENT ON COLUMN approval_authority.lifted_denials.lifted_by IS 'The principal that lifted it';
+COMMENT ON COLUMN approval_authority.lifted_denials.alias IS 'The name that its issuer vouched for; null: none';
+COMMENT ON COLUMN approval_authority.lifted_denials.end_time IS
+    'When the cooldown would have ended. Until then, that person cannot self-approve the operation';
+
 CREATE TABLE approval_authority.budget_blocks (
     namespace   text COLLATE "C" NOT NULL,
     denial_hash bytea       NOT NULL,
@@ -304,7 +323,7 @@ CREATE TABLE approval_authority.budget_blocks (
     CONSTRAINT budget_blocks_pkey PRIMARY KEY (namespace, denial_hash)
 );
 COMMENT ON TABLE approval_authority.budget_blocks IS
-    'The operations that were denied, revoked or cancelled by a stop, and have not consumed an approval since. No budget allows them';
+    'The operations that were denied, revoked or cancelled by a stop or a stricter policy, and have not consumed an approval since. No budget allows them';
 COMMENT ON COLUMN approval_authority.budget_blocks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_blocks.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.budget_blocks.start_time IS
@@ -858,6 +877,7 @@ BEGIN
     GET DIAGNOSTICS cut = ROW_COUNT;
     DELETE FROM approval_authority.approvals AS a WHERE a.namespace = namespace_ AND a.id = ANY (ended);
     DELETE FROM approval_authority.denials AS d WHERE d.namespace = namespace_ AND d.approval_id = ANY (ended);
+    DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_ AND l.end_time <= time_;
     DELETE FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= last_revision AND u.end_time <= time_;
     -- No budget has a longer window than 366 days. A row that a batch has locked is in use.
     DELETE FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(

@@ -17,6 +17,7 @@ DROP TABLE approval_authority.request_groups;
 DROP TABLE approval_authority.first_requests;
 DROP TABLE approval_authority.series;
 DROP TABLE approval_authority.budget_blocks;
+DROP TABLE approval_authority.lifted_denials;
 DROP TABLE approval_authority.denials;
 DROP TABLE approval_authority.open_approvals;
 DROP TABLE approval_authority.approvals;

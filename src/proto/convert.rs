@@ -29,7 +29,10 @@ use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
 use crate::{
     config::PublicUrl,
-    proto::{links::page_of, policy::presentation},
+    proto::{
+        links::page_of,
+        policy::{policy_change, presentation},
+    },
 };
 
 /// Converts an approval.
@@ -80,7 +83,17 @@ pub(crate) fn described(
     });
     let mut summary =
         without_highlights(approval, annotations, policy, description.title("", Style::PLAIN));
+    // Only a reader knows the path. Without it, conditions that read it fail closed.
+    let change = match policy_change(approval, policy, None) {
+        proto::PolicyChange::Stricter | proto::PolicyChange::Refused
+            if policy.reads_path(&operation.action) =>
+        {
+            proto::PolicyChange::Unspecified
+        }
+        change => change,
+    };
     summary.display = Some(proto::DisplayHints {
+        policy_change: change.into(),
         shell_warnings: warnings.collect(),
         highlighted_lines: highlights.lines.try_into().unwrap_or(i32::MAX),
         highlights: highlights.found,
@@ -454,6 +467,7 @@ fn cancellation(approval: &Approval) -> Option<proto::Cancellation> {
         CancelCause::WorkspaceMoved => proto::CancellationCause::WorkspaceMoved,
         CancelCause::WorkspaceTagsChanged => proto::CancellationCause::WorkspaceTagsChanged,
         CancelCause::WorkspaceDeleted => proto::CancellationCause::WorkspaceDeleted,
+        CancelCause::StricterPolicy => proto::CancellationCause::StricterPolicy,
         CancelCause::RequesterRemoved => proto::CancellationCause::RequesterRemoved,
         CancelCause::Unknown => proto::CancellationCause::Unspecified,
     };

@@ -1,7 +1,11 @@
 //! Converts the policy and its rules to protobuf messages.
 
-use approval_api::{names::Action, proto};
-use approval_policy::{Confirmation, Policy, Rule, UnlistedActions, title::Title};
+use approval_api::{
+    names::{Action, WorkspaceId},
+    proto,
+};
+use approval_core::approval::{Approval, State};
+use approval_policy::{Confirmation, Policy, PolicyChange, Rule, UnlistedActions, title::Title};
 
 pub fn describe_policy(policy: &Policy) -> proto::GetPolicyResponse {
     let unlisted_actions = match policy.unlisted_actions() {
@@ -50,5 +54,27 @@ pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
         money: money.collect(),
         fields: fields.collect(),
         ..Default::default()
+    }
+}
+
+/// How the policy has changed for an approval whose decision still matters. `path` is as for
+/// [`Policy::requirement`].
+pub(crate) fn policy_change(
+    approval: &Approval,
+    policy: &Policy,
+    path: Option<&[WorkspaceId]>,
+) -> proto::PolicyChange {
+    let matters = match approval.state() {
+        State::Pending | State::Approved | State::Denied | State::Revoked => {
+            approval.erase_time.is_none()
+        }
+        State::Consumed | State::Expired | State::Withdrawn | State::Cancelled => false,
+    };
+    match matters.then(|| policy.change_since(&approval.request, path)).flatten() {
+        None => proto::PolicyChange::Unspecified,
+        Some(PolicyChange::Stricter) => proto::PolicyChange::Stricter,
+        Some(PolicyChange::Refused(_)) => proto::PolicyChange::Refused,
+        Some(PolicyChange::Allowed) => proto::PolicyChange::Allowed,
+        Some(PolicyChange::MaybeAllowed) => proto::PolicyChange::MaybeAllowed,
     }
 }

@@ -17,6 +17,7 @@ use approval_engine::auth::{
     commit_permissions::{CommitPermissions, ScopeCheck},
     permissions::READERS_AND_REQUESTER,
 };
+use approval_policy::PolicyChange;
 use uuid::Uuid;
 
 use super::ApprovalService;
@@ -114,28 +115,46 @@ impl ApprovalService {
                     // logs.
                     self.visible(&caller, namespace, id).await?;
                 }
-                if let Command::Decide { decision: Decision::Approve, .. } = command {
-                    self.check_not_refused(&caller, namespace, id).await?;
-                }
                 let permissions = CommitPermissions { scope_check, ..caller.commit_permissions() };
-                let changed = self.executor.command(namespace, id, command, permissions).await?;
+                let changed = if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
+                    self.approve(&caller, namespace, id, command, permissions).await?
+                } else {
+                    self.executor.command(namespace, id, command, permissions).await?
+                };
                 convert::approval(&changed, &changed.annotations, &caller.policy)
             }
         })
         .await
     }
 
-    /// Refuses to approve a request that a newer `refuse` rule covers, because it could never run.
-    /// This needs no lock: a reload repeats the call, and a move cancels the request.
-    async fn check_not_refused(
+    /// Records an approval, unless the current policy would never let the request run. The executor
+    /// checks the locked row first, so that only a doubtful request costs another read.
+    async fn approve(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        command: Command,
+        permissions: CommitPermissions,
+    ) -> Result<ApprovalView, Error> {
+        let terms_check = Some(caller.policy.clone());
+        let checked = CommitPermissions { terms_check, ..permissions.clone() };
+        match self.executor.command(namespace, id, command.clone(), checked).await {
+            Err(Error::TermsOutdated) => {}
+            answer => return answer,
+        }
+        self.check_can_run(caller, namespace, id).await?;
+        self.executor.command(namespace, id, command, permissions).await
+    }
+
+    /// Fails if the policy now refuses a pending request, or sets stricter terms for it. This needs
+    /// no lock: a reload repeats the call, and a move cancels the request.
+    async fn check_can_run(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<(), Error> {
-        if !caller.policy.has_refusals() {
-            return Ok(());
-        }
         let approval = self.visible(caller, namespace, id).await?;
         if approval.state() != State::Pending {
             return Ok(());
@@ -146,10 +165,9 @@ impl ApprovalService {
         } else {
             None
         };
-        match caller.policy.refusal(operation, path.as_deref().filter(|path| !path.is_empty())) {
-            Some(reason) => Err(Error::Refused { reason }),
-            None => Ok(()),
-        }
+        let path = path.as_deref().filter(|path| !path.is_empty());
+        let change = caller.policy.change_since(&approval.request, path);
+        change.and_then(PolicyChange::into_error).map_or(Ok(()), Err)
     }
 
     /// Returns an approval that the caller may see. Other approvals cause the same error as missing

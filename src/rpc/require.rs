@@ -334,7 +334,13 @@ pub(crate) async fn apply_policy(
     let terms = match caller.policy.requirement(operation, proxied.as_ref(), reason, registered)? {
         Requirement::Gated(terms) => terms,
         Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
-            caller.policy.terms_of(operation)
+            // Every approval meets these terms, and a call that names one creates no request.
+            Terms {
+                approvals_required: 1,
+                approvers_from: [].into(),
+                self_approval: true,
+                ..caller.policy.terms_of(operation)
+            }
         }
         ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
     };

@@ -192,6 +192,15 @@ impl Caller {
         self.decide(id, Decision::Deny).await.expect("denied")
     }
 
+    pub async fn lift(&self, id: &str) -> Result<(), Status> {
+        let request = proto::LiftDenialRequest {
+            approval_id: id.to_owned(),
+            reason: "a mistake".to_owned(),
+            ..Default::default()
+        };
+        self.approvals.clone().lift_denial(request).await.map(drop)
+    }
+
     pub async fn get(&self, id: &str) -> Result<proto::Approval, Status> {
         let request =
             proto::GetApprovalRequest { approval_id: id.to_owned(), ..Default::default() };

@@ -135,7 +135,11 @@ async fn decide(
         let reason = verdict.reason.or_ask("Reason (shown to the requester): ")?;
         let approval = verdict.send(&found, hash, reason).await?;
         let state = approval.state();
-        let text = verdict_message(decision, &approval, approval.version == found.version);
+        let mut text = verdict_message(decision, &approval, approval.version == found.version);
+        if let Some(notice) = display::notices::no_longer_gated(&found) {
+            text.push_str(&notice.text(TimeZone::system()));
+            text.push('\n');
+        }
         output.print(&DecideResponse { approval: Some(approval) }, || text)?;
         if is_void(decision, state) {
             let state = state_word(state);

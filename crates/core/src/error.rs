@@ -77,6 +77,13 @@ errors! {
     /// The caller cannot approve: `on_behalf_of` mentions it.
     #[error("on_behalf_of could refer to you; if it is someone else, list both in the policy")]
     RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
+    /// The caller cannot confirm a request that was made for them, because they lifted somebody
+    /// else's denial of the operation.
+    #[error(
+        "you lifted someone else's denial of this operation, so you cannot approve it for yourself \
+         until that denial would have ended"
+    )]
+    LiftedByCaller => PermissionDenied, "SELF_APPROVAL";
     /// The action requires a login within the last few minutes for each decision.
     #[error("deciding on this action requires a login within the last five minutes")]
     LoginRequired => PermissionDenied, "LOGIN_REQUIRED";
@@ -100,6 +107,12 @@ errors! {
     AlreadyCounted {
         approver: Principal,
     } => FailedPrecondition, "ALREADY_COUNTED";
+    /// The request could never run, so it cannot be approved.
+    #[error(
+        "the policy has become stricter since this request; the requester must ask again, which \
+         replaces it"
+    )]
+    TermsOutdated => FailedPrecondition, "TERMS_OUTDATED";
     /// There is no denial to lift.
     #[error("the approval was not denied; it is {}", .0.word())]
     NotDenied(State) => FailedPrecondition, "NOT_DENIED";

@@ -5,7 +5,10 @@
 use approval_api::{
     escape::{Visible, quoted},
     names::Namespace,
-    proto::{Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult},
+    proto::{
+        Approval, ApprovalState, CancellationCause, Decision, FollowUp, OperationResult,
+        PolicyChange,
+    },
     quorum::count_represented,
 };
 use jiff::Timestamp;
@@ -97,7 +100,14 @@ pub fn state(approval: &Approval, now: Timestamp) -> Line {
                 _ => format!("{from}{left}"),
             }
         }
-        ApprovalState::Approved => format!("it can run once, {left}"),
+        ApprovalState::Approved => match approval.policy_change() {
+            PolicyChange::Unspecified => format!("it can run once, {left}"),
+            PolicyChange::Stricter => {
+                "it cannot run, because the policy became stricter".to_owned()
+            }
+            PolicyChange::Refused => "it cannot run, because the policy now refuses it".to_owned(),
+            PolicyChange::Allowed | PolicyChange::MaybeAllowed => left,
+        },
         ApprovalState::Denied => {
             let is_signed = approval.verdicts.last().is_some_and(|last| last.signed_with_passkey);
             let retry = allows_retry(approval).then_some("it can be requested again");
@@ -221,6 +231,7 @@ pub fn why_cancelled(approval: &Approval) -> &'static str {
         Some(CancellationCause::WorkspaceMoved) => "its workspace was moved",
         Some(CancellationCause::WorkspaceTagsChanged) => "the tags of its workspace were changed",
         Some(CancellationCause::WorkspaceDeleted) => "its workspace was deleted",
+        Some(CancellationCause::StricterPolicy) => "the policy became stricter",
         Some(CancellationCause::RequesterRemoved) => "its requester was removed",
         Some(CancellationCause::Unspecified) | None => "",
     }

@@ -5,7 +5,7 @@ use approval_api::{
     money::Unit,
     proto::{
         self, Approval, ApprovalState, BudgetExcess, BudgetExcessCause, Eligibility, NoticeKind,
-        Run, SeriesStatus,
+        PolicyChange, Run, SeriesStatus,
     },
 };
 use jiff::tz::TimeZone;
@@ -59,7 +59,8 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         ..Notice::warning(NoticeKind::RawValues, format!("{RAW_VALUES}."))
     });
     if approval.state() != ApprovalState::Pending {
-        return approval.erase_time.map(erased).or(raw_values).into_iter().collect();
+        let display = approval.erase_time.map(erased).or(raw_values);
+        return no_longer_gated(approval).into_iter().chain(display).collect();
     }
     let no_series = SeriesStatus::default();
     let series = approval.series.as_ref().unwrap_or(&no_series);
@@ -105,6 +106,7 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         approval.budget_excess.iter().filter(|excess| excess.cause() != BudgetExcessCause::Stale);
     let commands = approval.display.iter().flat_map(|hints| &hints.shell_warnings).map(command);
     commands
+        .chain(no_longer_gated(approval))
         .chain(stale)
         .chain(may_have_run(approval).or(restored))
         .chain(excess.map(beyond_budget))
@@ -112,6 +114,22 @@ pub fn notices(approval: &Approval) -> Vec<Notice> {
         .chain(earlier)
         .chain(raw_values)
         .collect()
+}
+
+/// Warns that a decision does not bind the operation, because it needs no approval any more.
+pub fn no_longer_gated(approval: &Approval) -> Option<Notice> {
+    let message = match approval.policy_change() {
+        PolicyChange::Allowed => {
+            "The policy now allows this operation without approval. It can run any number of \
+             times, even after a denial."
+        }
+        PolicyChange::MaybeAllowed => {
+            "The policy has changed, and may now allow this operation without approval. If so, a \
+             denial does not prevent it."
+        }
+        PolicyChange::Unspecified | PolicyChange::Stricter | PolicyChange::Refused => return None,
+    };
+    Some(Notice::warning(NoticeKind::NoLongerGated, message.to_owned()))
 }
 
 fn command(warning: &proto::ShellWarning) -> Notice {
@@ -192,6 +210,12 @@ pub fn ineligible(eligibility: Eligibility) -> &'static str {
         Eligibility::GroupRequired => {
             "Your approval would not count, because you are not in a group that must still approve"
         }
+        Eligibility::TermsOutdated => {
+            "You cannot approve, because the policy became stricter. The requester must ask again"
+        }
+        Eligibility::LiftedByCaller => {
+            "You cannot approve this for yourself yet, because you lifted someone else's denial"
+        }
         Eligibility::Refused => "You cannot approve, because the policy now refuses this operation",
     }
 }
@@ -253,7 +277,7 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
             (why.to_owned(), excess.start_time)
         }
         BudgetExcessCause::Blocked => {
-            return not_applicable("this operation was denied, revoked or stopped before");
+            return not_applicable("this operation was denied, revoked or cancelled before");
         }
         BudgetExcessCause::OpenRequest => {
             return not_applicable("another request for this operation is still open");

@@ -27,6 +27,7 @@ pub mod backend;
 mod binding;
 mod binding_index;
 mod case;
+mod change;
 pub mod condition;
 mod display_settings;
 pub mod draft;
@@ -54,6 +55,7 @@ use self::{
 pub use self::{
     binding::{Binding, Role},
     case::{Case, CaseBudget, CaseMatch, CaseTerms},
+    change::PolicyChange,
     group_pattern::{GroupPattern, groups_in},
     invalid_value::InvalidValue,
     refusal::ActionRefusal,

@@ -60,6 +60,7 @@ struct DecisionOutcome {
     state: &'static str,
     /// Why it was not recorded. Empty if it was.
     refusal: String,
+    warning: Option<display::notices::Notice>,
 }
 
 #[derive(Template)]
@@ -317,6 +318,7 @@ async fn outcomes(
         outcomes.push(DecisionOutcome {
             link: page_of(namespace, &[*id]),
             state: approval.as_ref().map_or("", |one| display::state(one, user.now).word),
+            warning: approval.as_ref().and_then(display::notices::no_longer_gated),
             title: approval.map_or_else(|| id.to_string(), |approval| approval.title),
             refusal,
         });

@@ -10,7 +10,7 @@ use approval_display as display;
 use approval_display::{
     Line,
     comparison::Comparison,
-    notices::{Notice, already_ran, has_raw_values, may_have_run, notices},
+    notices::{Notice, already_ran, has_raw_values, may_have_run, no_longer_gated, notices},
     parameters::Parameters,
 };
 use approval_policy::{
@@ -194,6 +194,11 @@ impl Card {
         self.summary.reader_view.iter().any(|view| !view.workspace_display_name.is_empty())
     }
 
+    /// Whether the operation still needs its approval.
+    pub(in crate::inbox) fn is_gated(&self) -> bool {
+        no_longer_gated(&self.summary).is_none()
+    }
+
     /// Whether the operation ran and was reported as failed.
     pub(in crate::inbox) fn has_failed(&self) -> bool {
         self.summary.result() == proto::OperationResult::Failed
@@ -213,6 +218,7 @@ fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
         summary.stale_time().map(|_| "Stale".to_owned()),
         is_repeated.then(|| "Already ran".to_owned()),
         may_have_run(summary).map(|_| "May have run".to_owned()),
+        no_longer_gated(summary).map(|_| "Policy changed".to_owned()),
         has_raw_values(summary).then(|| "Raw values".to_owned()),
         summary.restore_time().map(|_| "Backup restored".to_owned()),
         (display::highlight_count(summary) > 0)

@@ -144,7 +144,7 @@ pub(in crate::inbox) async fn call(
     })
 }
 
-/// Whether the denial is in its cooldown, and the caller was not the requester.
+/// Whether the denial is in its cooldown, and the rules let the caller lift it.
 fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
     let command = Command::LiftDenial {
         approver: caller.actor(),

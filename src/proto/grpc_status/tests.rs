@@ -51,6 +51,10 @@ table! {
         => Unauthenticated, "UNAUTHENTICATED", None, false;
     Error::RoleMissing, Error::RoleMissing
         => PermissionDenied, "ROLE_MISSING", None, false;
+    Error::TermsOutdated, Error::TermsOutdated
+        => FailedPrecondition, "TERMS_OUTDATED", None, false;
+    Error::LiftedByCaller, Error::LiftedByCaller
+        => PermissionDenied, "SELF_APPROVAL", None, false;
     Error::Stale, Error::Stale
         => Aborted, "APPROVAL_STALE", None, false;
     Error::PermissionsChanged, Error::PermissionsChanged

@@ -1,8 +1,14 @@
 //! Whether a caller may decide a request. This applies the rules of `Decide`, only in advance.
 
-use approval_api::{names::Text, proto::Eligibility};
+use approval_api::{
+    names::Text,
+    proto::{Eligibility, PolicyChange},
+};
 use approval_core::{
-    approval::{Approval, ApprovalView, Decision, State, transition::apply},
+    approval::{
+        Approval, ApprovalView, Decision, State, lifted_denials::check_self_approval,
+        transition::apply,
+    },
     error::Error,
 };
 use approval_engine::auth::permissions::Rpc;
@@ -36,7 +42,7 @@ impl Reader<'_> {
     }
 
     /// A login is asked for last, so that nobody signs in only to be refused.
-    pub(super) fn may_approve(&self, approval: &ApprovalView) -> Eligibility {
+    pub(super) fn may_approve(&self, approval: &ApprovalView, change: PolicyChange) -> Eligibility {
         let caller = self.caller;
         let may_deny = self.may_deny(approval);
         if !matches!(may_deny, Eligibility::Allowed | Eligibility::LoginRequired) {
@@ -45,12 +51,16 @@ impl Reader<'_> {
         if !caller.may_approve {
             return Eligibility::Unidentified;
         }
-        let operation = &approval.request.operation;
-        let path = self.names.contains_key(&operation.workspace_id).then(|| self.path(approval));
-        if caller.policy.has_refusals() && caller.policy.refusal(operation, path).is_some() {
-            return Eligibility::Refused;
+        match change {
+            PolicyChange::Refused => return Eligibility::Refused,
+            PolicyChange::Stricter => return Eligibility::TermsOutdated,
+            PolicyChange::Unspecified | PolicyChange::Allowed | PolicyChange::MaybeAllowed => {}
         }
         let people = caller.policy.people();
+        let lifted = &approval.annotations.lifted_denials;
+        if check_self_approval(approval, &caller.actor(), lifted, people, self.now).is_err() {
+            return Eligibility::LiftedByCaller;
+        }
         let last_run = approval.annotations.last_run.as_deref();
         let seen_run = last_run.map(|run| run.time);
         let command = caller.verdict(Decision::Approve, Text::empty(), None, seen_run, false, None);
@@ -64,6 +74,7 @@ impl Reader<'_> {
             Err(Error::NotAnApprover) => Eligibility::Unidentified,
             Err(_) => Eligibility::NotPending,
             Ok(_) if effect.events.is_empty() => Eligibility::AlreadyApproved,
+            Ok(after) if after.state() == State::Approved => may_deny,
             Ok(_) if !approval.would_count(&caller.actor(), &caller.groups, people) => {
                 Eligibility::GroupRequired
             }

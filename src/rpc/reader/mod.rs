@@ -21,7 +21,7 @@ use approval_store::{approvals::runs::EarlierRuns, workspaces::Paths};
 use jiff::Timestamp;
 
 use super::ApprovalService;
-use crate::proto::convert;
+use crate::proto::{convert, policy::policy_change};
 
 mod earlier;
 mod eligibility;
@@ -105,8 +105,14 @@ impl Reader<'_> {
         }
         let runs = self.runs.get(&operation.request_hash);
         let runs = runs.filter(|_| approval.state() == State::Pending && self.may_list(approval));
+        if policy.reads_path(&operation.action) {
+            let path =
+                self.names.contains_key(&operation.workspace_id).then(|| self.path(approval));
+            let change = policy_change(approval, policy, path);
+            summary.display.get_or_insert_default().set_policy_change(change);
+        }
         summary.reader_view = Some(proto::ReaderView {
-            approve: self.may_approve(approval).into(),
+            approve: self.may_approve(approval, summary.policy_change()).into(),
             deny: self.may_deny(approval).into(),
             workspace_display_name: name.to_owned(),
             notices: Vec::new(),

@@ -15,6 +15,7 @@ use crate::{
 /// The reasons that this test does not cause, and why.
 const OTHER_REASONS: [(ErrorReason, &str); 21] = [
     (ErrorReason::Unspecified, "no server gives it"),
+    (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
     (ErrorReason::WorkspaceHasChildren, "no command deletes workspaces"),

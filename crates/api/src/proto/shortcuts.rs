@@ -2,9 +2,14 @@
 
 use prost_types::Timestamp;
 
-use super::{Approval, Event, Repetition, Run, Severity, event::Subject};
+use super::{Approval, Event, PolicyChange, Repetition, Run, Severity, event::Subject};
 
 impl Approval {
+    /// Why a decision no longer has its usual effect. `Unspecified` if no reason is known.
+    pub fn policy_change(&self) -> PolicyChange {
+        self.display.as_ref().map_or(PolicyChange::Unspecified, |hints| hints.policy_change())
+    }
+
     /// When it became stale. `None` if it is not stale.
     pub fn stale_time(&self) -> Option<Timestamp> {
         self.series.as_ref()?.stale_time

@@ -19,10 +19,12 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{
-    Annotations, Approval, ApprovalKey, ApprovalView, Entry, Event, EventKind, State, Verdict,
+    Annotations, Approval, ApprovalKey, ApprovalView, CancelCause, Decision, Entry, Event,
+    EventKind, LiftedDenial, State, Verdict,
     budget::{self, BudgetUseEvent, EarlierUse},
     deadlines,
     gate::{self, Allowance, GateOutcome, Require, RequireInputs},
+    lifted_denials,
     people::People,
     series::{FirstRequest, Run, Series, SeriesKey},
     stop::Stop,
@@ -39,6 +41,8 @@ pub struct Snapshot {
     /// - for a denial, and for a call with a budget or a series: all with the same denial hash;
     /// - for a call with a budget: all with one of its other denial hashes;
     /// - for a call in a series: all of that series.
+    ///
+    /// For the denial of a cancelled duplicate, it also has the denial that cancelled it.
     pub approvals: BTreeMap<ApprovalKey, Approval>,
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
@@ -47,6 +51,9 @@ pub struct Snapshot {
     pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
+    /// For each request that a step may approve: as in [`Annotations::lifted_denials`]. No step
+    /// adds to these, because no request is pending while a denial of its operation is in force.
+    pub lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
     /// The time of all events of the batch.
     pub now: Timestamp,
 }
@@ -91,6 +98,8 @@ pub struct Changes {
     pub ended_blocks: BTreeSet<BlockKey>,
     /// The budget blocks to store, unless a later one is stored already.
     pub started_blocks: BTreeMap<BlockKey, Timestamp>,
+    /// The lifted denials to store, by the approval that was denied.
+    pub lifted_denials: Vec<(ApprovalKey, LiftedDenial)>,
     /// The series whose last run has changed.
     pub last_runs: Vec<(SeriesKey, Arc<Run>)>,
     /// The changed entries of [`Series::first_requests`]. `None`: delete it.
@@ -285,6 +294,7 @@ impl Batch {
             self.record(ended);
         }
         let approval = self.approval(key)?;
+        self.check_other_denials(&approval, command, people)?;
         let Transition { mut events, answer } = transition::apply(
             &approval,
             approval.annotations.last_run.as_deref(),
@@ -293,6 +303,12 @@ impl Batch {
             people,
             now,
         );
+        if let Command::LiftDenial { approver, .. } = command
+            && events.iter().any(|event| event.kind == EventKind::DenialLifted)
+            && let Some(lifted) = lifted_denials::record(&approval, approver)
+        {
+            self.changes.lifted_denials.push((key.clone(), lifted));
+        }
         if let Some(denial) = events.iter().find(|event| event.kind == EventKind::Denied) {
             let closed: Vec<Event> = open_approvals(&self.state.approvals, &key.0)
                 .filter_map(|duplicate| {
@@ -307,6 +323,32 @@ impl Batch {
         }
         self.record(events);
         answer.map(|approval| self.with_last_run(approval))
+    }
+
+    /// Checks a verdict against the denials of other requests for the same operation.
+    fn check_other_denials(
+        &self,
+        approval: &Approval,
+        command: &Command,
+        people: &People,
+    ) -> Result<(), Error> {
+        let Command::Decide { approver, decision, .. } = command else { return Ok(()) };
+        let now = self.state.now;
+        match decision {
+            Decision::Approve => {
+                let lifted = self.state.lifted_denials.get(&approval.key());
+                let lifted = lifted.map_or(&[][..], Vec::as_slice);
+                lifted_denials::check_self_approval(approval, approver, lifted, people, now)
+            }
+            Decision::Deny => {
+                let Some(CancelCause::Denial(id)) = approval.cancellation() else { return Ok(()) };
+                // Success would tell the approver that the operation is refused.
+                let denial = self.state.approvals.get(&(approval.request.namespace.clone(), id));
+                let is_in_force =
+                    denial.is_some_and(|denial| denial.status.cooldown_end > Some(now));
+                if is_in_force { Ok(()) } else { Err(Error::NotPending(approval.state())) }
+            }
+        }
     }
 
     /// Voids the verdicts of removed passkeys, before a step can count them.

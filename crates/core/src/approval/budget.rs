@@ -53,11 +53,15 @@ pub(super) fn block_start(event: &Event) -> Option<Timestamp> {
         EventKind::Denied => event.approval.status.cooldown_end,
         EventKind::Revoked => Some(event.time),
         // A denial starts its own block. Restores and moves refuse nothing, but once an operation
-        // has lost an approval, a person decides again.
+        // has lost an approval, a person decides again. A stricter policy must not hand a request
+        // over to a budget.
         EventKind::Cancelled => {
             let approval = &event.approval;
-            let is_stopped = matches!(approval.cancellation(), Some(CancelCause::Stop(_)));
-            (is_stopped || approval.has_lost_approval()).then_some(event.time)
+            let always_blocks = matches!(
+                approval.cancellation(),
+                Some(CancelCause::Stop(_) | CancelCause::StricterPolicy)
+            );
+            (always_blocks || approval.has_lost_approval()).then_some(event.time)
         }
         EventKind::Requested
         | EventKind::Escalated

@@ -6,6 +6,7 @@ pub mod budget;
 pub mod case_fold;
 pub mod deadlines;
 pub mod gate;
+pub mod lifted_denials;
 pub mod people;
 pub mod period;
 pub mod quorum;
@@ -28,6 +29,6 @@ pub use crate::model::{
     operation::{Operation, OperationKey, Proxied},
     signature,
     state::{Decision, OperationResult, State},
-    view::{Annotations, ApprovalView, FollowUp},
+    view::{Annotations, ApprovalView, FollowUp, LiftedDenial},
     workspace,
 };

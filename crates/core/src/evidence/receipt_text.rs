@@ -217,7 +217,7 @@ fn over_budget(excess: &Excess) -> String {
         ExcessCause::Restore => {
             format!("it counts as used up{since}, because a backup was restored")
         }
-        ExcessCause::Blocked => "the operation was denied, revoked or stopped before".to_owned(),
+        ExcessCause::Blocked => "the operation was denied, revoked or cancelled before".to_owned(),
         ExcessCause::OpenRequest => "another request for the operation was open".to_owned(),
         ExcessCause::Stale => "the request was stale".to_owned(),
     };

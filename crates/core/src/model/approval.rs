@@ -58,6 +58,16 @@ pub struct Terms {
     pub display_digest: Option<Arc<str>>,
 }
 
+impl Terms {
+    /// Whether a request has a lower quorum, lacks a required group, or allows a self-approval
+    /// that these terms forbid. It may be stricter in another respect.
+    pub fn are_stricter_than(&self, request: &Request) -> bool {
+        request.approvals_required < self.approvals_required
+            || self.approvers_from.iter().any(|group| !request.approvers_from.contains(group))
+            || request.self_approval && !self.self_approval
+    }
+}
+
 /// The part of an approval that never changes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Request {

@@ -24,6 +24,8 @@ pub enum CancelCause {
     WorkspaceDeleted,
     /// `person remove` has removed the principal that requested it.
     RequesterRemoved,
+    /// A call found that the policy now sets stricter terms for the operation.
+    StricterPolicy,
     /// A cause that a newer server has stored. Serializing it fails, so it can be neither written
     /// back nor hashed. Only [`from_stored`](Self::from_stored) returns it.
     #[serde(skip)]
@@ -69,6 +71,7 @@ impl fmt::Display for CancelCause {
             Self::WorkspaceTagsChanged => f.write_str("the tags of its workspace were changed"),
             Self::WorkspaceDeleted => f.write_str("its workspace was deleted"),
             Self::RequesterRemoved => f.write_str("its requester was removed"),
+            Self::StricterPolicy => f.write_str("the policy became stricter"),
             Self::Unknown => f.write_str("of a cause that only a newer server can show"),
         }
     }

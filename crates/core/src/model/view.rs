@@ -2,7 +2,7 @@
 
 use std::{ops::Deref, sync::Arc};
 
-use approval_api::names::{Principal, Text};
+use approval_api::names::{Alias, Principal, Text};
 use jiff::Timestamp;
 use serde::Deserialize;
 
@@ -33,6 +33,19 @@ pub struct Annotations {
     pub restore_time: Option<Timestamp>,
     /// Events leave it out, because it is an event itself.
     pub follow_up: Option<Box<FollowUp>>,
+    /// The lifted denials of its operation. Only a pending request with `self_approval` has them,
+    /// and events leave them out.
+    pub lifted_denials: Vec<LiftedDenial>,
+}
+
+/// A denial that was lifted by another principal than the one that denied.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
+pub struct LiftedDenial {
+    pub lifted_by: Principal,
+    /// The name that the principal's issuer vouched for.
+    pub alias: Option<Alias>,
+    /// When the cooldown would have ended.
+    pub end_time: Timestamp,
 }
 
 /// The last event after an approval's final state: a report of its result, or the lifting of its

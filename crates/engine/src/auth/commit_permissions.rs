@@ -8,6 +8,7 @@ use approval_core::{
     approval::{Approval, people::People, transition::Command},
     error::Error,
 };
+use approval_policy::Policy;
 use jiff::Timestamp;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
@@ -92,6 +93,9 @@ pub struct CommitPermissions {
     pub expires: Option<Timestamp>,
     /// Checks the permissions for the command's approval. `None` if they apply to every approval.
     pub scope_check: Option<ScopeCheck>,
+    /// If set, the command fails with [`Error::TermsOutdated`] on a pending request that this
+    /// policy [may have outdated](Policy::may_have_outdated).
+    pub terms_check: Option<Arc<Policy>>,
     /// The call that the command belongs to.
     pub call: CallState,
 }

@@ -373,7 +373,14 @@ impl Caller {
         let people = self.policy.people().clone();
         let commits = self.commits.clone();
         let expires = self.expires;
-        CommitPermissions { people, commits, expires, scope_check: None, call: self.call.clone() }
+        CommitPermissions {
+            people,
+            commits,
+            expires,
+            scope_check: None,
+            terms_check: None,
+            call: self.call.clone(),
+        }
     }
 
     /// Checks after a possibly slow read that the policy is unchanged and the credential is still

@@ -9,7 +9,7 @@ use std::{
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::{
     approval::{
-        ApprovalKey, Event, EventKind,
+        ApprovalKey, Event, EventKind, State,
         batch::{Changes, Step, decide},
         gate::RequireInputs,
     },
@@ -238,6 +238,11 @@ fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes
             Ok(_) if job.call().is_some() && inputs.is_none() => {
                 job.refuse(Error::internal("a call without its inputs"));
             }
+            Ok(_) if may_be_outdated(job, &reads) => {
+                // The handler may submit the command again.
+                job.permissions.call.roll_back();
+                job.refuse(Error::TermsOutdated);
+            }
             Ok((commit, permitted)) => {
                 commits.push(commit);
                 permitted_paths.push(permitted);
@@ -307,6 +312,17 @@ fn check_scope(job: &Job, reads: &BatchReads) -> Result<Vec<WorkspaceId>, Error>
     let key = (job.namespace.clone(), *id);
     let approval = reads.snapshot.approvals.get(&key).ok_or(Error::ApprovalNotFound)?;
     check.check(approval, path(&reads.paths, &key), Timestamp::now())
+}
+
+/// Whether the job approves a request that its caller's policy may no longer let run.
+fn may_be_outdated(job: &Job, reads: &BatchReads) -> bool {
+    let Some(policy) = &job.permissions.terms_check else { return false };
+    let approval = job.named().and_then(|key| reads.snapshot.approvals.get(&key));
+    approval.is_some_and(|approval| {
+        approval.state() == State::Pending
+            && !approval.has_expired(reads.snapshot.now)
+            && policy.may_have_outdated(&approval.request)
+    })
 }
 
 fn path<'a>(

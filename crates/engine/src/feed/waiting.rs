@@ -6,7 +6,7 @@ use std::{
 };
 
 use approval_api::digest::RequestHash;
-use approval_core::approval::{Approval, Event, OperationKey, State};
+use approval_core::approval::{Approval, CancelCause, Event, OperationKey, State};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -89,6 +89,9 @@ impl Waiters {
 fn change(approval: &Approval) -> WakeReason {
     match approval.state() {
         State::Denied => WakeReason::Denied,
+        State::Cancelled if approval.cancellation() == Some(CancelCause::StricterPolicy) => {
+            WakeReason::AskAgain
+        }
         State::Cancelled if approval.has_lost_approval() => WakeReason::Withdrawn,
         State::Approved | State::Expired | State::Cancelled => WakeReason::AskAgain,
         State::Withdrawn | State::Revoked => WakeReason::Withdrawn,

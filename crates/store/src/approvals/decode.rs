@@ -127,6 +127,7 @@ pub(crate) fn annotations(columns: &Columns<'_>) -> Result<Annotations, StoreErr
         last_run: last_run(columns)?,
         restore_time: columns.get("restore_time")?,
         follow_up: None,
+        lifted_denials: Vec::new(),
     })
 }
 

@@ -60,6 +60,7 @@ WHERE e.namespace = $1 AND e.revision = n.revision"
 
 const ERASE_APPROVAL: &str = concat!(
     "-- erase_approval(): workspace, action, state and times stay
+WITH lifted AS (DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = $1 AND l.approval_id = $2)
 UPDATE approval_authority.approvals AS a
 SET erase_time = approval_authority.clock(), ",
     columns::erased!(),

@@ -6,7 +6,9 @@ use std::{
 };
 
 use approval_api::names::{Namespace, Principal};
-use approval_core::approval::{Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind};
+use approval_core::approval::{
+    Approval, ApprovalKey, ApprovalView, Decision, Event, EventKind, LiftedDenial,
+};
 use serde_json::{Value, json};
 use tokio_postgres::{Row, Statement, types::ToSql};
 use uuid::Uuid;
@@ -21,6 +23,7 @@ pub(super) mod columns;
 pub(super) mod decode;
 pub mod due;
 pub mod erase;
+pub(super) mod lifted_denials;
 pub mod listing;
 pub(super) mod newest;
 pub(super) mod pending;
@@ -59,9 +62,10 @@ pub(crate) async fn lock_ids(
 /// waiting for a lock. The last run is not read, because it can change until the log is locked.
 fn lock_statement(label: &str, locking: &str) -> String {
     let approval = columns::all();
+    let lifted = lifted_denials::COLUMN;
     format!(
         "{label}
-SELECT {approval} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+SELECT {approval}, {lifted} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
     SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id {locking}
 ) AS a"
@@ -85,9 +89,10 @@ pub(super) static TRY_LOCK: LazyLock<String> = LazyLock::new(|| {
 static READ: LazyLock<String> = LazyLock::new(|| {
     let series_status = columns::series_status("a.state", "true");
     let approval = columns::all();
+    let lifted = lifted_denials::COLUMN;
     format!(
         "-- read_approvals()
-SELECT {approval}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+SELECT {approval}, {lifted}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
     SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
         THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
     FROM approval_authority.events AS e WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
@@ -178,6 +183,8 @@ pub(super) async fn find(
         let columns = Columns::of(row);
         let mut view = decode::view(&columns)?;
         view.annotations.follow_up = columns.optional_json("follow_up")?;
+        view.annotations.lifted_denials =
+            columns.optional_json("lifted_denials")?.unwrap_or_default();
         found.insert(view.key(), view);
     }
     Ok(found)
@@ -189,17 +196,37 @@ pub(super) async fn read(
     statement: &Statement,
     keys: impl IntoIterator<Item = &ApprovalKey>,
 ) -> Result<BTreeMap<ApprovalKey, Approval>, StoreError> {
+    Ok(read_for_verdicts(connection, statement, keys).await?.approvals)
+}
+
+/// Locked approvals, and what a verdict on them depends on.
+#[derive(Default)]
+pub(super) struct Locked {
+    pub(super) approvals: BTreeMap<ApprovalKey, Approval>,
+    pub(super) lifted_denials: BTreeMap<ApprovalKey, Vec<LiftedDenial>>,
+}
+
+/// Like [`read`], for approvals that the batch may decide.
+pub(super) async fn read_for_verdicts(
+    connection: &Connection,
+    statement: &Statement,
+    keys: impl IntoIterator<Item = &ApprovalKey>,
+) -> Result<Locked, StoreError> {
+    let mut locked = Locked::default();
     let (namespaces, ids) = parts(keys);
     if ids.is_empty() {
-        return Ok(BTreeMap::new());
+        return Ok(locked);
     }
     let rows = connection.query(statement, &[&namespaces, &ids]).await?;
-    rows.iter()
-        .map(|row| {
-            let approval = decode::approval(&Columns::of(row))?;
-            Ok((approval.key(), approval))
-        })
-        .collect()
+    for row in &rows {
+        let columns = Columns::of(row);
+        let approval = decode::approval(&columns)?;
+        if let Some(lifted) = columns.optional_json("lifted_denials")? {
+            locked.lifted_denials.insert(approval.key(), lifted);
+        }
+        locked.approvals.insert(approval.key(), approval);
+    }
+    Ok(locked)
 }
 
 pub(super) fn rows_after<'a>(events: impl Iterator<Item = &'a Event>) -> Rows<'a> {

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use self::related::Relation;
 use super::{
     Lease, Store, StoreError,
-    approvals::{self, columns, due},
+    approvals::{self, columns, due, lifted_denials},
     client::transaction::Transaction,
     log::{
         self,
@@ -58,7 +58,7 @@ pub struct Subjects<'a> {
 }
 
 impl Subjects<'_> {
-    /// The open approvals that the commands depend on besides their own, in the namespaces whose
+    /// The approvals that the commands depend on besides their own, in the namespaces whose
     /// logs are locked.
     async fn related(
         &self,
@@ -80,7 +80,13 @@ impl Subjects<'_> {
                 relations.extend(series.map(|hash| Relation::in_series(&call.namespace, hash)));
             }
         }
-        related::find(tx, relations).await
+        let mut related = related::find(tx, relations).await?;
+        // Denying a cancelled duplicate depends on the denial that cancelled it.
+        related.extend(self.denied.iter().filter_map(|key| {
+            let cause = found.snapshot.approvals.get(key)?.cancellation()?;
+            Some((key.0.clone(), cause.denial_id()?))
+        }));
+        Ok(related)
     }
 
     /// The paths of the locked approvals in `with_path`.
@@ -231,14 +237,14 @@ impl Store {
             tokio::try_join!(
                 biased;
                 tx.send_begin(),
-                approvals::read(&tx, &lock_approvals, to_lock),
+                approvals::read_for_verdicts(&tx, &lock_approvals, to_lock),
                 log::lock_for_batch(&tx, &lock_logs, &namespaces),
                 lookup::look_up(&tx, &lookup, &subjects.calls),
                 lookup::request_counts(&tx, &counts, &new),
                 log::heads_and_time(&tx, &heads, &namespaces),
             )
         };
-        let ((), approvals, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
+        let ((), locked, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
             tx.pipelined(pipeline).await?;
         let has_lock = lock_mode == LockMode::SkipLocked || locked_logs.len() == namespaces.len();
         if heads.len() < namespaces.len() || !has_lock {
@@ -252,7 +258,8 @@ impl Store {
         let consuming = &subjects.consuming;
         let inputs = lookup::inputs(&looked_up, stops, counts, calls, consuming)?;
         let snapshot = Snapshot {
-            approvals,
+            approvals: locked.approvals,
+            lifted_denials: locked.lifted_denials,
             series: BTreeMap::new(),
             stops: BTreeMap::new(),
             removed_passkeys: BTreeSet::new(),
@@ -306,6 +313,7 @@ pub(crate) async fn prepare_writes(
         prepare(tx, [APPEND, &columns::UPDATE, &columns::INSERT, due::RESCHEDULE]).await?;
     let [end_blocks, start_blocks, write_series] =
         prepare(tx, [budgets::END_BLOCKS, budgets::START_BLOCKS, series::WRITE]).await?;
+    let [insert_lifted] = prepare(tx, [lifted_denials::INSERT]).await?;
     let rows =
         approvals::rows_after(events.entries.iter().filter_map(|(_, entry)| entry.of_approval()));
     // The events come first: the database compares the approvals with them. An expired approval has
@@ -321,6 +329,7 @@ pub(crate) async fn prepare_writes(
             budgets::end_blocks(tx, &end_blocks, &changes.ended_blocks),
             budgets::start_blocks(tx, &start_blocks, &changes.started_blocks),
             series::write(tx, &write_series, changes),
+            lifted_denials::insert(tx, &insert_lifted, &changes.lifted_denials),
         )
         .map(drop)
     })

@@ -179,6 +179,7 @@ impl TreeTransaction<'_> {
             series: series::read(tx, batch::Subjects::default().series(&approvals)).await?,
             stops: approvals.values().map(|open| (open.key(), self.stops_of(open))).collect(),
             removed_passkeys: BTreeSet::new(),
+            lifted_denials: Default::default(),
             now: self.log.now,
             approvals,
         })

@@ -155,15 +155,16 @@ async fn streams_are_counted_for_each_principal_and_for_all() {
 /// A waiting call that has to request again does so under the new policy.
 #[tokio::test]
 async fn waiting_call_is_reevaluated_under_the_new_policy() {
-    let (_, server) = TestServer::new().await;
+    let (database, server) = TestServer::new().await;
+    let lagging = ServerBuilder::new(&database.url).start().await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
     let (held, call) = waiting(&backend).await;
     let (_, other) = waiting(&backend).await;
     let stricter = policy_text().replace("approvals_required = 1", "approvals_required = 2");
     server.reload(&stricter, &tokens_text()).await;
-    // One of them uses it, and the other asks anew.
-    alice.approve(&held).await;
+    // A server that has not reloaded yet accepts the verdict, but no waiting call uses it.
+    lagging.caller("alice").await.approve(&held).await;
     let until = std::time::Instant::now() + Duration::from_secs(30);
     let anew = loop {
         let pending = approval_client::proto::ListApprovalsRequest {
@@ -179,6 +180,7 @@ async fn waiting_call_is_reevaluated_under_the_new_policy() {
     };
     assert_ne!(anew.id, held);
     assert_eq!(anew.approvals_required, 2);
+    assert_eq!(alice.get(&held).await.unwrap().state(), ApprovalState::Cancelled);
     call.abort();
     other.abort();
 }

@@ -115,7 +115,8 @@ const GRANTED: &str = "
     endpoint_cursors.tag UPDATE; endpoints INSERT; endpoints SELECT; endpoints.holder UPDATE;
     endpoints.lease_end UPDATE; events INSERT; events SELECT;
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;
-    first_requests.request_hash UPDATE; first_requests.request_time UPDATE; first_requests.update_time UPDATE; log_locks SELECT; log_locks.lockable UPDATE;
+    first_requests.request_hash UPDATE; first_requests.request_time UPDATE; first_requests.update_time UPDATE;
+    lifted_denials INSERT; lifted_denials SELECT; log_locks SELECT; log_locks.lockable UPDATE;
     log_locks.namespace INSERT; logs SELECT; logs.epoch INSERT; logs.namespace INSERT; new_history SELECT;
     open_approvals SELECT; open_approvals.wake_time UPDATE;
     passkey_announcements INSERT; passkey_announcements SELECT; passkeys SELECT; passkeys.sign_count UPDATE; passkeys.use_time UPDATE;

@@ -102,7 +102,7 @@ async fn a_new_policy_and_new_tokens_take_effect_without_a_restart() {
 }
 
 #[tokio::test]
-async fn a_request_keeps_the_terms_of_its_policy() {
+async fn request_keeps_its_terms_under_a_milder_policy() {
     let database = Database::new().await;
     let mut process = ServerBuilder::new(&database.url).spawn().await;
     let backend = process.caller("backend").await;
@@ -115,17 +115,16 @@ async fn a_request_keeps_the_terms_of_its_policy() {
     process.write("policy.toml", &new);
     process.reload().await;
 
-    // A second request joins it, with the old terms.
-    let joined = backend.require("w1", "secret_write").await.approval.unwrap();
-    assert_eq!(joined, before);
-    let approved = alice.approve(&before.id).await;
-    assert_eq!(approved.state(), ApprovalState::Approved, "one is enough for it");
     // A new request has the new terms.
     let after = backend.require("w2", "secret_write").await.approval.unwrap();
     assert_eq!((after.approvals_required, after.policy_digest), (2, digest(&new)));
     let lifetime =
         after.expire_time.expect("a time").seconds - after.create_time.expect("a time").seconds;
     assert!((299..=301).contains(&lifetime), "{lifetime} s");
+
+    process.write("policy.toml", &policy_text());
+    process.reload().await;
+    assert_eq!(id(&backend.require("w2", "secret_write").await), after.id);
     assert_eq!(alice.approve(&after.id).await.state(), ApprovalState::Pending);
 }
 

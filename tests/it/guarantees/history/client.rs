@@ -8,9 +8,9 @@ use std::{
 };
 
 use approval_client::proto::{
-    self, DecideRequest, GetApprovalRequest, ListStopsRequest, ListStopsResponse, Outcome,
-    ReportResultRequest, RequireApprovalRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
-    WithdrawApprovalRequest,
+    self, DecideRequest, GetApprovalRequest, LiftDenialRequest, ListStopsRequest,
+    ListStopsResponse, Outcome, ReportResultRequest, RequireApprovalRequest, ResumeRequest,
+    RevokeApprovalRequest, StopRequest, WithdrawApprovalRequest,
 };
 use approval_core::approval::{Decision, OperationResult, State};
 use tonic::{Code, Request, Response, Status};
@@ -86,6 +86,7 @@ impl Client {
         let approval = seen.approval;
         let approver = *self.rng.pick(APPROVERS).expect("some");
         let (by, ask) = match chance {
+            40..50 if seen.state == State::Denied => (approver, Ask::Lift { approval }),
             40..85 => {
                 let deny = self.rng.one_in(20);
                 let decision = if deny { Decision::Deny } else { Decision::Approve };
@@ -260,6 +261,11 @@ pub async fn make(caller: &Caller, ask: &Ask) -> Result<Answer, Status> {
             let approval_id = approval.to_string();
             let request = RevokeApprovalRequest { namespace, approval_id, reason };
             with_deadline(request, |request| approvals.revoke_approval(request)).await?.approval
+        }
+        Ask::Lift { approval } => {
+            let approval_id = approval.to_string();
+            let request = LiftDenialRequest { namespace, approval_id, reason };
+            with_deadline(request, |request| approvals.lift_denial(request)).await?.approval
         }
         Ask::Report { approval, result } => {
             let result = match result {

@@ -107,6 +107,8 @@ impl HistoryBuilder {
             consumed_key: None,
             is_over_budget: true,
             recent_denials,
+            approvals_required: self.history.terms.quorums[&operation.action],
+            self_approval: false,
         });
         self.event(id, EventKind::Requested, Some(&operation.requested_by));
         id
@@ -250,5 +252,17 @@ pub fn valid_history() -> History {
         builder.history.uses.extend((!replayed).then_some(used));
         builder.wait(seconds);
     }
+
+    // Bob lifts Alice's denial, and confirms his own request once the cooldown would have ended.
+    let id = builder.request(&operation("lifted", "one", "dave"));
+    builder.decide(id, ALICE, EventKind::Denied);
+    builder.command(BOB, Ask::Lift { approval: id }, id, EventKind::DenialLifted);
+    let id = builder.request(&operation("lifted", "one", "bob"));
+    builder.history.rows.last_mut().expect("a row").self_approval = true;
+    builder.wait(5);
+    builder.decide(id, BOB, EventKind::Approved);
+
+    // A stricter policy cancels that approval.
+    builder.event(id, EventKind::Cancelled, None);
     builder.history
 }

@@ -65,7 +65,6 @@ pub type Address = watch::Receiver<Option<SocketAddr>>;
 /// A server behind a proxy.
 pub struct Replica {
     proxy: Proxy,
-    policy: String,
     process: tokio::sync::Mutex<Process>,
     address: watch::Sender<Option<SocketAddr>>,
 }
@@ -80,7 +79,7 @@ impl Replica {
             _ => CommitAction::Passed,
         });
         let address = watch::Sender::new(Some(process.address));
-        Self { proxy, policy: policy.to_owned(), process: process.into(), address }
+        Self { proxy, process: process.into(), address }
     }
 
     pub fn address(&self) -> Address {
@@ -92,12 +91,21 @@ impl Replica {
         self.proxy.disrupted()
     }
 
+    /// Returns when the server applies this policy.
+    pub async fn reload(&self, policy: &str) {
+        let mut process = self.process.lock().await;
+        process.write("policy.toml", policy);
+        process.signal(Signal::SIGHUP);
+        process.logs("reloaded the policy and the tokens").await;
+    }
+
     async fn kill_and_restart(&self, dead_for: Duration) {
         let mut process = self.process.lock().await;
+        let policy = std::fs::read_to_string(process.file("policy.toml")).expect("a policy");
         process.child.kill().await.expect("killed");
         self.address.send_replace(None);
         tokio::time::sleep(dead_for).await;
-        *process = ServerBuilder::new(&self.proxy.url).policy(&self.policy).spawn().await;
+        *process = ServerBuilder::new(&self.proxy.url).policy(&policy).spawn().await;
         self.address.send_replace(Some(process.address));
     }
 

@@ -1,6 +1,6 @@
 //! Tests of the rules: they accept a valid history, and each rule finds the faults that it is for.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use approval_core::approval::{EventKind, State};
 use jiff::SignedDuration;
@@ -327,6 +327,18 @@ const MUTATIONS: &[(&str, &str, Mutation)] = &[
     ("stop_closes_earlier_approvals", "an older approval is consumed", |history| {
         history.event("deployed", EventKind::Consumed).time += SignedDuration::from_secs(2);
         history.stops[0].resume_time = Some(history.stops[0].time);
+    }),
+    ("strict_policy_uses_no_weaker_approval", "a quorum of one survives a reload", |history| {
+        history.strict_periods.push(Duration::ZERO..Duration::MAX);
+    }),
+    ("only_weaker_approvals_are_cancelled", "a quorum of two is cancelled", |history| {
+        history.event("deployed", EventKind::Cancelled).actor = None;
+    }),
+    ("nobody_overrules_a_denial_for_themselves", "the lifter confirms too early", |history| {
+        history.event("lifted", EventKind::Approved).time -= SignedDuration::from_secs(1);
+    }),
+    ("nobody_overrules_a_denial_for_themselves", "the request was the lifter's", |history| {
+        history.row("lifted").operation.on_behalf_of = "bob".to_owned();
     }),
     ("no_approval_outlives_a_change_of_its_path", "a move cancels nothing", |history| {
         let time = history.event("silent", EventKind::Approved).time;

@@ -20,7 +20,8 @@ const EVENTS: &str = "SELECT revision - others, type, approval_id, version, stat
 
 const ROWS: &str =
     "SELECT id, workspace_id, action, context, requested_by, on_behalf_of, state, version, result,
-    consumed_key, budget_excess IS NOT NULL, recent_denials::bigint FROM approval_authority.approvals";
+    consumed_key, budget_excess IS NOT NULL, recent_denials::bigint, approvals_required, self_approval
+    FROM approval_authority.approvals";
 
 /// Reads the log and the approvals, once nobody else is connected to the database.
 pub async fn read(client: &Client) -> (Vec<Event>, Vec<record::Row>) {
@@ -113,6 +114,8 @@ fn row(row: &Row) -> record::Row {
         result: row.get::<_, Option<&str>>(8).map(result),
         consumed_key: row.get(9),
         is_over_budget: row.get(10),
+        approvals_required: row.get::<_, i32>(12).try_into().expect("a count"),
+        self_approval: row.get(13),
         recent_denials: row.get::<_, i64>(11).try_into().expect("a count"),
     }
 }
@@ -142,6 +145,7 @@ impl Figures {
                 Ask::Decide { .. } => "decide",
                 Ask::Withdraw { .. } => "withdraw",
                 Ask::Revoke { .. } => "revoke",
+                Ask::Lift { .. } => "lift",
                 Ask::Report { .. } => "report",
             };
             let label = match &call.answer {
@@ -157,6 +161,9 @@ impl Figures {
         }
         for event in &history.events {
             *self.events.entry(event.kind.as_str()).or_default() += 1;
+            if event.is_caused_by_policy() {
+                *self.events.entry("CANCELLED by the policy").or_default() += 1;
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The record of a run: every call with its response, and the final content of the database.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use approval_core::approval::{Decision, EventKind, OperationResult, State};
 use jiff::{SignedDuration, Timestamp};
@@ -21,6 +21,9 @@ pub struct History {
     /// By revision.
     pub tree_changes: Vec<TreeChange>,
     pub terms: Terms,
+    /// When all servers required two approvers for every action, and allowed no self-approval. The
+    /// clock is that of the calls.
+    pub strict_periods: Vec<Range<Duration>>,
 }
 
 /// A workspace was registered, moved, revived or deleted.
@@ -56,7 +59,7 @@ pub struct Stop {
 /// The policy of the run.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
-    /// By action.
+    /// The lowest quorum of each action.
     pub quorums: BTreeMap<String, usize>,
     pub pending_ttl: SignedDuration,
     pub approved_ttl: SignedDuration,
@@ -85,6 +88,7 @@ pub enum Ask {
     Decide { approval: Uuid, decision: Decision },
     Withdraw { approval: Uuid },
     Revoke { approval: Uuid },
+    Lift { approval: Uuid },
     Report { approval: Uuid, result: OperationResult },
 }
 
@@ -152,6 +156,15 @@ pub struct Row {
     pub consumed_key: Option<String>,
     pub is_over_budget: bool,
     pub recent_denials: usize,
+    pub approvals_required: usize,
+    pub self_approval: bool,
+}
+
+impl Event {
+    /// Every other cancellation in a run has an actor.
+    pub fn is_caused_by_policy(&self) -> bool {
+        self.kind == EventKind::Cancelled && self.actor.is_none()
+    }
 }
 
 impl Operation {

@@ -1,9 +1,13 @@
 //! The run: clients and subscribers at work while faults happen.
 
-use std::time::Instant;
+use std::{
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::join_all;
 use jiff::SignedDuration;
+use tokio_util::sync::CancellationToken;
 
 use super::{
     check::violations,
@@ -19,16 +23,20 @@ const REPLICAS: usize = 3;
 const TRAFFIC: TrafficConfig =
     TrafficConfig { clients: 12, subscribers: 4, calls_of_each: 400, pause: 0..20 };
 
+/// How long all servers keep one policy.
+const POLICY_INTERVAL: Duration = Duration::from_secs(2);
+
 /// Short times, so that approvals expire during a short run.
 pub const POLICY: &str = r#"
 unlisted_actions = "refuse"
 [defaults]
+approvals_required = 1
 pending_ttl = "3s"
 approved_ttl = "2s"
 deny_cooldown = "2s"
 max_pending = 3
 [actions.delete_workspace]
-approvals_required = 1
+self_approval = true
 [actions.org_token_mint]
 approvals_required = 2
 
@@ -84,6 +92,8 @@ const REQUIRED_COVERAGE: &[&str] = &[
     "require: STOPPED",
     "require: WORKSPACE_DELETED",
     "CANCELLED",
+    "CANCELLED by the policy",
+    "DENIAL_LIFTED",
     "MARKED_STALE",
     "REVIEWED",
     "ESCALATED",
@@ -138,11 +148,41 @@ async fn run(mut rng: Rng) -> (History, Vec<String>, Figures) {
     let servers: Vec<_> = replicas.iter().map(Replica::address).collect();
     let traffic = Traffic::start(&servers, &TRAFFIC, &mut rng).await;
     let mut figures = Figures::default();
-    let postgres = inject(&replicas, postgres, rng.fork(), &mut figures).await;
+    let done = CancellationToken::new();
+    let faults = async {
+        let postgres = inject(&replicas, postgres, rng.fork(), &mut figures).await;
+        done.cancel();
+        postgres
+    };
+    let (postgres, strict_periods) =
+        tokio::join!(faults, alternate_policies(&replicas, &policy, &traffic, &done));
     figures.lost = replicas.iter().map(Replica::lost).sum();
     let url = postgres.cluster.url(DATABASE);
     let (history, mut found) = traffic.end(replicas, &url, terms()).await;
+    let history = History { strict_periods, ..history };
     found.extend(violations(&history));
     figures.count(&history);
     (history, found, figures)
+}
+
+/// Switches between a policy and a stricter one. Returns [`History::strict_periods`].
+async fn alternate_policies(
+    replicas: &[Replica],
+    lenient: &str,
+    traffic: &Traffic,
+    done: &CancellationToken,
+) -> Vec<Range<Duration>> {
+    let strict = lenient
+        .replace("approvals_required = 1", "approvals_required = 2")
+        .replace("self_approval = true", "");
+    let mut periods = Vec::new();
+    while !done.is_cancelled() {
+        tokio::time::sleep(POLICY_INTERVAL).await;
+        join_all(replicas.iter().map(|replica| replica.reload(&strict))).await;
+        let start = traffic.now();
+        tokio::time::sleep(POLICY_INTERVAL).await;
+        periods.push(start..traffic.now());
+        join_all(replicas.iter().map(|replica| replica.reload(lenient))).await;
+    }
+    periods
 }

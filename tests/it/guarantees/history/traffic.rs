@@ -124,7 +124,10 @@ impl Traffic {
             violations.extend(found.map(|violation| format!("a subscriber: {violation:?}")));
         }
         let calls = calls.into_iter().flatten().collect();
-        (History { calls, events, rows, uses, stops, tree_changes, terms }, violations)
+        (
+            History { calls, events, rows, uses, stops, tree_changes, terms, ..History::default() },
+            violations,
+        )
     }
 }
 

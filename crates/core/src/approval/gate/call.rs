@@ -73,7 +73,7 @@ pub struct Require {
     pub key: Option<IdempotencyKey>,
     /// The approval to consume.
     pub consumes: Consumes,
-    /// The terms of the policy, for a new request.
+    /// The current terms of the policy. A new request gets them, and an open one must meet them.
     pub terms: Terms,
 }
 

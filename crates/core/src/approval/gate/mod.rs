@@ -41,6 +41,9 @@ const MAX_REASONS: usize = 5;
 
 /// Consumes, joins or creates. `new_id` is the id of a new approval or of a budget use.
 ///
+/// An open approval with weaker terms than the call's is cancelled, and is never consumed or
+/// joined.
+///
 /// Verdicts are counted again before an approval is consumed: the policy may since have declared
 /// that two principals are one person, or that an approver is distrusted.
 pub fn evaluate(
@@ -84,6 +87,7 @@ pub fn evaluate(
         return Transition::unchanged(Err(Error::WorkspaceDeleted));
     }
     let mut events = Vec::new();
+    let mut pending = inputs.pending;
     if let Some(open) = &inputs.open {
         if open.has_expired(now) {
             events.push(expire(open, now));
@@ -93,6 +97,10 @@ pub fn evaluate(
             events.extend(cancel(open, CancelCause::Stop(stop.id), Some(&stop.stopped_by), now));
         } else if missed_a_run(call, open, inputs) {
             events.push(revoke_stale(open, now));
+        } else if call.terms.are_stricter_than(&open.request) {
+            events.extend(cancel(open, CancelCause::StricterPolicy, None, now));
+            // Its successor takes its place, even at the limit.
+            pending = pending.saturating_sub(u32::from(open.state() == State::Pending));
         } else {
             match open.state() {
                 State::Pending => return join_pending(call, open, inputs, now),
@@ -126,7 +134,7 @@ pub fn evaluate(
     if let Some(allowance) = allowance::allow(call, inputs, &events, new_id, now) {
         return Transition { events, answer: Ok(GateOutcome::Allowed(allowance)) };
     }
-    if inputs.pending >= call.terms.max_pending {
+    if pending >= call.terms.max_pending {
         let limit = call.terms.max_pending;
         return Transition { events, answer: Err(Error::TooManyPending { limit }) };
     }
@@ -155,7 +163,7 @@ pub fn join(call: &Require, inputs: &RequireInputs, now: Timestamp) -> Option<Ga
     if let Some(denial) = denial(inputs, now) {
         return Some(denial);
     }
-    let open = inputs.open.as_ref()?;
+    let open = inputs.open.as_ref().filter(|open| !call.terms.are_stricter_than(&open.request))?;
     let is_pending = open.state() == State::Pending && !open.has_expired(now);
     (is_pending && !adds_reason(call, open)).then(|| held(open.clone(), inputs))
 }

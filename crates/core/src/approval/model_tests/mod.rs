@@ -27,6 +27,7 @@ use crate::{
 };
 
 mod budgets;
+mod changing_policy;
 mod changing_tree;
 mod examples;
 mod interactions;

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 use crate::{
     approval::{
-        Approval, CancelCause, Entry, State,
+        Approval, ApprovalKey, CancelCause, Entry, LiftedDenial, State,
         batch::{self, Answer, BlockKey, Changes, Snapshot, Step},
         budget::{BudgetUseEvent, Charge, EarlierUse, Usage},
         gate::{GateOutcome, Require, RequireInputs},
@@ -40,6 +40,8 @@ pub(super) struct World {
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
     pub(super) removed_passkeys: BTreeSet<Uuid>,
+    /// By the approval that was denied.
+    pub(super) lifted_denials: BTreeMap<ApprovalKey, LiftedDenial>,
 }
 
 /// A command. Approvals are named by their index in [`World::approvals`].
@@ -60,6 +62,7 @@ impl World {
             blocks: BTreeMap::new(),
             series: BTreeMap::new(),
             removed_passkeys: BTreeSet::new(),
+            lifted_denials: BTreeMap::new(),
         }
     }
 
@@ -101,11 +104,13 @@ impl World {
         let stops = self.stop.iter().flat_map(|stop| {
             self.approvals.iter().map(move |approval| (approval.key(), vec![stop.clone()]))
         });
+        let self_approvable = self.approvals.iter().filter(|one| one.request.self_approval);
         let snapshot = Snapshot {
             approvals: approvals.collect(),
             series: self.series.clone(),
             stops: stops.collect(),
             removed_passkeys: self.removed_passkeys.clone(),
+            lifted_denials: self_approvable.map(|one| (one.key(), self.lifted_for(one))).collect(),
             now: self.now,
         };
         let (answers, changes) = batch::decide(snapshot, steps.collect());
@@ -146,7 +151,15 @@ impl World {
     }
 
     fn write(&mut self, changes: Changes) -> Vec<Entry> {
-        let Changes { entries, ended_blocks, started_blocks, last_runs, first_requests } = changes;
+        let Changes {
+            entries,
+            ended_blocks,
+            started_blocks,
+            last_runs,
+            first_requests,
+            lifted_denials,
+        } = changes;
+        self.lifted_denials.extend(lifted_denials);
         for (_, entry) in &entries {
             match entry {
                 Entry::Approval(event) => {
@@ -247,6 +260,12 @@ impl World {
                 .count() as u32,
             ..RequireInputs::default()
         }
+    }
+
+    fn lifted_for(&self, approval: &Approval) -> Vec<LiftedDenial> {
+        let hash = approval.request.operation.denial_hash;
+        let same = self.approvals.iter().filter(|one| one.request.operation.denial_hash == hash);
+        same.filter_map(|denied| self.lifted_denials.get(&denied.key())).cloned().collect()
     }
 
     /// Pending approvals that count towards a call's limit.

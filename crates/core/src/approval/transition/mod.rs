@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::{
     Approval, ApprovalStatus, CancelCause, Closing, Decision, Event, EventKind, OperationResult,
     State, Verdict,
+    lifted_denials::is_denied_by,
     people::{Actor, People},
     quorum,
 };
@@ -140,14 +141,20 @@ fn decide(
         Decision::Deny if has_denied_duplicate(approval, &verdict.approver) => !allow_retry,
         Decision::Deny => !is_other_denial && !repeated.is_empty(),
     };
-    if is_retry {
+    // A reload can complete a quorum, for example by trusting an approver again. Everybody may have
+    // approved by then, so a repeated approval has to settle the request.
+    let completes_quorum = is_retry
+        && decision == Decision::Approve
+        && approval.state() == State::Pending
+        && approval.has_quorum(people);
+    if is_retry && !completes_quorum {
         return Ok(None);
     }
     if approval.state() != State::Pending {
         return Err(Error::NotPending(approval.state()));
     }
     if decision == Decision::Approve {
-        if let Some(earlier) = repeated.first() {
+        if let Some(earlier) = repeated.first().filter(|_| !completes_quorum) {
             return Err(Error::AlreadyCounted { approver: earlier.approver.clone() });
         }
         check_last_run(approval, last_run, seen_run)?;
@@ -179,7 +186,7 @@ fn decide(
 }
 
 /// Whether this approver's denial of another request has cancelled this one. That happens when they
-/// deny a group of requests, one after the other.
+/// deny a group of requests, one after the other. The batch checks that the denial is in force.
 fn has_denied_duplicate(approval: &Approval, approver: &Principal) -> bool {
     approval.status.closing.as_ref().is_some_and(|closing| {
         matches!(closing.cancellation, Some(CancelCause::Denial(_)))
@@ -263,7 +270,7 @@ fn revoke(
 }
 
 /// Neither the requester nor the person it acted for may do this, because they could then ask again
-/// immediately.
+/// immediately. The person it acted for may only take back their own denial.
 fn lift_denial(
     approval: &Approval,
     approver: &Actor,
@@ -271,7 +278,10 @@ fn lift_denial(
     people: &People,
     now: Timestamp,
 ) -> Result<Option<Event>, Error> {
-    quorum::check_not_requester(&approval.request, approver, people)?;
+    match quorum::check_not_requester(&approval.request, approver, people) {
+        Err(Error::RequestedForCaller) if is_denied_by(approval, approver) => {}
+        checked => checked?,
+    }
     match (approval.state(), approval.status.cooldown_end) {
         (State::Denied, Some(end)) if now < end => {
             let by = Some(&approver.principal);

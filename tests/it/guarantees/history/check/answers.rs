@@ -97,6 +97,8 @@ fn log_confirms(indexed: &IndexedHistory, call: &Call, shown: &Event) -> bool {
             State::Denied => asked.request() == operation.request(),
             _ => asked == operation,
         },
+        // It also succeeds if the cooldown is already over.
+        Ask::Lift { approval } => *approval == shown.approval && shown.state == State::Denied,
         // The caller's denial of a duplicate has closed it.
         Ask::Decide { approval, decision: Decision::Deny } if shown.state == State::Cancelled => {
             *approval == shown.approval && shown.actor.as_ref() == Some(&call.by)
@@ -120,6 +122,7 @@ fn is_caused_by(event: &Event, by: &str, ask: &Ask) -> bool {
         }
         Ask::Withdraw { approval } => (approval, event.kind == EventKind::Withdrawn),
         Ask::Revoke { approval } => (approval, event.kind == EventKind::Revoked),
+        Ask::Lift { approval } => (approval, event.kind == EventKind::DenialLifted),
         Ask::Report { approval, result } => {
             let reported = event.kind == EventKind::ResultReported;
             (approval, reported && event.result == Some(*result))
@@ -142,6 +145,7 @@ pub fn every_event_has_a_matching_call(indexed: &IndexedHistory) -> Vec<String> 
         if let Ask::Decide { approval, .. }
         | Ask::Withdraw { approval }
         | Ask::Revoke { approval }
+        | Ask::Lift { approval }
         | Ask::Report { approval, .. } = ask
         {
             commanded.entry(*approval).or_default().push((by, ask, *times));
@@ -224,6 +228,8 @@ pub fn log_order_matches_real_time(indexed: &IndexedHistory) -> Vec<String> {
         | (Ask::Withdraw { .. } | Ask::Revoke { .. }, Answer::Done(_)) => shown(call),
         // The denial of its duplicate made the change.
         (Ask::Decide { .. }, Answer::Done(seen)) if seen.state == State::Cancelled => None,
+        // Somebody else may have lifted it.
+        (Ask::Lift { .. }, _) => None,
         // A repeated call may have changed nothing, and shows the earlier change.
         (_, Answer::Done(_)) if asked[&(call.by.as_str(), &call.ask)] == 1 => shown(call),
         _ => None,

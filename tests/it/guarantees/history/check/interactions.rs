@@ -74,7 +74,8 @@ pub fn no_budget_allows_a_refused_or_waiting_operation(indexed: &IndexedHistory)
                 refused.remove(&request);
             }
             Entry::Event(event) => {
-                let is_refusal = matches!(event.kind, EventKind::Denied | EventKind::Revoked);
+                let is_refusal = matches!(event.kind, EventKind::Denied | EventKind::Revoked)
+                    || event.is_caused_by_policy();
                 refused.extend((is_refusal || indexed.is_caused_by_stop(event)).then_some(request));
             }
             Entry::Use(used) => {

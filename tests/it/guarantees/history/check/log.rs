@@ -107,12 +107,16 @@ pub fn enough_others_have_approved(indexed: &IndexedHistory) -> Vec<String> {
             } else if event.kind == EventKind::MarkedStale {
                 approvers.clear();
             }
-            let enough = approvers.len() >= indexed.history.terms.quorums[&row.operation.action];
+            let lowest = indexed.history.terms.quorums[&row.operation.action];
+            let enough = approvers.len() >= lowest.max(row.approvals_required);
             let settles = matches!(event.kind, EventKind::Approved | EventKind::Consumed);
             if settles && !enough {
                 broken.push(format!("{event:?} with approvals of {approvers:?} only: {row:?}"));
             }
-            let own = approvers.iter().find(|who| row.operation.is_asked_for_by(who));
+            let own = approvers.iter().find(|who| {
+                let may_confirm = row.self_approval && row.operation.requested_by != who.as_str();
+                row.operation.is_asked_for_by(who) && !may_confirm
+            });
             if let Some(who) = own {
                 broken.push(format!("{who} approved what it asked for: {event:?} of {row:?}"));
             }
@@ -132,6 +136,8 @@ pub fn a_denial_holds_for_its_cooldown(indexed: &IndexedHistory) -> Vec<String> 
         }
         if event.kind == EventKind::Denied {
             refused_until.insert(request, event.time + indexed.history.terms.deny_cooldown);
+        } else if event.kind == EventKind::DenialLifted {
+            refused_until.remove(&request);
         }
     }
     broken

@@ -12,6 +12,7 @@ mod answers;
 mod budgets;
 mod interactions;
 mod log;
+mod policy;
 mod tree;
 
 /// Returns the violations of one rule.
@@ -49,6 +50,9 @@ pub const RULES: &[(&str, Rule)] = rules![
     interactions::run_makes_other_requests_stale,
     interactions::no_budget_allows_a_stale_operation,
     interactions::stop_closes_earlier_approvals,
+    policy::strict_policy_uses_no_weaker_approval,
+    policy::only_weaker_approvals_are_cancelled,
+    policy::nobody_overrules_a_denial_for_themselves,
     tree::no_approval_outlives_a_change_of_its_path,
     tree::nothing_starts_in_a_deleted_workspace,
 ];

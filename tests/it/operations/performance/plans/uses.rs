@@ -58,7 +58,9 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
         ..Default::default()
     };
     backend.approvals.clone().report_result(report).await.expect("reported");
-    alice.deny(&id(&backend.require("w8", "delete_workspace").await)).await;
+    let denied = id(&backend.require("w8", "delete_workspace").await);
+    alice.deny(&denied).await;
+    server.caller("bob").await.lift(&denied).await.unwrap();
     let approval_id = id(&backend.require("w9", "delete_workspace").await);
     let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
     backend.approvals.clone().withdraw_approval(withdraw).await.expect("withdrawn");

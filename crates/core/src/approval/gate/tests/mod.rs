@@ -15,11 +15,12 @@ use crate::{
 
 mod named_approvals;
 mod refusals;
+mod stricter_terms;
 
 const NEW_ID: Uuid = Uuid::from_u128(2);
 
 impl Require {
-    /// A call for `Operation::example`, under a policy that asks for two approvers.
+    /// A call for `Operation::example`, under a policy that asks for one approver.
     fn example() -> Self {
         Self {
             namespace: Namespace::default_namespace(),
@@ -30,7 +31,7 @@ impl Require {
             proxied: None,
             consumes: Consumes::Any,
             terms: Terms {
-                approvals_required: 2,
+                approvals_required: 1,
                 approvers_from: [].into(),
                 condition: None,
                 pending_ttl: SignedDuration::from_hours(24),
@@ -208,7 +209,7 @@ fn a_request_is_recorded_on_the_terms_of_the_policy() {
         operation: command.operation,
         requester_alias: None,
         reason: command.reason,
-        approvals_required: 2,
+        approvals_required: 1,
         approvers_from: [].into(),
         condition: None,
         approved_ttl: SignedDuration::from_hours(2),

@@ -122,3 +122,27 @@ fn denial_is_repeated_only_with_the_same_cooldown() {
         }
     }
 }
+
+#[test]
+fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
+    let namesake = Actor { principal: Principal::parse("corp:carol").unwrap(), alias: None };
+    for (denier, lifter, distrusted, expected) in [
+        ("carol", Actor::example("carol"), vec![], None),
+        ("carol", namesake, vec![], Some(Error::RequestedForCaller)),
+        (
+            "carol",
+            Actor::example("carol"),
+            vec![example_principal("carol")],
+            Some(Error::NotAnApprover),
+        ),
+        ("backend", Actor::example("backend"), vec![], Some(Error::SelfApproval)),
+    ] {
+        let denied = after_all(on_behalf_of("carol"), &[deny(denier)]);
+        let command =
+            Command::LiftDenial { approver: lifter, reason: text("A slip"), passkeys: Vec::new() };
+        let people = People::new(Vec::new(), distrusted);
+        let outcome = apply(&denied, None, &command, &[], &people, denied.deadline());
+        assert_eq!(outcome.events.len(), usize::from(expected.is_none()), "{command:?}");
+        assert_eq!(outcome.answer.err(), expected, "{command:?}");
+    }
+}

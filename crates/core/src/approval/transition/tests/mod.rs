@@ -103,6 +103,25 @@ fn the_same_approver_counts_once() {
 }
 
 #[test]
+fn repeated_approval_completes_a_met_quorum_after_the_usual_checks() {
+    let reviewed = after_all(requiring(2), &[approve("bob")]);
+    let now = reviewed.last_moment();
+    let distrust = People::new(Vec::new(), vec![example_principal("bob")]);
+    let met = apply(&reviewed, None, &approve("alice"), &[], &distrust, now).answer.unwrap();
+    assert!(apply(&met, None, &approve("alice"), &[], &distrust, now).events.is_empty());
+
+    let mut stale = met.clone();
+    stale.status.stale_time = Some(now);
+    assert_eq!(apply_in_time(&stale, &approve("bob")).answer, Err(Error::Stale));
+    let withdrawn = after_all(met.clone(), &[withdraw("backend")]);
+    assert!(apply_in_time(&withdrawn, &approve("bob")).events.is_empty());
+
+    let approved = after_all(met, &[approve("bob")]);
+    assert_eq!((approved.state(), approved.status.verdicts.len()), (State::Approved, 2));
+    assert!(apply_in_time(&approved, &approve("bob")).events.is_empty());
+}
+
+#[test]
 fn quorum_of_zero_never_approves() {
     let approval = after_all(requiring(0), &[approve("alice"), approve("bob")]);
     assert_eq!(approval.state(), State::Pending);

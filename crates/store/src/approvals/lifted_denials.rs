@@ -1,0 +1,42 @@
+//! Stores [who lifted a denial](approval_core::approval::lifted_denials).
+
+use approval_api::names::Alias;
+use approval_core::approval::{ApprovalKey, LiftedDenial};
+use tokio_postgres::{Statement, types::ToSql};
+
+use crate::{Connection, client::rows::column};
+
+/// The lifted denials that bear on `approvals AS a`, as JSON; null if there are none. They all
+/// predate the request, so reading them needs no lock.
+pub(super) const COLUMN: &str = "CASE WHEN a.self_approval AND a.state = 'PENDING' THEN (
+    SELECT jsonb_agg(jsonb_build_object('lifted_by', l.lifted_by, 'alias', l.alias, 'end_time', l.end_time))
+    FROM approval_authority.lifted_denials AS l
+    WHERE l.namespace = a.namespace AND l.denial_hash = coalesce(a.denial_hash, a.request_hash) AND l.end_time > a.create_time
+) END AS lifted_denials";
+
+pub(crate) const INSERT: &str = "-- insert_lifted_denials()
+INSERT INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, alias, end_time)
+SELECT n.namespace, (
+    SELECT coalesce(a.denial_hash, a.request_hash) FROM approval_authority.approvals AS a WHERE a.namespace = n.namespace AND a.id = n.id
+), n.id, n.lifted_by, n.alias, n.end_time
+FROM unnest($1::text[], $2::uuid[], $3::text[], $4::text[], $5::timestamptz[]) AS n (namespace, id, lifted_by, alias, end_time)";
+
+/// Runs `INSERT`.
+pub(crate) async fn insert(
+    connection: &Connection,
+    statement: &Statement,
+    lifted: &[(ApprovalKey, LiftedDenial)],
+) -> Result<(), tokio_postgres::Error> {
+    if lifted.is_empty() {
+        return Ok(());
+    }
+    let parameters: [&(dyn ToSql + Sync); 5] = [
+        &column(lifted, |((namespace, _), _)| namespace.as_str()),
+        &column(lifted, |((_, id), _)| *id),
+        &column(lifted, |(_, denial)| denial.lifted_by.as_str()),
+        &column(lifted, |(_, denial)| denial.alias.as_ref().map(Alias::as_str)),
+        &column(lifted, |(_, denial)| denial.end_time),
+    ];
+    connection.execute(statement, &parameters).await?;
+    Ok(())
+}

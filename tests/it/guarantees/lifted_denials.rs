@@ -1,0 +1,65 @@
+//! Lifting a denial never lets one person overrule another for their own request.
+
+use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprovalRequest};
+
+use crate::{
+    database::Database,
+    harness::{Caller, id, refusal, request},
+    server::{ServerBuilder, policy_text},
+};
+
+/// The cooldown outlasts the day for which the table `denials` keeps a lifted denial.
+const WIPE: &str = "[actions.wipe]\nself_approval = true\ndeny_cooldown = '3d'\npending_ttl = '9d'";
+
+async fn ask_for(backend: &Caller, person: &str) -> String {
+    let call = RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request("w1", "wipe") };
+    id(&backend.ask(call).await.unwrap())
+}
+
+#[tokio::test]
+async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + WIPE)).start().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let carol = server.caller("carol").await;
+    let sams = ask_for(&backend, "sam").await;
+    let duplicate = ask_for(&backend, "carol").await;
+    alice.deny(&sams).await;
+    alice.deny(&duplicate).await;
+    carol.lift(&sams).await.unwrap();
+    let late = alice.decide(&duplicate, Decision::Deny).await.unwrap_err();
+    assert_eq!(refusal(&late).1, "NOT_PENDING");
+
+    // Neither a run nor a newer denial of her own hides what Carol has lifted.
+    carol.approve(&ask_for(&backend, "sam").await).await;
+    ask_for(&backend, "sam").await;
+    database.move_clock("2 days").await;
+    let own = ask_for(&backend, "carol").await;
+    carol.deny(&own).await;
+    carol.lift(&own).await.unwrap();
+
+    let own = ask_for(&backend, "carol").await;
+    let view = carol.get(&own).await.unwrap().reader_view.unwrap();
+    assert_eq!(view.approve(), Eligibility::LiftedByCaller);
+    let barred = carol.decide(&own, Decision::Approve).await.unwrap_err();
+    assert_eq!(refusal(&barred).1, "SELF_APPROVAL");
+    assert!(barred.message().contains("you lifted"), "{barred:?}");
+    server.caller("bob").await.approve(&ask_for(&backend, "bob").await).await;
+
+    database.move_clock("4 days").await;
+    assert_eq!(carol.approve(&own).await.state(), ApprovalState::Approved);
+}
+
+#[tokio::test]
+async fn lone_approver_lifts_their_own_denial_and_approves() {
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).policy(&(policy_text() + WIPE)).start().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let denied = ask_for(&backend, "alice").await;
+    alice.deny(&denied).await;
+    alice.lift(&denied).await.unwrap();
+    let approved = alice.approve(&ask_for(&backend, "alice").await).await;
+    assert_eq!(approved.state(), ApprovalState::Approved);
+}

@@ -1,0 +1,128 @@
+//! Open approvals after a change of the policy.
+
+use approval_client::proto::{
+    ApprovalState, CancellationCause, Decision, Eligibility, NoticeKind, Outcome,
+    RequireApprovalRequest,
+};
+
+use crate::{
+    cli::Person,
+    harness::{TestServer, id, refusal, request},
+    server::{policy_text, tokens_text},
+};
+
+async fn set_rule(server: &TestServer, rule: &str) {
+    server.reload(&format!("{}[actions.wipe]\n{rule}\n", policy_text()), &tokens_text()).await;
+}
+
+fn naming(workspace: &str, id: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest { approval_id: id.to_owned(), ..request(workspace, "wipe") }
+}
+
+#[tokio::test]
+async fn weaker_approval_is_neither_consumed_nor_joined_nor_approved() {
+    for stricter in [
+        "self_approval = true\napprovals_required = 3",
+        "self_approval = true\napprovers_from = ['tokens:approvers']",
+        "self_approval = false",
+    ] {
+        let (_database, server) = TestServer::new().await;
+        set_rule(&server, "self_approval = true").await;
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
+        let pending = id(&backend.require("w1", "wipe").await);
+        let approved = alice.approve(&id(&backend.require("w2", "wipe").await)).await.id;
+        let named = alice.approve(&id(&backend.require("w3", "wipe").await)).await.id;
+        let unwanted = id(&backend.require("w4", "wipe").await);
+        set_rule(&server, stricter).await;
+
+        let view = alice.get(&pending).await.unwrap().reader_view.unwrap();
+        assert_eq!(view.approve(), Eligibility::TermsOutdated, "{stricter}");
+        assert_eq!(view.deny(), Eligibility::Allowed);
+        let refused = alice.decide(&pending, Decision::Approve).await.unwrap_err();
+        assert_eq!(refusal(&refused).1, "TERMS_OUTDATED");
+        alice.deny(&unwanted).await;
+
+        for (workspace, old) in [("w1", pending), ("w2", approved)] {
+            let again = backend.require(workspace, "wipe").await;
+            assert_eq!(again.outcome(), Outcome::Pending, "{stricter}");
+            let cancellation = alice.get(&old).await.unwrap().cancellation.unwrap();
+            assert_eq!(cancellation.cause(), CancellationCause::StricterPolicy);
+            alice.approve(&id(&again)).await;
+        }
+        let failed = backend.ask(naming("w3", &named)).await.unwrap_err();
+        assert!(failed.message().ends_with("the policy became stricter"), "{failed:?}");
+        assert_eq!(alice.list(Default::default()).await.unwrap().approvals.len(), 6);
+    }
+}
+
+#[tokio::test]
+async fn terms_that_depend_on_the_path_are_compared_with_it() {
+    let (_database, server) = TestServer::new().await;
+    let admin = server.caller("admin").await;
+    for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("w2", "")] {
+        admin.put_workspace(workspace, parent).await.unwrap();
+    }
+    set_rule(&server, "").await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let kept = id(&backend.require("w1", "wipe").await);
+    let outdated = id(&backend.require("w2", "wipe").await);
+    let case = "[[actions.wipe.cases]]\nwhen = \"'staging' in path\"\napprovals_required = 1";
+    set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
+    for (id, expected) in [(kept, Eligibility::Allowed), (outdated, Eligibility::TermsOutdated)] {
+        assert_eq!(alice.get(&id).await.unwrap().reader_view.unwrap().approve(), expected);
+        let decided = alice.decide(&id, Decision::Approve).await;
+        assert_eq!(decided.is_ok(), expected == Eligibility::Allowed, "{decided:?}");
+    }
+    assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::Approved);
+}
+
+#[tokio::test]
+async fn call_that_needs_no_approval_cancels_nothing() {
+    let (_database, server) = TestServer::new().await;
+    set_rule(&server, "self_approval = true").await;
+    let backend = server.caller("backend").await;
+    let held = id(&backend.require("w1", "wipe").await);
+    let case = "[[actions.wipe.cases]]\nwhen = \"workspace == 'w1'\"\nallow = true";
+    set_rule(&server, &format!("approvals_required = 2\n{case}")).await;
+    assert_eq!(backend.require("w1", "wipe").await.outcome(), Outcome::NotRequired);
+    server.caller("alice").await.approve(&held).await;
+    assert_eq!(backend.ask(naming("w1", &held)).await.unwrap().outcome(), Outcome::Approved);
+}
+
+#[tokio::test]
+async fn approver_is_warned_before_and_after_deciding_on_a_removed_action() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let terminal = Person::of("alice", server.address);
+    for verb in ["approve", "deny"] {
+        set_rule(&server, "").await;
+        let held = backend.require(verb, "wipe").await.approval.unwrap();
+        server.reload(&policy_text(), &tokens_text()).await;
+        let before = alice.get(&held.id).await.unwrap();
+        let ran =
+            terminal.runs(&[verb, &held.id, "--request-hash", &held.request_hash, "-r", "x"]).await;
+        assert!(ran.out.contains("without approval") && !ran.out.contains("run once"), "{ran:?}");
+        for shown in [before, alice.get(&held.id).await.unwrap()] {
+            assert_eq!(shown.reader_view.unwrap().notices[0].kind(), NoticeKind::NoLongerGated);
+        }
+    }
+}
+
+#[tokio::test]
+async fn repeated_approval_completes_the_quorum_once_an_approver_is_trusted_again() {
+    let (_database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let held = id(&backend.require("w1", "org_token_mint").await);
+    server.caller("bob").await.approve(&held).await;
+    server.reload(&format!("distrusted = ['tokens:bob']\n{}", policy_text()), &tokens_text()).await;
+    assert_eq!(alice.approve(&held).await.state(), ApprovalState::Pending);
+    server.reload(&policy_text(), &tokens_text()).await;
+    let view = alice.get(&held).await.unwrap().reader_view.unwrap();
+    assert_eq!(view.approve(), Eligibility::Allowed);
+    assert_eq!(alice.approve(&held).await.state(), ApprovalState::Approved);
+    assert_eq!(backend.require("w1", "org_token_mint").await.outcome(), Outcome::Approved);
+}
