@@ -135,6 +135,18 @@ async fn typescript_client_passes_its_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Python, and waits for three minutes"]
+async fn python_subscriptions_leave_nothing_running() {
+    run("python/tests/endings").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js, and waits for three minutes"]
+async fn typescript_subscriptions_leave_nothing_running() {
+    run("typescript/tests/endings").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Go"]
 async fn go_client_passes_its_suite() {
     run("go").await;
