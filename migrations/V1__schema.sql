@@ -226,6 +226,9 @@ COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspac
 CREATE INDEX approvals_runs_idx ON approval_authority.approvals
     (request_hash, namespace, consume_time) WHERE consume_time IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_runs_idx IS 'Finds the earlier runs of an operation';
+CREATE INDEX approvals_action_runs_idx ON approval_authority.approvals
+    (workspace_id, action, namespace, id) WHERE consumed_by IS NOT NULL;
+COMMENT ON INDEX approval_authority.approvals_action_runs_idx IS 'Finds the earlier run that a request is compared with';
 CREATE INDEX approvals_restored_idx ON approval_authority.approvals (request_hash, namespace)
     WHERE cancellation = '{"cause": "RESTORE"}';
 COMMENT ON INDEX approval_authority.approvals_restored_idx IS 'Finds the approvals of an operation that may have run after a backup';
@@ -521,8 +524,10 @@ COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps
 COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a stop that it has moved away from';
 COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
 
-CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id);
-COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace';
+CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id, is_deleted);
+COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace, with or without tombstones';
+CREATE INDEX workspaces_live_idx ON approval_authority.workspaces (namespace, id) WHERE NOT is_deleted;
+COMMENT ON INDEX approval_authority.workspaces_live_idx IS 'Lists a namespace without reading its tombstones';
 CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespace, revision) WHERE is_deleted;
 COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS 'Finds the tombstones that retention may remove';
 

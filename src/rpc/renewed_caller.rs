@@ -65,18 +65,15 @@ impl RenewedCaller {
     /// [`Error::Unauthenticated`] if the credential is no longer valid, [`Error::RoleMissing`] if
     /// no role permits the call any more.
     pub(crate) fn read_scope(&mut self) -> Result<ReadScope, Error> {
-        self.renew()?;
-        self.caller.read_scope(&self.namespace).ok_or(Error::RoleMissing)
-    }
-
-    fn renew(&mut self) -> Result<(), Error> {
         let access = self.access.borrow_and_update().clone();
-        self.caller = self.caller.renewed(&access, Timestamp::now())?;
+        let caller = self.caller.renewed(&access, Timestamp::now())?;
+        let read_scope = caller.read_scope(&self.namespace);
+        self.caller = caller.without_roles();
         self.schedule();
-        Ok(())
+        read_scope.ok_or(Error::RoleMissing)
     }
 
-    /// The caller under the policy and tokens of the last check.
+    /// The caller under the policy and tokens of the last check, without its roles.
     pub(crate) fn caller(&self) -> &Caller {
         &self.caller
     }

@@ -4,11 +4,12 @@ use std::{collections::HashMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
 use approval_core::approval::workspace::{MAX_DEPTH, Tags};
-use tokio_postgres::types::ToSql;
+use tokio_postgres::{Row, types::ToSql};
 
 use super::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
+    subtrees::Subtrees,
 };
 use crate::client::rows::{column, ordinal_to_index};
 
@@ -71,19 +72,13 @@ SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_auth
 WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
-const LIST_BELOW: &str = "-- list_workspaces_below(): some workspaces and all below them
-WITH RECURSIVE below (id) AS (
-    SELECT n.id COLLATE \"C\" FROM unnest($4::text[]) AS n (id)
-    UNION
-    SELECT w.id FROM below AS b
-    CROSS JOIN LATERAL (
-        SELECT w.id FROM approval_authority.workspaces AS w
-        WHERE w.namespace = $1 AND w.parent_id = b.id OFFSET 0
-    ) AS w)
-SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM below AS b
-JOIN approval_authority.workspaces AS w ON w.namespace = $1 AND w.id = b.id
-WHERE w.id > $2 AND NOT w.is_deleted
-ORDER BY w.namespace, w.id LIMIT $3";
+const LIST_THESE: &str = "-- list_these_workspaces(): in order of id
+SELECT w.namespace, w.id, w.parent_id, w.display_name FROM unnest($2::text[]) AS q (id)
+CROSS JOIN LATERAL (
+    SELECT w.namespace, w.id, w.parent_id, w.display_name FROM approval_authority.workspaces AS w
+    WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
+) AS w
+ORDER BY w.id";
 
 impl Store {
     /// The display names of some workspaces, in the same order. A workspace without one gets its
@@ -123,25 +118,14 @@ impl Store {
         roots: Option<&[WorkspaceId]>,
         limit: usize,
     ) -> Result<Vec<Workspace>, StoreError> {
-        let namespace = namespace.as_str();
-        let limit = sql_limit(limit);
-        let lease = self.reading_connection().await?;
-        let rows = match roots.map(texts) {
-            None => lease.rows(LIST, &[&namespace, &after, &limit]).await?,
-            Some(roots) => lease.rows(LIST_BELOW, &[&namespace, &after, &limit, &roots]).await?,
+        let Some(roots) = roots else {
+            let lease = self.reading_connection().await?;
+            return list(&lease, namespace, after, limit).await;
         };
-        rows.iter()
-            .map(|row| {
-                let columns = Columns::of(row);
-                Ok(Workspace {
-                    namespace: columns.parse("namespace", Namespace::parse)?,
-                    id: columns.parse("id", WorkspaceId::parse)?,
-                    parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
-                    display_name: columns.get("display_name")?,
-                    tags: columns.optional_json("tags")?.unwrap_or_default(),
-                })
-            })
-            .collect()
+        let tx = self.begin_snapshot().await?;
+        let page = Subtrees { on: &tx, namespace, roots }.list(after, limit).await?;
+        tx.rollback().await?;
+        Ok(page)
     }
 
     /// Returns some workspaces with their ancestors, itself first. An unknown workspace has no
@@ -243,6 +227,36 @@ pub(super) async fn subtrees(
         [&namespace.as_str(), &texts(roots), &sql_limit(limit)];
     let rows = on.rows(SUBTREES, &parameters).await?;
     rows.iter().map(|row| Columns::of(row).parse("id", WorkspaceId::parse)).collect()
+}
+
+/// At most `limit` live workspaces after an id, in order of id.
+pub(super) async fn list(
+    on: &Lease,
+    namespace: &Namespace,
+    after: &str,
+    limit: usize,
+) -> Result<Vec<Workspace>, StoreError> {
+    let rows = on.rows(LIST, &[&namespace.as_str(), &after, &sql_limit(limit)]).await?;
+    rows.iter().map(listed_workspace).collect()
+}
+
+pub(super) async fn list_these(
+    on: &Lease,
+    namespace: &Namespace,
+    ids: &[WorkspaceId],
+) -> Result<Vec<Workspace>, StoreError> {
+    let rows = on.rows(LIST_THESE, &[&namespace.as_str(), &texts(ids)]).await?;
+    rows.iter().map(listed_workspace).collect()
+}
+
+fn listed_workspace(row: &Row) -> Result<Workspace, StoreError> {
+    let columns = Columns::of(row);
+    Ok(Workspace {
+        namespace: columns.parse("namespace", Namespace::parse)?,
+        id: columns.parse("id", WorkspaceId::parse)?,
+        parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
+        display_name: columns.get("display_name")?,
+    })
 }
 
 pub(crate) fn texts(ids: &[WorkspaceId]) -> Vec<&str> {

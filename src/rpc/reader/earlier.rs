@@ -7,10 +7,11 @@ use approval_core::{
 };
 use approval_display::{comparison::unconfirmed_claim, notices::Notice};
 use approval_engine::auth::{Caller, permissions::Rpc};
+use uuid::Uuid;
 
 use crate::{
     proto::policy::presentation,
-    rpc::{ApprovalService, read::ApprovalQuery},
+    rpc::{ApprovalService, read::ApprovalQuery, scope::is_in_scope},
 };
 
 /// How many earlier requests are searched for the requester's previous one.
@@ -56,7 +57,7 @@ impl ApprovalService {
             return Ok(None);
         }
         let operation = &approval.request.operation;
-        let earlier = self.earlier(caller, approval, Vec::new(), MAX_EARLIER_REQUESTS).await?;
+        let earlier = self.earlier(caller, approval).await?;
         let previous = earlier.into_iter().find(|one| {
             let other = &one.request.operation;
             other.requested_by == operation.requested_by
@@ -72,18 +73,30 @@ impl ApprovalService {
         caller: &Caller,
         approval: &ApprovalView,
     ) -> Result<Option<ApprovalView>, Error> {
-        if approval.request.series.is_none() {
-            let states = vec![State::Approved, State::Consumed];
-            return Ok(self.earlier(caller, approval, states, 1).await?.pop());
-        }
-        let id = approval.annotations.last_run.as_ref().and_then(|run| run.approval_id);
+        let id = match approval.request.series {
+            Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
+            None => self.last_approved(caller, approval).await?,
+        };
         let Some(id) = id else { return Ok(None) };
         match self.visible(caller, &approval.request.namespace, id).await {
-            Ok(last_run) => Ok(Some(last_run)),
+            Ok(earlier) => Ok(Some(earlier)),
             // Retention has deleted it, or the caller may not see it.
             Err(Error::ApprovalNotFound) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// `None` unless the caller may list the workspace. Even a requester's own approval would reveal
+    /// that nobody else has had one since.
+    async fn last_approved(&self, caller: &Caller, approval: &Approval) -> Result<Option<Uuid>, Error> {
+        let request = &approval.request;
+        let namespace = &request.namespace;
+        let store = self.store.for_reader(&caller.principal);
+        let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else { return Ok(None) };
+        if !is_in_scope(&scope, &store, namespace, &request.operation.workspace_id).await? {
+            return Ok(None);
+        }
+        Ok(store.last_approved_before(request).await?)
     }
 
     /// The earlier requests for the same workspace and action, newest first.
@@ -91,18 +104,16 @@ impl ApprovalService {
         &self,
         caller: &Caller,
         approval: &Approval,
-        states: Vec<State>,
-        limit: usize,
     ) -> Result<Vec<ApprovalView>, Error> {
         let request = &approval.request;
         let search = ApprovalQuery {
             workspaces: vec![request.operation.workspace_id.clone()],
             actions: vec![request.operation.action.clone()],
-            states,
             ..ApprovalQuery::default()
         };
         let caller = caller.calling(Rpc::ListApprovals);
-        match self.find(&caller, &request.namespace, search, Some(request.id), limit).await {
+        let before = Some(request.id);
+match self.find(&caller, &request.namespace, search, before, MAX_EARLIER_REQUESTS).await {
             Ok(page) => Ok(page.approvals),
             // A requester sees only its own approval.
             Err(Error::RoleMissing) => Ok(Vec::new()),

@@ -272,7 +272,7 @@ impl Watch {
         }
         if !self.first.is_empty() {
             // The remaining messages were chosen for the old permissions.
-            return Err(Error::StoreUnavailable);
+            return Err(Error::PermissionsChanged);
         }
         self.filter.read_scope = read_scope;
         self.subscription.set_topics(self.filter.topics());

@@ -1,6 +1,6 @@
 //! Authenticates callers and looks up their roles. Without a role, every call is refused.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{
     digest::RequestHash,
@@ -278,6 +278,12 @@ impl Caller {
         if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
     }
 
+    /// Frees the groups and roles, which take hundreds of bytes each. The caller has no permissions
+    /// until it is [renewed](Self::renewed).
+    pub fn without_roles(self) -> Self {
+        Self { groups: Vec::new(), bindings: Vec::new(), captured_bindings: Vec::new(), ..self }
+    }
+
     /// Whether [`Caller::renewed`] is known to change nothing.
     pub fn is_current(&self, access: &Access, now: Timestamp) -> bool {
         let is_valid = match &self.credential {
@@ -309,6 +315,19 @@ impl Caller {
     pub fn is_in_many_namespaces(&self) -> bool {
         let usual = Selector::Some(vec![Namespace::default_namespace()]);
         self.bindings().any(|binding| binding.namespaces != usual)
+    }
+
+    /// The namespaces in which the caller has a role for this call, in order.
+    pub fn namespaces(&self) -> Selector<Namespace> {
+        let is_granted = |binding: &&Binding| self.grants.iter().any(|(role, _)| *role == binding.role);
+        let mut namespaces = BTreeSet::new();
+        for binding in self.bindings().filter(is_granted) {
+            match &binding.namespaces {
+                Selector::All => return Selector::All,
+                Selector::Some(listed) => namespaces.extend(listed.iter().cloned()),
+            }
+        }
+        Selector::Some(namespaces.into_iter().collect())
     }
 
     /// The caller as an [`Actor`], for the rules about people.
@@ -473,6 +492,8 @@ impl Caller {
                 }
             }
         }
+        // A stream keeps them.
+        roots.shrink_to_fit();
         (!roots.is_empty()).then_some(Scope::Subtrees(roots))
     }
 

@@ -8,7 +8,11 @@ use approval_store::Store;
 use jiff::Timestamp;
 
 /// The shortest time between two counts.
-const INTERVAL: Duration = Duration::from_secs(10);
+const MIN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A count reads each pending approval, so many of them are counted less often.
+const INTERVAL_PER_APPROVAL: Duration = Duration::from_millis(2);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Counts until it is dropped.
 pub(super) async fn run(store: &Store) {
@@ -21,6 +25,7 @@ pub(super) async fn run(store: &Store) {
             }
             Err(failure) => failure.log("cannot count the pending approvals"),
         }
-        tokio::time::sleep(store.sweep_interval().await.unwrap_or_default().max(INTERVAL)).await;
+        let count = u32::try_from(METRICS.pending_approvals.get()).unwrap_or(u32::MAX);
+        tokio::time::sleep((INTERVAL_PER_APPROVAL * count).clamp(MIN_INTERVAL, MAX_INTERVAL)).await;
     }
 }

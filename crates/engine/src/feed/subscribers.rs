@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
+    hash::{BuildHasher, RandomState},
     sync::Arc,
 };
 
@@ -79,7 +80,10 @@ impl Subscriber {
 pub(super) struct Subscribers {
     last_id: SubscriberId,
     by_id: HashMap<SubscriberId, Subscriber>,
-    by_topic: HashMap<Topic, BTreeSet<SubscriberId>>,
+    /// Each subscriber with the hash of each of its topics. A set for each topic would take several
+    /// times the memory, and a collision only wakes a subscriber in vain.
+    by_topic: BTreeSet<(u64, SubscriberId)>,
+    hasher: RandomState,
 }
 
 impl Subscribers {
@@ -91,7 +95,7 @@ impl Subscribers {
         self.last_id += 1;
         self.by_id.insert(self.last_id, Subscriber { activity: Activity::Reading, woken });
         for topic in topics {
-            self.by_topic.entry(topic.clone()).or_default().insert(self.last_id);
+            self.by_topic.insert((self.hasher.hash_one(topic), self.last_id));
         }
         self.last_id
     }
@@ -99,11 +103,7 @@ impl Subscribers {
     pub(super) fn remove(&mut self, id: SubscriberId, topics: &[Topic]) {
         self.by_id.remove(&id);
         for topic in topics {
-            let Some(ids) = self.by_topic.get_mut(topic) else { continue };
-            ids.remove(&id);
-            if ids.is_empty() {
-                self.by_topic.remove(topic);
-            }
+            self.by_topic.remove(&(self.hasher.hash_one(topic), id));
         }
     }
 
@@ -128,7 +128,8 @@ impl Subscribers {
         if concerns_everyone(logged) {
             return self.wake_all(logged.previous());
         }
-        for id in Topic::all_of(logged).filter_map(|topic| self.by_topic.get(&topic)).flatten() {
+        let hashes = Topic::all_of(logged).map(|topic| self.hasher.hash_one(topic));
+        for (_, id) in hashes.flat_map(|hash| self.by_topic.range((hash, 0)..=(hash, SubscriberId::MAX))) {
             if let Some(subscriber) = self.by_id.get_mut(id) {
                 subscriber.wake(logged.previous());
             }

@@ -159,3 +159,19 @@ impl Tailer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use approval_api::names::Namespace;
+
+    use super::*;
+    use crate::feed::cache::tests::{event, workspace};
+
+    #[test]
+    fn paths_count_towards_the_limit_of_the_cache() {
+        let tail = Arc::new(Tail::new(Namespace::default_namespace()));
+        let path = || (0..10).map(|level| workspace(&format!("{level:0500}"))).collect();
+        let deep = LoggedEvent { path: path(), origin: path(), ..event(1, "red") };
+        assert!(CachedPage::of(&tail, &[deep]).unwrap().bytes > 2 * 10 * 500);
+    }
+}

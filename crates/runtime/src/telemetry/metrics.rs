@@ -210,7 +210,7 @@ impl Metrics {
             pending_last_run: last_run.with_label_values(&["pending"]),
             pending_approvals: register_int_gauge!(
                 "approval_authority_pending_approvals",
-                "Pending approvals, counted up to about 1000"
+                "Pending approvals, counted up to about 10,000 in each namespace"
             )?,
             pending_oldest: register_gauge!(
                 "approval_authority_pending_oldest_seconds",

@@ -13,8 +13,11 @@ use crate::{
     client::rows::{Columns, parts},
 };
 
-/// The approximate cap on the count of pending approvals.
-const MAX_PENDING_COUNT: i64 = 1000;
+/// How many open approvals one statement counts.
+const COUNT_CHUNK_SIZE: i64 = 1_000;
+
+/// Once a namespace has filled this many chunks, its newer approvals are not counted.
+const MAX_CHUNKS_PER_NAMESPACE: usize = 10;
 
 /// The maximum number of due approvals per namespace in one read.
 pub const LIMIT_PER_NAMESPACE: i64 = 128;
@@ -43,20 +46,19 @@ FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
 WHERE o.namespace = q.namespace AND o.approval_id = q.id";
 
-/// One index lookup for each namespace, and about a thousand rows in all. Each namespace counts its
-/// oldest.
-const COUNT_PENDING: &str =
-    "-- count_pending(): how many approvals are pending, and since when the oldest is
-SELECT count(*) AS count, min(p.create_time) AS oldest_time FROM approval_authority.logs AS l
-CROSS JOIN LATERAL (
-    SELECT a.create_time FROM approval_authority.open_approvals AS o
-    CROSS JOIN LATERAL (
-        SELECT a.create_time FROM approval_authority.approvals AS a
-        WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
-    ) AS a
-    WHERE o.namespace = l.namespace ORDER BY o.namespace, o.approval_id
-    LIMIT greatest(1, $1 / (SELECT count(*) FROM approval_authority.logs AS all_logs))
-) AS p";
+/// Returns the last row of the chunk with the chunk's totals, or nothing if the chunk is empty.
+const COUNT_PENDING: &str = "-- count_pending(): in a chunk of the open approvals of all namespaces
+SELECT o.namespace, o.approval_id, count(*) OVER () AS open_count, count(a.create_time) OVER () AS pending_count,
+    min(a.create_time) OVER () AS oldest_time
+FROM (
+    SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
+    WHERE (o.namespace, o.approval_id) > ($1, $2) ORDER BY o.namespace, o.approval_id LIMIT $3
+) AS o
+LEFT JOIN LATERAL (
+    SELECT a.create_time FROM approval_authority.approvals AS a
+    WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+) AS a ON true
+ORDER BY o.namespace DESC, o.approval_id DESC LIMIT 1";
 
 impl Store {
     /// At most `limit` approvals of all namespaces that may be due.
@@ -71,14 +73,31 @@ impl Store {
         rows.iter().map(super::key).collect()
     }
 
-    /// The number of pending approvals, up to about a thousand, and the age of the oldest.
+    /// The number of pending approvals, up to about 10,000 in each namespace, and the age of the
+    /// oldest.
     pub async fn count_pending(&self) -> Result<(i64, Duration), StoreError> {
         let now = self.clock().await?;
-        let lease = self.reading_connection().await?;
-        let row = lease.with_timeout(lease.query_one(COUNT_PENDING, &[&MAX_PENDING_COUNT])).await?;
-        let columns = Columns::of(&row);
-        let count: i64 = columns.get("count")?;
-        let since: Option<Timestamp> = columns.get("oldest_time")?;
+        let mut count = 0;
+        let mut since: Option<Timestamp> = None;
+        // The planner's samples sort before all valid names.
+        let mut namespace = "*".to_owned();
+        let mut after = Uuid::max();
+        let mut filled_chunks = 0;
+        loop {
+            let lease = self.reading_connection().await?;
+            let rows = lease.rows(COUNT_PENDING, &[&namespace, &after, &COUNT_CHUNK_SIZE]).await?;
+            let Some(last) = rows.first().map(Columns::of) else { break };
+            count += last.get::<i64>("pending_count")?;
+            since = since.into_iter().chain(last.get::<Option<Timestamp>>("oldest_time")?).min();
+            if last.get::<i64>("open_count")? < COUNT_CHUNK_SIZE {
+                break;
+            }
+            let reached: String = last.get("namespace")?;
+            filled_chunks = if reached == namespace { filled_chunks + 1 } else { 0 };
+            namespace = reached;
+            let skips_rest = filled_chunks == MAX_CHUNKS_PER_NAMESPACE;
+            after = if skips_rest { Uuid::max() } else { last.get("approval_id")? };
+        }
         let oldest = since.map_or(SignedDuration::ZERO, |since| now.duration_since(since));
         Ok((count, Duration::try_from(oldest).unwrap_or_default()))
     }

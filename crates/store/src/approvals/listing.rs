@@ -1,9 +1,6 @@
 //! Lists of approvals and budget uses, in pages.
 
-use std::{
-    cmp::Reverse,
-    collections::{HashMap, HashSet},
-};
+use std::{cmp::Reverse, collections::HashSet};
 
 use approval_api::names::{Action, Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::approval::{
@@ -19,7 +16,7 @@ use super::{
 use crate::{
     Lease, Store, StoreError, approvals,
     log::{self, Log},
-    workspaces::{paths, subtrees},
+    subtrees::Subtrees,
 };
 
 /// Selects approvals. An empty list selects all.
@@ -87,7 +84,10 @@ pub struct Page {
 }
 
 /// Up to this many workspaces, the approvals of each are read through its own index range.
-const MAX_SCANNED_WORKSPACES: usize = 200;
+const INITIAL_SCANNED_WORKSPACES: usize = 200;
+
+/// That limit grows up to this one while a page finds mostly the approvals of other workspaces.
+const MAX_SCANNED_WORKSPACES: usize = 10_000;
 
 /// The maximum number of approvals that are read at once.
 const MAX_WINDOW_SIZE: usize = 1_000;
@@ -176,24 +176,20 @@ impl PageScan<'_> {
     /// selected. Continues with a larger window until `wanted` are found, or the scan limit is
     /// reached.
     async fn find(&self, mut before: Uuid, wanted: usize) -> Result<ScanResult, StoreError> {
-        let source = self.source().await?;
+        let mut max_workspaces = INITIAL_SCANNED_WORKSPACES;
+        let mut source = self.source(max_workspaces).await?;
         let person = self.filter.person.as_ref().map(|person| fold(person.as_str()));
-        let mut is_selected: HashMap<WorkspaceId, bool> = HashMap::new();
         let mut listed = Vec::new();
         let mut searched = 0;
+        let mut in_other_workspaces: usize = 0;
         let mut size = wanted.min(MAX_WINDOW_SIZE);
         while searched < MAX_SCANNED_APPROVALS {
-            let (window, next) = self.window(&source, before, size).await?;
-            let unknown = window.iter().filter(|one| !is_selected.contains_key(&one.workspace));
-            let unknown: HashSet<WorkspaceId> = unknown.map(|one| one.workspace.clone()).collect();
-            let selection = &self.filter.workspaces;
-            let unknown = Vec::from_iter(unknown);
-            is_selected.extend(selected(self.on, self.namespace, selection, unknown).await?);
+            let (mut window, next) = self.window(&source, before, size).await?;
+            in_other_workspaces += self.remove_other_workspaces(&source, &mut window).await?;
             listed.extend(window.into_iter().filter(|one| {
                 let Filter { states, actions, period, .. } = self.filter;
                 let is_about = |person: &String| fold(&one.names).contains(person);
-                is_selected.get(&one.workspace) == Some(&true)
-                    && (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
+                (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
                     && period.includes(one.request_time, one.run_time)
                     && (actions.is_empty() || actions.contains(&one.action))
                     && person.as_ref().is_none_or(is_about)
@@ -202,10 +198,38 @@ impl PageScan<'_> {
                 Some(next) if listed.len() < wanted => before = next,
                 Some(_) | None => return Ok(ScanResult { listed, searched_to: None }),
             }
-            searched += size;
+            // A window looks up each workspace of its source, however few rows it returns.
+            searched += size.max(source.workspaces().map_or(0, <[WorkspaceId]>::len));
             size = (4 * size).min(MAX_WINDOW_SIZE);
+            if source.workspaces().is_none()
+                && max_workspaces < in_other_workspaces.min(MAX_SCANNED_WORKSPACES)
+            {
+                max_workspaces = (4 * max_workspaces).min(MAX_SCANNED_WORKSPACES);
+                source = self.source(max_workspaces).await?;
+                if source.workspaces().is_some() {
+                    size = wanted.min(MAX_WINDOW_SIZE);
+                }
+            }
         }
         Ok(ScanResult { listed, searched_to: Some(before) })
+    }
+
+    /// Removes the approvals of workspaces that are not selected, and returns their number.
+    async fn remove_other_workspaces(
+        &self,
+        source: &ListSource,
+        window: &mut Vec<ListedApproval>,
+    ) -> Result<usize, StoreError> {
+        let workspaces: HashSet<WorkspaceId> = match source.workspaces() {
+            Some(all) => all.iter().cloned().collect(),
+            None => {
+                let ids = window.iter().map(|one| one.workspace.clone()).collect();
+                selected(self.on, self.namespace, &self.filter.workspaces, ids).await?
+            }
+        };
+        let count = window.len();
+        window.retain(|one| workspaces.contains(&one.workspace));
+        Ok(count - window.len())
     }
 
     /// At most `size` candidates older than `before`, newest first, and the id below which there
@@ -247,16 +271,17 @@ impl PageScan<'_> {
     }
 
     /// The smallest source that has all selected approvals.
-    async fn source(&self) -> Result<ListSource, StoreError> {
+    async fn source(&self, max_workspaces: usize) -> Result<ListSource, StoreError> {
         let Filter { workspaces, states, .. } = self.filter;
         let candidates = match workspaces {
             Selection::All => None,
             Selection::These(these) => Some(these.clone()),
             Selection::Below(roots) => {
-                Some(subtrees(self.on, self.namespace, roots, MAX_SCANNED_WORKSPACES + 1).await?)
+                let subtrees = Subtrees { on: self.on, namespace: self.namespace, roots };
+subtrees.ids(max_workspaces).await?
             }
         };
-        let candidates = candidates.filter(|all| all.len() <= MAX_SCANNED_WORKSPACES);
+        let candidates = candidates.filter(|all| all.len() <= max_workspaces);
         let is_open = !states.is_empty() && states.iter().all(|state| state.is_open());
         Ok(match (candidates, is_open) {
             (Some(candidates), true) => ListSource::OpenOf(candidates),
@@ -267,24 +292,16 @@ impl PageScan<'_> {
     }
 }
 
-/// Whether each of some workspaces is selected.
+/// Those of `ids` that are selected.
 pub(super) async fn selected(
     on: &Lease,
     namespace: &Namespace,
     selection: &Selection,
-    ids: Vec<WorkspaceId>,
-) -> Result<HashMap<WorkspaceId, bool>, StoreError> {
-    Ok(match selection {
-        Selection::All => ids.into_iter().map(|id| (id, true)).collect(),
-        Selection::These(these) => {
-            let these: HashSet<&WorkspaceId> = these.iter().collect();
-            ids.into_iter().map(|id| (id.clone(), these.contains(&id))).collect()
-        }
-        Selection::Below(roots) => {
-            let roots: HashSet<&WorkspaceId> = roots.iter().collect();
-            let paths = paths(on, namespace, &ids).await?;
-            let is_below = |path: &[WorkspaceId]| path.iter().any(|id| roots.contains(id));
-            paths.into_iter().map(|(id, path)| (id, is_below(&path))).collect()
-        }
-    })
+    ids: HashSet<WorkspaceId>,
+) -> Result<HashSet<WorkspaceId>, StoreError> {
+    match selection {
+        Selection::All => Ok(ids),
+        Selection::These(these) => Ok(these.iter().filter(|id| ids.contains(*id)).cloned().collect()),
+        Selection::Below(roots) => Subtrees { on, namespace, roots }.filter(ids).await,
+    }
 }

@@ -148,6 +148,16 @@ pub(crate) enum ListSource {
     OpenOf(Vec<WorkspaceId>),
 }
 
+impl ListSource {
+    /// `None` if it has the approvals of all workspaces.
+    pub(super) fn workspaces(&self) -> Option<&[WorkspaceId]> {
+        match self {
+            Self::All | Self::Open => None,
+            Self::Of(workspaces) | Self::OpenOf(workspaces) => Some(workspaces),
+        }
+    }
+}
+
 /// At most `limit` approvals with ids in a range, newest first.
 pub(crate) async fn newest(
     on: &Lease,

@@ -1,18 +1,17 @@
-//! All pending approvals, for streams that begin with them.
+//! Finds pending approvals: all of a namespace, and the namespaces that have any.
 
-use std::{collections::HashSet, sync::LazyLock};
+use std::sync::LazyLock;
 
-use approval_api::names::{Namespace, Principal};
+use approval_api::{names::{Namespace, Principal, WorkspaceId}, selector::Selector};
 use approval_core::approval::ApprovalView;
-use tokio_postgres::types::ToSql;
+use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
-use super::{columns, decode, listing::Selection};
+use super::{columns, decode, listing::{Selection, selected}};
 use crate::{
-    Lease, Store, StoreError,
-    client::rows::Columns,
+    Store, StoreError,
+    client::rows::{Columns, sql_limit},
     log::{self, Log},
-    workspaces::subtrees,
 };
 
 /// How many approvals are read at a time. With a limit of a million, the planner would read and
@@ -59,7 +58,56 @@ ORDER BY q.ordinal"
     )
 });
 
+/// The inner ORDER BY matches an index. Without it, the planner may read all approvals for each
+/// namespace.
+const THESE_NAMESPACES: &str = "-- these_namespaces_with_pending()
+SELECT q.namespace FROM unnest($1::text[]) AS q (namespace)
+CROSS JOIN LATERAL (
+    SELECT a.state FROM approval_authority.open_approvals AS o
+    CROSS JOIN LATERAL (
+        SELECT a.state FROM approval_authority.approvals AS a
+        WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+    ) AS a
+    WHERE o.namespace = q.namespace ORDER BY o.namespace, o.approval_id LIMIT 1
+) AS a
+LIMIT $2";
+
+/// Skips from each namespace to the next in the index, so idle ones cost nothing. The planner's
+/// samples in `*` sort before all valid names.
+const ALL_NAMESPACES: &str = "-- namespaces_with_pending()
+WITH RECURSIVE found (namespace) AS (
+    SELECT '*'::text COLLATE \"C\"
+    UNION ALL
+    SELECT n.namespace FROM found AS f
+    CROSS JOIN LATERAL (
+        SELECT o.namespace FROM approval_authority.open_approvals AS o
+        CROSS JOIN LATERAL (
+            SELECT a.state FROM approval_authority.approvals AS a
+            WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+        ) AS a
+        WHERE o.namespace > f.namespace ORDER BY o.namespace, o.approval_id LIMIT 1
+    ) AS n)
+SELECT f.namespace FROM found AS f WHERE f.namespace <> '*' LIMIT $1";
+
 impl Store {
+    /// The first `limit` of some namespaces in which something is pending.
+    pub async fn namespaces_with_pending(
+        &self,
+        among: &Selector<Namespace>,
+        limit: usize,
+    ) -> Result<Vec<Namespace>, StoreError> {
+        let limit = sql_limit(limit);
+        let lease = self.reading_connection().await?;
+        let rows = match among {
+            Selector::All => lease.rows(ALL_NAMESPACES, &[&limit]).await?,
+            Selector::Some(namespaces) => {
+                let names: Vec<&str> = namespaces.iter().map(Namespace::as_str).collect();
+                lease.rows(THESE_NAMESPACES, &[&names, &limit]).await?
+            }
+        };
+        rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
+    }
+
     /// The ids of pending approvals that are in `visible` workspaces or requested by a principal,
     /// and `addressed` to a workspace, oldest first, and the log at that time. No failover removes
     /// any of them.
@@ -71,30 +119,27 @@ impl Store {
     ) -> Result<(Vec<Uuid>, Log), StoreError> {
         let tx = self.begin_snapshot().await?;
         let log = log::read(&tx, namespace).await?;
-        let visible = selected(&tx, namespace, visible).await?;
-        let addressed = selected(&tx, namespace, addressed).await?;
+        let needs_escalations = *addressed != Selection::All;
         let mut ids = Vec::new();
         let mut last = Uuid::nil();
         loop {
             let parameters: [&(dyn ToSql + Sync); 4] =
-                [&namespace.as_str(), &last, &CHUNK_SIZE, &addressed.is_some()];
+                [&namespace.as_str(), &last, &CHUNK_SIZE, &needs_escalations];
             let rows = tx.rows(PENDING, &parameters).await?;
-            for row in &rows {
-                let columns = Columns::of(row);
-                last = columns.get("id")?;
-                let is_pending: bool = columns.get("is_pending")?;
-                let workspace: &str = columns.get("workspace_id")?;
-                let requester: &str = columns.get("requested_by")?;
-                let before: Vec<&str> = columns.get("addressed_to")?;
-                let is_visible = visible.as_ref().is_none_or(|these| these.contains(workspace))
-                    || requested_by.is_some_and(|principal| principal.as_str() == requester);
-                let is_addressed = addressed.as_ref().is_none_or(|these| {
-                    these.contains(workspace) || before.iter().any(|at| these.contains(*at))
-                });
-                if is_pending && is_visible && is_addressed {
-                    ids.push(last);
-                }
-            }
+            let mut chunk = rows.iter().map(OpenApproval::read).collect::<Result<Vec<_>, _>>()?;
+            last = chunk.last().map_or(last, |one| one.id);
+            chunk.retain(|one| one.is_pending);
+
+            let workspaces = chunk.iter().map(|one| one.workspace.clone()).collect();
+            let workspaces = selected(&tx, namespace, visible, workspaces).await?;
+            let own_name = requested_by.map(Principal::as_str);
+            chunk.retain(|one| workspaces.contains(&one.workspace) || own_name == Some(one.requested_by));
+
+            let workspaces = chunk.iter().flat_map(|one| &one.addressed_to).cloned().collect();
+            let workspaces = selected(&tx, namespace, addressed, workspaces).await?;
+            chunk.retain(|one| one.addressed_to.iter().any(|id| workspaces.contains(id)));
+
+            ids.extend(chunk.iter().map(|one| one.id));
             if (rows.len() as i64) < CHUNK_SIZE {
                 break;
             }
@@ -116,16 +161,30 @@ impl Store {
     }
 }
 
-/// The selected workspaces. None for all.
-async fn selected(
-    on: &Lease,
-    namespace: &Namespace,
-    selection: &Selection,
-) -> Result<Option<HashSet<String>>, StoreError> {
-    let workspaces = match selection {
-        Selection::All => return Ok(None),
-        Selection::These(workspaces) => workspaces,
-        Selection::Below(roots) => &subtrees(on, namespace, roots, usize::MAX).await?,
-    };
-    Ok(Some(workspaces.iter().map(ToString::to_string).collect()))
+/// A row of `PENDING`.
+struct OpenApproval<'a> {
+    id: Uuid,
+    is_pending: bool,
+    workspace: WorkspaceId,
+    requested_by: &'a str,
+    /// Its workspace, and those that it was escalated to if they were asked for.
+    addressed_to: Vec<WorkspaceId>,
+}
+
+impl<'a> OpenApproval<'a> {
+    fn read(row: &'a Row) -> Result<Self, StoreError> {
+        let columns = Columns::of(row);
+        let workspace = columns.parse("workspace_id", WorkspaceId::parse)?;
+        let mut addressed_to = vec![workspace.clone()];
+        for id in columns.get::<Vec<&str>>("addressed_to")? {
+            addressed_to.push(WorkspaceId::parse(id).map_err(StoreError::corrupt)?);
+        }
+        Ok(Self {
+            id: columns.get("id")?,
+            is_pending: columns.get("is_pending")?,
+            workspace,
+            requested_by: columns.get("requested_by")?,
+            addressed_to,
+        })
+    }
 }

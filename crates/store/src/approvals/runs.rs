@@ -3,8 +3,10 @@
 use std::collections::HashMap;
 
 use approval_api::{digest::RequestHash, names::Namespace};
-use approval_core::approval::OperationResult;
+use approval_core::approval::{OperationResult, Request};
 use jiff::Timestamp;
+use tokio_postgres::types::ToSql;
+use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
@@ -34,6 +36,23 @@ LEFT JOIN LATERAL (
     ORDER BY run_time DESC LIMIT 1
 ) AS r ON true";
 
+/// `max_pending` keeps the open approvals of a workspace few.
+const LAST_APPROVED: &str = "-- last_approved(): of an action in a workspace, used or not
+(SELECT a.id FROM approval_authority.approvals AS a
+    WHERE a.workspace_id = $2 AND a.action = $3 AND a.namespace = $1 AND a.id < $4 AND a.consumed_by IS NOT NULL
+    ORDER BY a.id DESC LIMIT 1)
+UNION ALL
+(SELECT a.id FROM (
+        SELECT o.approval_id, o.action FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = $1 AND o.workspace_id = $2 OFFSET 0
+    ) AS o
+    CROSS JOIN LATERAL (
+        SELECT a.id FROM approval_authority.approvals AS a
+        WHERE a.namespace = $1 AND a.id = o.approval_id AND a.state = 'APPROVED' OFFSET 0
+    ) AS a
+    WHERE o.action = $3 AND o.approval_id < $4)
+ORDER BY id DESC LIMIT 1";
+
 /// The runs of one operation, by any requester.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierRuns {
@@ -46,6 +65,19 @@ pub struct EarlierRuns {
 }
 
 impl Store {
+    /// The newest earlier request for the same workspace and action that is approved or consumed.
+    pub async fn last_approved_before(&self, request: &Request) -> Result<Option<Uuid>, StoreError> {
+        let parameters: [&(dyn ToSql + Sync); 4] = [
+            &request.namespace.as_str(),
+            &request.operation.workspace_id.as_str(),
+            &request.operation.action.as_str(),
+            &request.id,
+        ];
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(LAST_APPROVED, &parameters).await?;
+        rows.first().map(|row| Columns::of(row).get("id")).transpose()
+    }
+
     /// The runs of those operations that have any, except erased ones.
     pub async fn earlier_runs(
         &self,

@@ -85,8 +85,7 @@ impl Store {
             let ids =
                 selected(&lease, namespace, workspaces, ids.map_err(StoreError::corrupt)?).await?;
             drop(lease);
-            let visible = ids.iter().filter(|(_, is_selected)| **is_selected);
-            let visible: BTreeSet<&str> = visible.map(|(id, _)| id.as_str()).collect();
+            let visible: BTreeSet<&str> = ids.iter().map(WorkspaceId::as_str).collect();
             let records = rows.iter().filter(|row| visible.contains(row.workspace));
             records.filter_map(|row| row.record).for_each(|record| stats.add(&record));
             read += rows.len();

@@ -49,6 +49,9 @@ pub struct LoggedEvent {
 /// The approximate memory of an event, excluding its strings.
 const EVENT_OVERHEAD_BYTES: usize = 1024;
 
+/// The same for each workspace of a path.
+const ID_OVERHEAD_BYTES: usize = 32;
+
 impl LoggedEvent {
     /// The position after this event.
     pub fn position(&self) -> Position {
@@ -77,13 +80,17 @@ impl LoggedEvent {
         match &self.entry {
             Entry::Approval(event) => event.approval.text_bytes(),
             Entry::BudgetUsed(event) => event.text_bytes(),
-            Entry::Workspace(_) | Entry::Stop(_) => 0,
+            Entry::Stop(event) => event.reason.as_str().len(),
+            Entry::Workspace(_) => 0,
         }
     }
 
     /// The approximate size of the event in memory.
     pub fn bytes(&self) -> usize {
-        EVENT_OVERHEAD_BYTES + self.text_bytes()
+        let origin = (!Arc::ptr_eq(&self.origin, &self.path)).then_some(&self.origin[..]);
+        let ids = self.paths().chain(origin).flatten();
+        let path_bytes: usize = ids.map(|id| ID_OVERHEAD_BYTES + id.as_str().len()).sum();
+        EVENT_OVERHEAD_BYTES + self.text_bytes() + path_bytes
     }
 }
 

@@ -231,20 +231,6 @@ async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreErro
 const NAMESPACES: &str = "-- namespaces(): all that have a log
 SELECT l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
-/// The inner ORDER BY matches an index. Without it, the planner may read all approvals for each
-/// log.
-const WITH_PENDING: &str = "-- namespaces_with_pending()
-SELECT l.namespace FROM approval_authority.logs AS l
-CROSS JOIN LATERAL (
-    SELECT a.state FROM approval_authority.open_approvals AS o
-    CROSS JOIN LATERAL (
-        SELECT a.state FROM approval_authority.approvals AS a
-        WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
-    ) AS a
-    WHERE o.namespace = l.namespace ORDER BY o.namespace, o.approval_id LIMIT 1
-) AS a
-ORDER BY l.namespace";
-
 const OPEN: &str = "-- any_open_approval(): pending, or approved and unused
 SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = $1 LIMIT 1";
 
@@ -252,13 +238,6 @@ const NEW_EPOCH: &str = "-- new_epoch(): cursors of the history so far are refus
 UPDATE approval_authority.logs SET epoch = $2 WHERE namespace = $1";
 
 impl Store {
-    /// The namespaces in which something is pending.
-    pub async fn namespaces_with_pending(&self) -> Result<Vec<Namespace>, StoreError> {
-        let lease = self.reading_connection().await?;
-        let rows = lease.rows(WITH_PENDING, &[]).await?;
-        rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
-    }
-
     /// All namespaces that have a log.
     pub async fn namespaces(&self) -> Result<Vec<Namespace>, StoreError> {
         let lease = self.reading_connection().await?;

@@ -5,15 +5,16 @@ use std::time::Duration;
 use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
     ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
-    RevokeApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse,
+    RevokeApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
+use serde_json::json;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, Streaming};
 
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, id, refusal, request},
+    harness::{Caller, TestServer, binding, id, refusal, request, request_with},
     server::{LIMITS, ServerBuilder, policy_text, tokens_text},
 };
 
@@ -78,6 +79,23 @@ async fn stream_is_filtered_by_the_subscribers_current_permissions() {
     backend.require("hidden", "delete_workspace").await;
     backend.require("mine", "delete_workspace").await;
     assert_eq!(next(&mut stream).await.expect("an event"), "mine");
+}
+
+#[tokio::test]
+async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_stream() {
+    let (_, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    // More than the buffers between the server and the subscriber hold.
+    for number in 0..48 {
+        let context = json!({"text": "x".repeat(60_000)});
+        backend.ask(request_with(&format!("w{number}"), "delete_workspace", context)).await.unwrap();
+    }
+    let viewer = Caller::with_min_windows(server.address, "viewer").await;
+    let mut stream = viewer.watch(crate::watch::from(WatchStart::Pending)).await.unwrap();
+    let narrower = without("tokens:viewer") + &binding("viewer", "viewer", "workspaces = ['w1']");
+    server.reload(&narrower, &tokens_text()).await;
+    let ended = next(&mut stream).await.expect_err("the list is outdated");
+    assert_eq!(refusal(&ended), (Code::Unavailable, "POLICY_RELOADED".to_owned()));
 }
 
 #[tokio::test]

@@ -193,8 +193,8 @@ async fn all_pages(caller: &Caller, mut request: ListApprovalsRequest) -> Vec<St
     }
 }
 
-async fn all_workspaces(caller: &Caller) -> Vec<String> {
-    let mut request = ListWorkspacesRequest { page_size: 400, ..Default::default() };
+async fn all_workspaces(caller: &Caller, page_size: i32) -> Vec<String> {
+    let mut request = ListWorkspacesRequest { page_size, ..Default::default() };
     let mut listed = Vec::new();
     loop {
         let page = caller.workspaces.clone().list_workspaces(request.clone()).await;
@@ -243,7 +243,9 @@ async fn every_list_equals_a_simple_search() {
     let ids: BTreeSet<&String> = held.parents.keys().collect();
     let below: Vec<&String> =
         ids.into_iter().filter(|id| held.is_at_or_below(id, "tree")).collect();
-    assert_eq!(all_workspaces(&tree).await.iter().collect::<Vec<_>>(), below);
+    for page_size in [30, 400] {
+        assert_eq!(all_workspaces(&tree, page_size).await.iter().collect::<Vec<_>>(), below);
+    }
     for (workspace_ids, include_descendants) in
         [(vec![], false), (vec!["tree"], true), (vec!["few", "t7"], false), (vec!["t3"], true)]
     {

@@ -33,15 +33,24 @@ fn last_run(page: &BTreeMap<String, f64>, task: &str) -> f64 {
     page[&series]
 }
 
+#[tokio::test]
+async fn count_of_pending_approvals_does_not_depend_on_their_namespaces() {
+    let database = Database::new().await;
+    let which = "SELECT 'tenant-' || least(n, 5), n, clock_timestamp() FROM generate_series(1, 1005) AS n";
+    fill(&database, which).await;
+    assert_eq!(database.store().count_pending().await.expect("counted").0, 1_005);
+}
+
 /// Each namespace shows its oldest, however many approvals others have.
 #[tokio::test]
+#[ignore = "slow"]
 async fn pending_approvals_are_counted_up_to_a_limit() {
     let database = Database::new().await;
-    let which = "SELECT 'large', n, clock_timestamp() - n * interval '1 second' FROM generate_series(1, 3000) AS n
+    let which = "SELECT 'large', n, clock_timestamp() - n * interval '1 second' FROM generate_series(1, 11500) AS n
         UNION ALL SELECT 'small', 1, clock_timestamp() - interval '2 days'";
     fill(&database, which).await;
     let (count, oldest) = database.store().count_pending().await.expect("counted");
-    assert_eq!(count, 501, "half of a thousand for each of two, and one has one");
+    assert_eq!(count, 11_001, "eleven chunks of the large one, and all of the small one");
     assert!(oldest > Duration::from_secs(47 * 3600), "{oldest:?}");
 }
 

@@ -22,6 +22,7 @@ use crate::{
 
 mod auto_explain;
 mod proofs;
+mod tenants;
 mod uses;
 
 use auto_explain::{UNPLANNED_STATEMENTS, explain};

@@ -88,6 +88,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let default = Namespace::default_namespace();
     let unknown = uuid::Uuid::nil();
     database.store().budget_use(&default, unknown).await.expect("looked up");
+    let approval = database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
+    database.store().last_approved_before(&approval.request).await.expect("looked up");
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
         caller.reports.get_stats(request).await.expect("counted");
@@ -214,7 +216,9 @@ async fn sessions(database: &Database) {
     database.connect().await.execute(earlier, &[]).await.expect("changed");
     assert!(store.session(&key, true).await.expect("looked up").is_some());
     store.end_session(&key).await.expect("ended");
-    assert!(!store.namespaces_with_pending().await.expect("some").is_empty());
+    for among in [Selector::All, Selector::Some(vec![Namespace::default_namespace()])] {
+        assert!(!store.namespaces_with_pending(&among, 20).await.expect("some").is_empty());
+    }
 }
 
 /// A passkey is registered, announced, used and removed.

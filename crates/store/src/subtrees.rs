@@ -1,0 +1,146 @@
+//! Reads for callers who see only some subtrees.
+//!
+//! Walking down is cheap for a small team, and walking up from the rows at hand is cheap for a large
+//! one. The size of a subtree is not stored, so a read walks down only about as far as walking up
+//! would cost.
+
+use std::{
+    collections::{HashMap, HashSet},
+    iter::successors,
+};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use tokio_postgres::types::ToSql;
+
+use crate::{
+    Lease, StoreError,
+    client::rows::{Columns, sql_limit},
+    workspaces::{self, Workspace, subtrees, texts},
+};
+
+/// The maximum number of workspaces that a list reads at once.
+const MAX_WINDOW_SIZE: usize = 1_000;
+
+/// Unlike `paths()`, it looks up a parent once for all its children.
+const ANCESTORS: &str = "-- ancestors(): the parents of some workspaces and of all above them
+WITH RECURSIVE above (id, parent_id) AS (
+    SELECT NULL::text COLLATE \"C\", q.id COLLATE \"C\" FROM unnest($2::text[]) AS q (id)
+    UNION
+    SELECT w.id, w.parent_id FROM (SELECT DISTINCT a.parent_id FROM above AS a) AS a
+    CROSS JOIN LATERAL (
+        SELECT w.id, w.parent_id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = $1 AND w.id = a.parent_id OFFSET 0
+    ) AS w)
+SELECT a.id, a.parent_id FROM above AS a WHERE a.id IS NOT NULL AND a.parent_id IS NOT NULL";
+
+/// All descendants of a tombstone are tombstones, so the walk can skip it.
+const LIVE_SUBTREES: &str = "-- live_subtrees(): some workspaces and all below them, without tombstones
+WITH RECURSIVE below (id) AS (
+    SELECT w.id FROM unnest($2::text[]) AS q (id)
+    CROSS JOIN LATERAL (
+        SELECT w.id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = $1 AND w.id = q.id AND NOT w.is_deleted OFFSET 0
+    ) AS w
+    UNION
+    SELECT w.id FROM below AS b
+    CROSS JOIN LATERAL (
+        SELECT w.id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = $1 AND w.parent_id = b.id AND NOT w.is_deleted OFFSET 0
+    ) AS w)
+SELECT b.id FROM below AS b LIMIT $3";
+
+/// Some workspaces and their descendants.
+pub(crate) struct Subtrees<'a> {
+    pub(crate) on: &'a Lease,
+    pub(crate) namespace: &'a Namespace,
+    pub(crate) roots: &'a [WorkspaceId],
+}
+
+impl Subtrees<'_> {
+    /// All of them, including tombstones. `None` if there are more than `limit`.
+    pub(crate) async fn ids(&self, limit: usize) -> Result<Option<Vec<WorkspaceId>>, StoreError> {
+        if self.roots.len() > limit {
+            return Ok(None);
+        }
+        let ids = subtrees(self.on, self.namespace, self.roots, limit + 1).await?;
+        Ok((ids.len() <= limit).then_some(ids))
+    }
+
+    /// Those of `ids` that are in the subtrees. The cost depends on `ids`, not on the subtrees.
+    pub(crate) async fn filter(
+        &self,
+        mut ids: HashSet<WorkspaceId>,
+    ) -> Result<HashSet<WorkspaceId>, StoreError> {
+        if ids.is_empty() || self.roots.is_empty() {
+            return Ok(HashSet::new());
+        }
+        if let Some(all) = self.ids(ids.len()).await? {
+            return Ok(all.into_iter().filter(|id| ids.contains(id)).collect());
+        }
+        let names: Vec<&str> = ids.iter().map(WorkspaceId::as_str).collect();
+        let mut parents: HashMap<WorkspaceId, WorkspaceId> = HashMap::new();
+        for row in &self.on.rows(ANCESTORS, &[&self.namespace.as_str(), &names]).await? {
+            let columns = Columns::of(row);
+            let parent = columns.parse("parent_id", WorkspaceId::parse)?;
+            parents.insert(columns.parse("id", WorkspaceId::parse)?, parent);
+        }
+        let roots: HashSet<&WorkspaceId> = self.roots.iter().collect();
+        ids.retain(|id| {
+            // The limit ends a cycle in a corrupt tree.
+            let mut path = successors(Some(id), |id| parents.get(*id)).take(parents.len() + 1);
+            path.any(|id| roots.contains(id))
+        });
+        Ok(ids)
+    }
+
+    /// At most `limit` live workspaces after an id, in order of id. It alternates between walking
+    /// down and scanning the namespace, further each time, until either has the answer.
+    pub(crate) async fn list(&self, after: &str, limit: usize) -> Result<Vec<Workspace>, StoreError> {
+        let mut found = Vec::new();
+        let mut scanned_to = after.to_owned();
+        let mut max_rows = limit.max(1);
+        loop {
+            if let Some(mut ids) = self.live_ids(max_rows).await? {
+                ids.retain(|id| id.as_str() > after);
+                ids.sort_unstable();
+                ids.truncate(limit);
+                return workspaces::list_these(self.on, self.namespace, &ids).await;
+            }
+            let size = max_rows.min(MAX_WINDOW_SIZE);
+            for _ in 0..max_rows / size {
+                let window = workspaces::list(self.on, self.namespace, &scanned_to, size).await?;
+                let next = window.get(size - 1).map(|last| last.id.to_string());
+                found.extend(self.filter_rows(window).await?);
+                found.truncate(limit);
+                match next {
+                    Some(next) if found.len() < limit => scanned_to = next,
+                    Some(_) | None => return Ok(found),
+                }
+            }
+            max_rows = max_rows.saturating_mul(4);
+        }
+    }
+
+    /// Like [`Self::filter`]. Rows name their parents, which are usually far fewer.
+    async fn filter_rows(&self, mut rows: Vec<Workspace>) -> Result<Vec<Workspace>, StoreError> {
+        let parents = rows.iter().filter_map(|row| row.parent_id.clone()).collect();
+        let parents = self.filter(parents).await?;
+        rows.retain(|row| {
+            row.parent_id.as_ref().is_some_and(|parent| parents.contains(parent))
+                || self.roots.contains(&row.id)
+        });
+        Ok(rows)
+    }
+
+    /// Like [`Self::ids`], for the workspaces that are registered and not deleted.
+    async fn live_ids(&self, limit: usize) -> Result<Option<Vec<WorkspaceId>>, StoreError> {
+        let parameters: [&(dyn ToSql + Sync); 3] =
+            [&self.namespace.as_str(), &texts(self.roots), &sql_limit(limit + 1)];
+        let rows = self.on.rows(LIVE_SUBTREES, &parameters).await?;
+        if rows.len() > limit {
+            return Ok(None);
+        }
+        let ids = rows.iter().map(|row| Columns::of(row).parse("id", WorkspaceId::parse));
+        Ok(Some(ids.collect::<Result<_, _>>()?))
+    }
+}

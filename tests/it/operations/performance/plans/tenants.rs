@@ -1,0 +1,123 @@
+//! A read costs what the caller may see or asks for, whatever else the database holds.
+
+use approval_api::{
+    names::{Action, Namespace, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::approval::Approval;
+use approval_store::{
+    Store,
+    approvals::listing::{Filter, Selection},
+};
+use uuid::Uuid;
+
+use super::{INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM, auto_explain::explain};
+use crate::database::Database;
+
+/// `large` has 5,000 children. `small` has three, and 210 that are deleted.
+const INSERT_TREE: &str = "
+    INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('default', gen_random_uuid());
+    INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name, is_deleted)
+    SELECT 'default', id, NULL, '', false FROM unnest(ARRAY['large', 'small']) AS id UNION ALL
+    SELECT 'default', 'l' || n, 'large', '', false FROM generate_series(1, 5000) AS n UNION ALL
+    SELECT 'default', 's' || n, 'small', '', n > 3 FROM generate_series(1, 213) AS n";
+
+/// Approval 1 is consumed, 2 and 3 are pending, and 4 is in a deleted workspace. All newer ones have
+/// expired in `l1`.
+const INSERT_APPROVALS: &str = "
+    INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
+        on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+        create_time, state, version, expire_time, decide_time, consume_time, consumed_by)
+    SELECT 'default', lpad(to_hex(n), 32, '0')::uuid, CASE n WHEN 3 THEN 's1' WHEN 4 THEN 's200' ELSE 'l1' END, 'deploy', '{}',
+        sha256(n::text::bytea), 'tokens:backend', '', '', 1, 1, 1, '', 0, now(),
+        CASE WHEN n = 1 THEN 'CONSUMED' WHEN n <= 3 THEN 'PENDING' ELSE 'EXPIRED' END, 1, now() + interval '1 day',
+        CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN now() END, CASE n WHEN 1 THEN 'tokens:backend' END
+    FROM generate_series(1, 12000) AS n";
+
+/// Reading all workspaces, tombstones, approvals or namespaces takes several times as many.
+const MAX_BUFFERS: u64 = 100;
+
+async fn large_tenant() -> Database {
+    let database = Database::new().await;
+    let client = database.connect().await;
+    for statements in [NO_AUTOVACUUM, INSERT_SMALL_NAMESPACES, INSERT_TREE, INSERT_APPROVALS] {
+        client.batch_execute(statements).await.expect("filled");
+    }
+    database
+}
+
+fn roots(id: &str) -> Vec<WorkspaceId> {
+    vec![WorkspaceId::parse(id).unwrap()]
+}
+
+/// Runs a read, and checks that none of its statements uses more than [`MAX_BUFFERS`].
+async fn cheaply<T>(database: &Database, read: impl AsyncFnOnce(Store) -> T) -> T {
+    let log = explain(database).await;
+    let result = read(database.store()).await;
+    let plans = log.plans(database).await;
+    assert!(!plans.is_empty());
+    for (label, plan) in plans.iter().filter(|(label, _)| label != "check_server") {
+        let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64().unwrap());
+        assert!(blocks[0] + blocks[1] <= MAX_BUFFERS, "{label}: {plan:#}");
+    }
+    result
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn reads_of_large_and_small_teams_use_few_buffers() {
+    let database = large_tenant().await;
+    let namespace = Namespace::default_namespace();
+    for (team, pending, first_page) in [("large", 2, "l1 l10 l100 l1000 l1001"), ("small", 3, "s1 s2 s3 small")] {
+        let visible = Selection::Below(roots(team));
+        let read = async |store: Store| store.pending(&namespace, (&visible, None), &visible).await;
+        assert_eq!(cheaply(&database, read).await.unwrap().0, [Uuid::from_u128(pending)]);
+
+        let roots = roots(team);
+        let read = async |store: Store| store.workspaces(&namespace, "", Some(&roots[..]), 5).await;
+        let page = cheaply(&database, read).await.unwrap();
+        assert_eq!(Vec::from_iter(page.iter().map(|one| one.id.as_str())).join(" "), first_page);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn history_of_a_team_with_many_tombstones_begins_on_the_first_page() {
+    let store = large_tenant().await.store();
+    let filter = Filter { workspaces: Selection::Below(roots("small")), ..Filter::default() };
+    let page = store.approvals(&Namespace::default_namespace(), &filter, None, 50).await.unwrap();
+    let ids: Vec<u128> = page.approvals.iter().map(|one| one.id().as_u128()).collect();
+    assert_eq!((ids, page.rest), (vec![4, 3], None));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn last_approved_request_is_found_without_a_scan() {
+    let database = large_tenant().await;
+    for (action, expected) in [("deploy", Some(Uuid::from_u128(1))), ("scale", None)] {
+        let newest = Approval::example().with_request(|request| {
+            request.namespace = Namespace::default_namespace();
+            request.id = Uuid::max();
+            request.operation.workspace_id = WorkspaceId::parse("l1").unwrap();
+            request.operation.action = Action::parse(action).unwrap();
+        });
+        let read = async |store: Store| store.last_approved_before(&newest.request).await;
+        assert_eq!(cheaply(&database, read).await.unwrap(), expected);
+        database.connect().await.batch_execute("ANALYZE").await.expect("analyzed");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn namespaces_with_pending_requests_are_found_without_visiting_the_others() {
+    let database = large_tenant().await;
+    let [busy, idle] = ["default", "small-1"].map(|name| Namespace::parse(name).unwrap());
+    for (among, expected) in [
+        (Selector::All, vec![busy.clone()]),
+        (Selector::Some(vec![busy.clone(), idle.clone()]), vec![busy]),
+        (Selector::Some(vec![idle]), vec![]),
+    ] {
+        let read = async |store: Store| store.namespaces_with_pending(&among, 20).await;
+        assert_eq!(cheaply(&database, read).await.unwrap(), expected);
+    }
+}
