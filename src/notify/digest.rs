@@ -392,6 +392,7 @@ impl EndpointWorker {
             event,
             &logged.annotations,
             runs.get(&hash),
+            &logged.origin,
             &breadcrumbs,
             &policy,
             self.public_url.as_ref(),

@@ -8,7 +8,7 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::approval::{
-    Entry, EntryKind, Event, EventKind,
+    Entry, EntryKind, Event, EventKind, deadlines::is_reminder,
     stop::{StopEvent, is_everywhere},
 };
 use approval_store::log::events::LoggedEvent;
@@ -83,8 +83,8 @@ impl Endpoint {
         }
     }
 
-    /// Whether the endpoint gets an event. An approval is escalated to one workspace, so people are
-    /// notified only through endpoints that name this exact workspace or all workspaces.
+    /// Whether the endpoint gets an event. An escalation reaches people through the endpoints that
+    /// name its exact workspace. A timed one also reminds those who know of the request.
     pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
         if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
             return false;
@@ -93,6 +93,7 @@ impl Endpoint {
             (Selector::All, _) => true,
             (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
                 named.contains(&event.workspace_id) && self.covers(&logged.origin)
+ || is_reminder(event) && self.was_notified(event, &logged.origin)
             }
             // After a move, an escalation can name a workspace that is no longer an ancestor.
             (Selector::Some(_), _) => {
@@ -101,6 +102,15 @@ impl Endpoint {
             }
         };
         is_addressed && self.events.selects(&EntryKind::Approval(event.kind))
+    }
+
+    /// Whether the endpoint got the request itself, or one of its escalations before this one.
+    fn was_notified(&self, escalation: &Event, origin: &[WorkspaceId]) -> bool {
+        if self.events.selects(&EntryKind::Approval(EventKind::Requested)) {
+            return self.covers(origin);
+        }
+        let level = origin.iter().position(|id| *id == escalation.workspace_id);
+        level.and_then(|level| origin.get(1..level)).is_some_and(|passed| self.covers(passed))
     }
 
     /// Whether a webhook gets an entry of the log.
@@ -202,4 +212,56 @@ fn receiver(config: &NotifyConfig) -> Result<Receiver> {
 
 pub(super) fn read(file: &Path, key: &str) -> Result<String> {
     std::fs::read_to_string(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_core::approval::{Approval, deadlines};
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    fn chat(workspace: &str, events: &str) -> Endpoint {
+        let text = format!(
+            "name = 'chat'\nkind = 'slack'\nurl_file = 'url'\nworkspaces = ['{workspace}']\n{events}"
+        );
+        let config: NotifyConfig = toml::from_str(&text).unwrap();
+        let channel = Channel::Slack(ReceiverUrl::parse("http://127.0.0.1:1").unwrap());
+        Endpoint::with_receiver(&config, config.name.clone(), Receiver::People(channel), None)
+    }
+
+    #[test]
+    fn timed_step_reminds_the_endpoints_that_know_of_the_request() {
+        let path = ["ws-1", "team", "unit", "org"].map(|id| WorkspaceId::parse(id).unwrap());
+        let mut approval = Approval::example();
+        approval.status.escalated_to = Some(path[1].clone());
+        let created = approval.request.create_time;
+        let timed = deadlines::apply(&approval, &path, created + SignedDuration::from_hours(1)).remove(0);
+        let logged = LoggedEvent {
+            revision: 3,
+            tag: 0,
+            follows: 0,
+            entry: Entry::Approval(timed.clone()),
+            annotations: Default::default(),
+            path: path[2..].into(),
+            origin: path[..].into(),
+        };
+        let escalations = "events = ['ESCALATED']";
+        for (workspace, events, expected) in [
+            ("ws-1", "", true),
+            ("team", "", true),
+            ("org", "", true),
+            ("other", "", false),
+            ("team", "events = ['REQUESTED']", false),
+            ("ws-1", escalations, false),
+            ("team", escalations, true),
+            ("unit", escalations, true),
+            ("org", escalations, false),
+        ] {
+            let is_sent = chat(workspace, events).subscribes_to(&timed, &logged);
+            assert_eq!(is_sent, expected, "{workspace} {events}");
+        }
+        let immediate = Event { time: created, ..timed };
+        assert!(!chat("ws-1", "").subscribes_to(&immediate, &logged));
+    }
 }

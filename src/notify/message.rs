@@ -4,7 +4,7 @@
 use approval_api::{
     digest::Context,
     escape::quoted,
-    names::{Namespace, Principal, Text},
+    names::{Namespace, Principal, Text, WorkspaceId},
     proto::{Approval, ApprovalState},
 };
 use approval_core::approval::{self, Annotations, Event, EventKind, stop::StopEvent};
@@ -107,12 +107,13 @@ fn summary(approval: &approval::Approval, annotations: &Annotations, policy: &Po
 }
 
 impl Notice {
-    /// The notice for an event. `breadcrumbs` has the names of the workspace and its ancestors,
-    /// from the root.
+    /// The notice for an event. `path` is the workspace and its ancestors, and `breadcrumbs` has
+    /// their names, from the root.
     pub(super) fn new(
         event: &Event,
         annotations: &Annotations,
         earlier_runs: Option<&EarlierRuns>,
+        path: &[WorkspaceId],
         breadcrumbs: &[String],
         policy: &Policy,
         public_url: Option<&PublicUrl>,
@@ -132,7 +133,7 @@ impl Notice {
             None => format!("approvalctl show {}", request.id),
         };
         let blocked_reason = match approval.state() {
-            ApprovalState::Pending => policy.blocked_reason(&event.approval).unwrap_or_default(),
+            ApprovalState::Pending => policy.blocked_reason(&event.approval, path).unwrap_or_default(),
             _ => String::new(),
         };
         let highlights = match approval.state() {

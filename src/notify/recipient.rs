@@ -1,7 +1,7 @@
 //! Who is notified of a request, when each person has their own topic.
 
 use approval_api::names::{OnBehalfOf, WorkspaceId};
-use approval_core::approval::{Event, EventKind};
+use approval_core::approval::{Event, deadlines::is_reminder};
 use approval_policy::Policy;
 
 /// The person behind a topic.
@@ -21,7 +21,7 @@ impl Recipient {
         policy: &Policy,
     ) -> bool {
         // A new request goes to its workspace's parent at once, which says nothing about its owner.
-        if event.kind == EventKind::Escalated && event.time > event.approval.request.create_time {
+        if is_reminder(event) {
             return true;
         }
         // An agent can name anybody as its owner, but its token confines it to its person's

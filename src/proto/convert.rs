@@ -228,10 +228,10 @@ pub fn hide_last_run(approval: &mut proto::Approval, reader: &Principal) {
 /// Converts the gate's response. `inbox` is the address of the inbox page.
 pub fn gate_response(
     gate_outcome: &GateOutcome,
+    blocked_reason: Option<String>,
     policy: &Policy,
     inbox: Option<&PublicUrl>,
 ) -> Result<proto::RequireApprovalResponse, Error> {
-    let mut blocked_reason = None;
     let mut url = None;
     let (outcome, about, retry_after, replayed) = match gate_outcome {
         GateOutcome::Allowed(allowance) => {
@@ -243,7 +243,6 @@ pub fn gate_response(
             (proto::Outcome::Approved, approval, None, *replayed)
         }
         GateOutcome::Pending { approval, .. } | GateOutcome::Unused(approval) => {
-            blocked_reason = policy.blocked_reason(approval);
             let page = page_of(&approval.request.namespace, &[approval.id()]);
             url = inbox.map(|inbox| inbox.join(&page));
             (proto::Outcome::Pending, approval, None, false)

@@ -253,7 +253,19 @@ impl ApprovalService {
             GateOutcome::Allowed(_) => METRICS.gate_exempt.inc(),
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
-        convert::gate_response(&outcome, &caller.policy, self.inbox.as_ref())
+        let blocked_reason = self.blocked_reason(&caller, &outcome).await;
+        convert::gate_response(&outcome, blocked_reason, &caller.policy, self.inbox.as_ref())
+    }
+
+    /// Why a pending request cannot be approved. It only explains the outcome, so a failed read
+    /// returns `None`.
+    async fn blocked_reason(&self, caller: &Caller, outcome: &GateOutcome) -> Option<String> {
+        let GateOutcome::Pending { approval, .. } = outcome else { return None };
+        let workspace = &approval.request.operation.workspace_id;
+        // Ancestors only add approvers, so the tree is read only if there are too few without them.
+        caller.policy.blocked_reason(approval, std::slice::from_ref(workspace))?;
+        let path = self.store.path(&approval.request.namespace, workspace).await.ok()?;
+        caller.policy.blocked_reason(approval, &path)
     }
 
     /// Asks the gate until there is a decision, each time under the current policy.

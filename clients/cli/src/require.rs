@@ -176,7 +176,7 @@ async fn require(
 
 fn pending(approval: &Approval, blocked_reason: &str) -> String {
     let then = match blocked_reason {
-        "" => format!("approvers have been asked{}", after("; ", &display::progress(approval))),
+        "" => format!("it needs approval{}", after("; ", &display::progress(approval))),
         blocked_reason => format!("it cannot be approved: {}", Visible(blocked_reason)),
     };
     format!("{}; {then}", operation(approval))

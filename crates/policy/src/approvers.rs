@@ -41,17 +41,21 @@ impl Policy {
     }
 
     /// Why a pending request cannot be approved, as far as the policy can tell: it names too few
-    /// people besides the requester.
-    pub fn blocked_reason(&self, approval: &Approval) -> Option<String> {
+    /// people besides the requester. `path` is its workspace and the ancestors.
+    pub fn blocked_reason(&self, approval: &Approval, path: &[WorkspaceId]) -> Option<String> {
         let request = &approval.request;
         let people = self.people();
-        let named =
-            self.binding_index.named_approvers(&request.namespace, &request.operation.action)?;
+        let action = &request.operation.action;
+let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
         let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
         (able < needed as usize).then(|| {
-            let able = if able == 1 { "1 person".to_owned() } else { format!("{able} people") };
-            format!("{needed} must approve, but the policy names only {able} who can")
+            let able = match able {
+                0 => "nobody".to_owned(),
+                1 => "only 1 person".to_owned(),
+                _ => format!("only {able} people"),
+            };
+            format!("{needed} must approve, but the policy names {able} who can")
         })
     }
 
@@ -265,7 +269,7 @@ mod tests {
             (THREE, "corp:alice bob@corp.example", one),
             (GROUP, "corp:alice", None),
         ] {
-            let blocked_reason = policy(approvers, "").blocked_reason(&request(requester));
+            let blocked_reason = policy(approvers, "").blocked_reason(&request(requester), &[]);
             assert_eq!(blocked_reason.as_deref(), expected, "{approvers} {requester}");
         }
     }

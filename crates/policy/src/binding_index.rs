@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use approval_api::{
-    names::{Action, Namespace, Principal},
+    names::{Action, Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
 use approval_core::approval::people::{Actor, People};
@@ -18,11 +18,11 @@ pub(super) struct BindingIndex {
     /// The bindings with placeholders. A policy needs only a few, so these are scanned.
     with_patterns: Vec<usize>,
     approver_sets: Vec<ApproverSet>,
-    /// Indices of approver sets. The key `None` is for those that cover all namespaces.
-    approver_sets_by_namespace: HashMap<Option<Namespace>, Vec<usize>>,
+    /// Indices of approver sets. `None` is for those that cover all namespaces or all workspaces.
+    approver_sets_by_scope: HashMap<(Option<Namespace>, Option<WorkspaceId>), Vec<usize>>,
 }
 
-/// The approvers of all bindings that have the same namespaces and actions.
+/// The approvers of all bindings that have the same namespaces, workspaces and actions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct ApproverSet {
     actions: Selector<Action>,
@@ -47,38 +47,47 @@ impl BindingIndex {
             if binding.role == Role::Approver {
                 let namespaces =
                     if binding.captures_namespace() { &Selector::All } else { &binding.namespaces };
-                alike.entry((namespaces, &binding.actions)).or_default().push(at);
+let workspaces = if binding.captures_workspace() { &Selector::All } else { &binding.workspaces };
+alike.entry((namespaces, workspaces, &binding.actions)).or_default().push(at);
             }
         }
         // In the order of the file, so that all servers count approvers in the same order.
         let mut alike: Vec<_> = alike.into_iter().collect();
         alike.sort_by(|(_, one), (_, other)| one.cmp(other));
-        for (set, ((namespaces, actions), alike)) in alike.into_iter().enumerate() {
+        for (set, ((namespaces, workspaces, actions), alike)) in alike.into_iter().enumerate() {
             let named = approvers::named(alike.into_iter().map(|at| &bindings[at]), people);
             index.approver_sets.push(ApproverSet { actions: actions.clone(), named });
-            let keys = match namespaces {
-                Selector::All => vec![None],
-                Selector::Some(namespaces) => namespaces.iter().cloned().map(Some).collect(),
-            };
-            for key in keys {
-                index.approver_sets_by_namespace.entry(key).or_default().push(set);
+            for namespace in keys(namespaces) {
+                for workspace in keys(workspaces) {
+                    let scope = (namespace.clone(), workspace);
+                    index.approver_sets_by_scope.entry(scope).or_default().push(set);
+                }
             }
         }
         index
     }
 
-    /// The principals that are named as approvers of an action, possibly with duplicates. `None` if
-    /// groups are approvers, too.
+    /// The principals that are named as approvers of an action along a path, possibly with
+    /// duplicates. `None` if groups are approvers, too.
     pub(super) fn named_approvers(
         &self,
         namespace: &Namespace,
         action: &Action,
+        path: &[WorkspaceId],
     ) -> Option<impl Iterator<Item = &Actor>> {
-        let keys = [Some(namespace.clone()), None];
-        let sets = keys.iter().filter_map(|key| self.approver_sets_by_namespace.get(key)).flatten();
+        let workspaces = [None].into_iter().chain(path.iter().cloned().map(Some));
+        let scopes = workspaces.flat_map(|id| [(Some(namespace.clone()), id.clone()), (None, id)]);
+        let sets = scopes.filter_map(|scope| self.approver_sets_by_scope.get(&scope)).flatten();
         let sets = sets.map(|set| &self.approver_sets[*set]);
         let named = sets.filter(|set| set.actions.selects(action)).map(|set| set.named.as_ref());
         Some(named.collect::<Option<Vec<_>>>()?.into_iter().flatten())
+    }
+}
+
+fn keys<T: Clone>(selector: &Selector<T>) -> Vec<Option<T>> {
+    match selector {
+        Selector::All => vec![None],
+        Selector::Some(names) => names.iter().cloned().map(Some).collect(),
     }
 }
 
@@ -137,9 +146,8 @@ mod fuzz_tests {
     fn binding() -> impl Strategy<Value = Binding> {
         let role = select(&[Role::Approver, Role::Requester][..]);
         let groups = prop_oneof![3 => Just(Vec::new()), 1 => vec(principal(), 1..3)];
-        (role, vec(principal(), 0..3), groups, selector(), selector()).prop_map(
-            |(role, principals, groups, namespaces, actions)| {
-                let workspaces = Selector::All;
+        (role, vec(principal(), 0..3), groups, selector(), selector(), selector()).prop_map(
+            |(role, principals, groups, namespaces, workspaces, actions)| {
                 Binding {
                     role,
                     principals,
@@ -178,15 +186,20 @@ mod fuzz_tests {
         }
 
         #[test]
-        fn approvers_are_found_as_in_a_scan(policy in policy(), namespace in "[xz]", action in "[yz]") {
+        fn approvers_are_found_as_in_a_scan(
+            policy in policy(), namespace in "[xz]", action in "[yz]", path in vec("[xyz]", 1..3),
+        ) {
+            let path: Vec<_> = path.iter().map(|id| WorkspaceId::parse(id).unwrap()).collect();
             let namespace = Namespace::parse(namespace).unwrap();
             let action = Action::parse(action).unwrap();
             let bindings = policy.bindings.iter().filter(|binding| {
-                binding.namespaces.selects(&namespace) && binding.actions.selects(&action)
+                binding.namespaces.selects(&namespace)
+                    && binding.actions.selects(&action)
+                    && path.iter().any(|id| binding.workspaces.selects(id))
             });
             let scanned: Option<BTreeSet<Principal>> = approvers::named(bindings, &policy.people)
                 .map(|named| named.into_iter().map(|one| one.principal).collect());
-            let found = policy.binding_index.named_approvers(&namespace, &action);
+            let found = policy.binding_index.named_approvers(&namespace, &action, &path);
             let found = found.map(|named| named.map(|one| one.principal.clone()).collect());
             prop_assert_eq!(found, scanned);
         }

@@ -149,7 +149,7 @@ impl Card {
             state: display::state(&summary, now),
             follow_up: display::follow_up(&summary),
             blocked_reason: (summary.state() == ApprovalState::Pending)
-                .then(|| policy.blocked_reason(approval))
+                .then(|| policy.blocked_reason(approval, reader.path(approval)))
                 .flatten()
                 .unwrap_or_default(),
             expiry_warning: if expires_soon { time_left.clone() } else { String::new() },

@@ -145,7 +145,7 @@ impl Reader<'_> {
             }
         };
         warn(NoticeKind::Highlights, &display::highlights(summary));
-        if let Some(why) = self.caller.policy.blocked_reason(approval) {
+        if let Some(why) = self.caller.policy.blocked_reason(approval, self.path(approval)) {
             warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
         }
         if self.may_list(approval) {

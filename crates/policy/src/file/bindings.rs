@@ -138,6 +138,35 @@ fn ambiguity(binding: &Binding, pattern: &GroupPattern, owner: &Binding) -> Opti
     ))
 }
 
+/// Refuses a group of `approvers_from` that somebody could join by naming a tenant or a workspace.
+/// Cases need no check, because they can only repeat the groups of their action.
+pub(super) fn check_required_groups(
+    lists: &[&Spanned<Vec<Principal>>],
+    bindings: &[Binding],
+    errors: &mut FileErrors,
+) {
+    let as_pattern = |group: &Principal| GroupPattern::parse(group).ok().flatten();
+    let required = lists.iter().flat_map(|list| list.get_ref()).filter_map(as_pattern);
+    let bound = bindings.iter().flat_map(|binding| &binding.patterns).cloned();
+    let patterns: Vec<GroupPattern> = bound.chain(required).collect();
+    for list in lists {
+        for group in list.get_ref() {
+            let own = as_pattern(group);
+            let matching = patterns.iter().find(|pattern| match &own {
+                Some(own) => own != *pattern && own.overlaps(pattern),
+                None => pattern.captures(group).is_some(),
+            });
+            if let Some(pattern) = matching {
+                let message = format!(
+                    "the group {group} in approvers_from also matches {pattern}, so the name of a \
+                     tenant or workspace could make somebody a member; rename the group"
+                );
+                errors.add(&list.span(), message);
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::file;
@@ -170,6 +199,25 @@ mod tests {
             ("groups = ['a:{namespace}/{workspace}', 'b:{namespace}']", "same placeholders"),
         ] {
             assert!(errors(&[binding]).contains(problem), "{binding}: {}", errors(&[binding]));
+        }
+    }
+
+    #[test]
+    fn required_group_cannot_be_joined_by_naming_a_tenant() {
+        let tenant = "groups = ['a:lead/{namespace}']; workspaces = ['*']";
+        for (groups, is_valid) in [
+            ("'a:lead/{namespace}', 'a:security'", true),
+            ("'a:security/{namespace}'", true),
+            ("'a:lead/security'", false),
+            ("'a:lead/{namespace}-security'", false),
+            ("'a:security/{namespace}', 'a:security/global'", false),
+        ] {
+            for table in ["defaults", "actions.deploy"] {
+                let rule = format!("[{table}]; approvals_required = 2; approvers_from = [{groups}]");
+                let found = errors(&[&format!("{tenant}; {rule}")]);
+                let is_expected = if is_valid { found.is_empty() } else { found.contains("also matches") };
+                assert!(is_expected, "{rule}: {found}");
+            }
         }
     }
 

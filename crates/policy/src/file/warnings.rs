@@ -5,7 +5,7 @@ use toml::Spanned;
 
 use super::{PolicyFile, RuleTable, WHOLE_FILE};
 use crate::{
-    GroupPattern, Policy, lint,
+    GroupPattern, Policy, UnlistedActions, lint,
     parse::document::{self, FileError, FileErrors},
 };
 
@@ -27,6 +27,22 @@ pub fn warnings(
             warnings.add(&line, format!("{name}, case {}: {warning}", index + 1));
         }
     }
+    let listed = actions.iter().filter_map(|(name, table)| {
+        Some((name.get_ref().as_str(), table, policy.actions().get(name.get_ref())?))
+    });
+    let gates_others = policy.unlisted_actions() == UnlistedActions::Gate;
+    let unlisted = gates_others.then_some(("unlisted actions", &file.defaults, policy.defaults()));
+    for (name, table, rule) in listed.chain(unlisted) {
+        if let Some(steps) = table.escalate_after.as_ref().or(file.defaults.escalate_after.as_ref())
+            && rule.escalate_after.first().is_some_and(|first| *first >= rule.pending_ttl)
+        {
+            let message = format!(
+                "{name}: requests expire before the first step of escalate_after, so nobody is \
+                 reminded; add a step that is shorter than pending_ttl, or set escalate_after = []"
+            );
+            warnings.add(&steps.span(), message);
+        }
+    }
     let is_literal = |group: &Principal| matches!(GroupPattern::parse(group), Ok(None));
     let written = |table: &RuleTable| table.approvers_from.clone();
     for groups in [&file.defaults].into_iter().chain(actions.values()).filter_map(written) {
@@ -38,4 +54,24 @@ pub fn warnings(
     }
     policy.unusable_routes().into_iter().for_each(|warning| warnings.add(&WHOLE_FILE, warning));
     warnings.finish().err().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::file;
+
+    #[test]
+    fn explicit_steps_that_all_come_after_the_expiry_get_a_warning() {
+        for (defaults, own, lines) in [
+            ("", "", vec![]),
+            ("", "escalate_after = ['5m', '1h']", vec![]),
+            ("", "escalate_after = ['10m', '1h']", vec![4]),
+            ("escalate_after = ['1h']", "", vec![2]),
+            ("escalate_after = ['1h']", "escalate_after = []", vec![]),
+        ] {
+            let text = format!("[defaults]\n{defaults}\n[actions.a]\n{own}\npending_ttl = '10m'\n");
+            let warnings = file::warnings(&text, &file::parse(&text).unwrap(), |_| false);
+            assert_eq!(Vec::from_iter(warnings.iter().map(|one| one.line)), lines, "{text}");
+        }
+    }
 }

@@ -11,3 +11,4 @@ mod explain;
 mod refusals;
 mod reload;
 pub mod series;
+mod too_few_approvers;

@@ -23,7 +23,7 @@ use crate::{
 const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
 
 /// The team is notified of requests below its workspace, with no second message for their first
-/// escalation. Channels of ancestors are notified of escalations to them.
+/// escalation. Channels of ancestors are notified of escalations to them, which remind the team.
 #[tokio::test]
 #[ignore = "slow"]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
@@ -78,7 +78,8 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     database.move_clock("61 minutes").await;
     let message = above.next().await.json();
     assert!(message["text"].as_str().expect("a text").contains("Delete workspace w1"), "{message}");
-    assert!(team.received().is_empty(), "one message is enough");
+    let reminder = team.next().await.json().to_string();
+    assert!(reminder.contains("Still waiting for approval"), "{reminder}");
 
     // Both chats were notified of the request, so they are notified of its outcome.
     server.caller("alice").await.deny(&id).await;

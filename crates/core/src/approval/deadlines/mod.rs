@@ -42,6 +42,13 @@ pub(super) fn escalate(approval: &Approval, to: &WorkspaceId, now: Timestamp) ->
     escalated
 }
 
+/// Whether an event is an escalation of a request that has waited for a step of `escalate_after`,
+/// unlike the one that takes a new request to its workspace's parent.
+pub fn is_reminder(event: &Event) -> bool {
+    event.kind == EventKind::Escalated
+        && first_step(&event.approval.request).is_some_and(|step| step <= event.time)
+}
+
 /// The time of a new request's first escalation.
 pub(super) fn first_step(request: &Request) -> Option<Timestamp> {
     step_after(request, request.create_time)

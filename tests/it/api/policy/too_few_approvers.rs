@@ -1,0 +1,40 @@
+//! Requesters and readers learn when the policy names too few approvers for a workspace.
+
+use approval_client::proto::{NoticeKind, RequireApprovalRequest};
+
+use crate::{
+    database::Database,
+    harness::{binding, id, request},
+    server::ServerBuilder,
+};
+
+#[tokio::test]
+async fn approvers_are_counted_along_the_path() {
+    let policy = [
+        "[actions.deploy]\n[[bindings]]\nrole = 'approver'\ngroups = ['tokens:sre']\n\
+         workspaces = ['ops']\nactions = ['*']\n"
+            .to_owned(),
+        binding("requester", "backend", "workspaces = ['*']"),
+        binding("admin", "admin", "workspaces = ['*']"),
+        binding("approver", "alice", "workspaces = ['staging']\nactions = ['*']"),
+        binding("approver", "bob", "workspaces = ['prod']\nactions = ['*']"),
+    ];
+    let database = Database::new().await;
+    let server = ServerBuilder::new(&database.url).policy(&policy.concat()).start().await;
+    let admin = server.caller("admin").await;
+    let backend = server.caller("backend").await;
+    for (workspace, parent) in [("staging", ""), ("w1", "staging"), ("ops", ""), ("w2", "ops")] {
+        admin.put_workspace(workspace, parent).await.unwrap();
+    }
+    let nobody = "1 must approve, but the policy names nobody who can";
+    for (workspace, person, expected) in
+        [("w1", "sam", ""), ("w1", "alice", nobody), ("uncovered", "sam", nobody), ("w2", "alice", "")]
+    {
+        let call = RequireApprovalRequest { on_behalf_of: person.into(), ..request(workspace, "deploy") };
+        let held = backend.ask(call).await.unwrap();
+        assert_eq!(held.blocked_reason, expected, "{workspace} for {person}");
+        let notices = admin.get(&id(&held)).await.unwrap().reader_view.unwrap().notices;
+        let has_notice = notices.iter().any(|notice| notice.kind() == NoticeKind::TooFewApprovers);
+        assert_eq!(has_notice, !expected.is_empty(), "{workspace} for {person}");
+    }
+}
