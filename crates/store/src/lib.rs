@@ -33,8 +33,8 @@ mod request_groups;
 pub mod schema;
 pub mod sessions;
 mod stops;
-pub mod subtrees;
-mod tree_changes;
+mod subtrees;
+pub mod tree_changes;
 pub mod workspaces;
 
 pub use client::connection::{Connection, Lease};

@@ -73,9 +73,9 @@ WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
 const LIST_THESE: &str = "-- list_these_workspaces(): in order of id
-SELECT w.namespace, w.id, w.parent_id, w.display_name FROM unnest($2::text[]) AS q (id)
+SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.namespace, w.id, w.parent_id, w.display_name FROM approval_authority.workspaces AS w
+    SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w
 ORDER BY w.id";
@@ -256,6 +256,7 @@ fn listed_workspace(row: &Row) -> Result<Workspace, StoreError> {
         id: columns.parse("id", WorkspaceId::parse)?,
         parent_id: columns.parse_optional("parent_id", WorkspaceId::parse)?,
         display_name: columns.get("display_name")?,
+        tags: columns.optional_json("tags")?.unwrap_or_default(),
     })
 }
 
