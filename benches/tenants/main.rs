@@ -9,6 +9,7 @@
 mod bench;
 mod delivery;
 mod import;
+mod reads;
 mod table;
 
 use table::Table;
@@ -19,4 +20,7 @@ async fn main() {
     table.add("import", import::measure).await;
     table.add("webhooks", delivery::measure_webhooks).await;
     table.add("proofs", delivery::measure_proofs).await;
+    table.add("subtrees", reads::measure_subtrees).await;
+    table.add("inbox", reads::measure_inbox).await;
+    table.add("streams", reads::measure_streams).await;
 }

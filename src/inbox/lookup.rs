@@ -273,7 +273,8 @@ impl Inbox {
         }
         let store = self.service.store.for_reader(&caller.principal);
         // One more, because the current namespace may be among them.
-        let pending = store.namespaces_with_pending(&caller.namespaces(), MAX_OTHER_NAMESPACES + 1).await?;
+        let pending =
+            store.namespaces_with_pending(&caller.namespaces(), MAX_OTHER_NAMESPACES + 1).await?;
         let others = pending.into_iter().filter(|other| *other != user.namespace);
         Ok(others
             .take(MAX_OTHER_NAMESPACES)

@@ -8,7 +8,8 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::approval::{
-    Entry, EntryKind, Event, EventKind, deadlines::is_reminder,
+    Entry, EntryKind, Event, EventKind,
+    deadlines::is_reminder,
     stop::{StopEvent, is_everywhere},
 };
 use approval_store::log::events::LoggedEvent;
@@ -93,7 +94,7 @@ impl Endpoint {
             (Selector::All, _) => true,
             (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
                 named.contains(&event.workspace_id) && self.covers(&logged.origin)
- || is_reminder(event) && self.was_notified(event, &logged.origin)
+                    || is_reminder(event) && self.was_notified(event, &logged.origin)
             }
             // After a move, an escalation can name a workspace that is no longer an ancestor.
             (Selector::Some(_), _) => {
@@ -236,7 +237,8 @@ mod tests {
         let mut approval = Approval::example();
         approval.status.escalated_to = Some(path[1].clone());
         let created = approval.request.create_time;
-        let timed = deadlines::apply(&approval, &path, created + SignedDuration::from_hours(1)).remove(0);
+        let timed =
+            deadlines::apply(&approval, &path, created + SignedDuration::from_hours(1)).remove(0);
         let logged = LoggedEvent {
             revision: 3,
             tag: 0,

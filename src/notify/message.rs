@@ -133,7 +133,9 @@ impl Notice {
             None => format!("approvalctl show {}", request.id),
         };
         let blocked_reason = match approval.state() {
-            ApprovalState::Pending => policy.blocked_reason(&event.approval, path).unwrap_or_default(),
+            ApprovalState::Pending => {
+                policy.blocked_reason(&event.approval, path).unwrap_or_default()
+            }
             _ => String::new(),
         };
         let highlights = match approval.state() {

@@ -46,7 +46,7 @@ impl Policy {
         let request = &approval.request;
         let people = self.people();
         let action = &request.operation.action;
-let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
+        let named = self.binding_index.named_approvers(&request.namespace, action, path)?;
         let able = approval.count_eligible(named.cloned(), people);
         let needed = request.approvals_required;
         (able < needed as usize).then(|| {

@@ -47,8 +47,9 @@ impl BindingIndex {
             if binding.role == Role::Approver {
                 let namespaces =
                     if binding.captures_namespace() { &Selector::All } else { &binding.namespaces };
-let workspaces = if binding.captures_workspace() { &Selector::All } else { &binding.workspaces };
-alike.entry((namespaces, workspaces, &binding.actions)).or_default().push(at);
+                let workspaces =
+                    if binding.captures_workspace() { &Selector::All } else { &binding.workspaces };
+                alike.entry((namespaces, workspaces, &binding.actions)).or_default().push(at);
             }
         }
         // In the order of the file, so that all servers count approvers in the same order.
@@ -147,16 +148,14 @@ mod fuzz_tests {
         let role = select(&[Role::Approver, Role::Requester][..]);
         let groups = prop_oneof![3 => Just(Vec::new()), 1 => vec(principal(), 1..3)];
         (role, vec(principal(), 0..3), groups, selector(), selector(), selector()).prop_map(
-            |(role, principals, groups, namespaces, workspaces, actions)| {
-                Binding {
-                    role,
-                    principals,
-                    groups,
-                    patterns: Vec::new(),
-                    namespaces,
-                    workspaces,
-                    actions,
-                }
+            |(role, principals, groups, namespaces, workspaces, actions)| Binding {
+                role,
+                principals,
+                groups,
+                patterns: Vec::new(),
+                namespaces,
+                workspaces,
+                actions,
             },
         )
     }

@@ -34,7 +34,8 @@ WITH RECURSIVE above (id, parent_id) AS (
 SELECT a.id, a.parent_id FROM above AS a WHERE a.id IS NOT NULL AND a.parent_id IS NOT NULL";
 
 /// All descendants of a tombstone are tombstones, so the walk can skip it.
-const LIVE_SUBTREES: &str = "-- live_subtrees(): some workspaces and all below them, without tombstones
+const LIVE_SUBTREES: &str =
+    "-- live_subtrees(): some workspaces and all below them, without tombstones
 WITH RECURSIVE below (id) AS (
     SELECT w.id FROM unnest($2::text[]) AS q (id)
     CROSS JOIN LATERAL (
@@ -95,7 +96,11 @@ impl Subtrees<'_> {
 
     /// At most `limit` live workspaces after an id, in order of id. It alternates between walking
     /// down and scanning the namespace, further each time, until either has the answer.
-    pub(crate) async fn list(&self, after: &str, limit: usize) -> Result<Vec<Workspace>, StoreError> {
+    pub(crate) async fn list(
+        &self,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<Workspace>, StoreError> {
         let mut found = Vec::new();
         let mut scanned_to = after.to_owned();
         let mut max_rows = limit.max(1);

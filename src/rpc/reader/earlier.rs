@@ -88,11 +88,17 @@ impl ApprovalService {
 
     /// `None` unless the caller may list the workspace. Even a requester's own approval would reveal
     /// that nobody else has had one since.
-    async fn last_approved(&self, caller: &Caller, approval: &Approval) -> Result<Option<Uuid>, Error> {
+    async fn last_approved(
+        &self,
+        caller: &Caller,
+        approval: &Approval,
+    ) -> Result<Option<Uuid>, Error> {
         let request = &approval.request;
         let namespace = &request.namespace;
         let store = self.store.for_reader(&caller.principal);
-        let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else { return Ok(None) };
+        let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else {
+            return Ok(None);
+        };
         if !is_in_scope(&scope, &store, namespace, &request.operation.workspace_id).await? {
             return Ok(None);
         }
@@ -113,7 +119,7 @@ impl ApprovalService {
         };
         let caller = caller.calling(Rpc::ListApprovals);
         let before = Some(request.id);
-match self.find(&caller, &request.namespace, search, before, MAX_EARLIER_REQUESTS).await {
+        match self.find(&caller, &request.namespace, search, before, MAX_EARLIER_REQUESTS).await {
             Ok(page) => Ok(page.approvals),
             // A requester sees only its own approval.
             Err(Error::RoleMissing) => Ok(Vec::new()),

@@ -319,7 +319,8 @@ impl Caller {
 
     /// The namespaces in which the caller has a role for this call, in order.
     pub fn namespaces(&self) -> Selector<Namespace> {
-        let is_granted = |binding: &&Binding| self.grants.iter().any(|(role, _)| *role == binding.role);
+        let is_granted =
+            |binding: &&Binding| self.grants.iter().any(|(role, _)| *role == binding.role);
         let mut namespaces = BTreeSet::new();
         for binding in self.bindings().filter(is_granted) {
             match &binding.namespaces {

@@ -129,7 +129,9 @@ impl Subscribers {
             return self.wake_all(logged.previous());
         }
         let hashes = Topic::all_of(logged).map(|topic| self.hasher.hash_one(topic));
-        for (_, id) in hashes.flat_map(|hash| self.by_topic.range((hash, 0)..=(hash, SubscriberId::MAX))) {
+        for (_, id) in
+            hashes.flat_map(|hash| self.by_topic.range((hash, 0)..=(hash, SubscriberId::MAX)))
+        {
             if let Some(subscriber) = self.by_id.get_mut(id) {
                 subscriber.wake(logged.previous());
             }

@@ -213,9 +213,11 @@ mod tests {
             ("'a:security/{namespace}', 'a:security/global'", false),
         ] {
             for table in ["defaults", "actions.deploy"] {
-                let rule = format!("[{table}]; approvals_required = 2; approvers_from = [{groups}]");
+                let rule =
+                    format!("[{table}]; approvals_required = 2; approvers_from = [{groups}]");
                 let found = errors(&[&format!("{tenant}; {rule}")]);
-                let is_expected = if is_valid { found.is_empty() } else { found.contains("also matches") };
+                let is_expected =
+                    if is_valid { found.is_empty() } else { found.contains("also matches") };
                 assert!(is_expected, "{rule}: {found}");
             }
         }

@@ -129,7 +129,8 @@ pub fn parse_with(text: &str, read: ReadFile<'_>) -> Result<Policy, Vec<FileErro
     let bindings = bindings::read(file.bindings, &mut errors);
     let approvers_are_known = errors.is_empty();
     let tables = file.actions.iter().flat_map(|actions| actions.values()).chain([&file.defaults]);
-    let required_groups: Vec<_> = tables.filter_map(|table| table.approvers_from.as_ref()).collect();
+    let required_groups: Vec<_> =
+        tables.filter_map(|table| table.approvers_from.as_ref()).collect();
     bindings::check_required_groups(&required_groups, &bindings, &mut errors);
     let own_rules = file.shell_rules.and_then(|path| shell_rules::load(&path, read, &mut errors));
     let (shell_rules, shell_rules_hash) = own_rules.unzip();

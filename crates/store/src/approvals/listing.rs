@@ -278,7 +278,7 @@ impl PageScan<'_> {
             Selection::These(these) => Some(these.clone()),
             Selection::Below(roots) => {
                 let subtrees = Subtrees { on: self.on, namespace: self.namespace, roots };
-subtrees.ids(max_workspaces).await?
+                subtrees.ids(max_workspaces).await?
             }
         };
         let candidates = candidates.filter(|all| all.len() <= max_workspaces);
@@ -301,7 +301,9 @@ pub(super) async fn selected(
 ) -> Result<HashSet<WorkspaceId>, StoreError> {
     match selection {
         Selection::All => Ok(ids),
-        Selection::These(these) => Ok(these.iter().filter(|id| ids.contains(*id)).cloned().collect()),
+        Selection::These(these) => {
+            Ok(these.iter().filter(|id| ids.contains(*id)).cloned().collect())
+        }
         Selection::Below(roots) => Subtrees { on, namespace, roots }.filter(ids).await,
     }
 }

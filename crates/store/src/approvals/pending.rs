@@ -2,12 +2,18 @@
 
 use std::sync::LazyLock;
 
-use approval_api::{names::{Namespace, Principal, WorkspaceId}, selector::Selector};
+use approval_api::{
+    names::{Namespace, Principal, WorkspaceId},
+    selector::Selector,
+};
 use approval_core::approval::ApprovalView;
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
-use super::{columns, decode, listing::{Selection, selected}};
+use super::{
+    columns, decode,
+    listing::{Selection, selected},
+};
 use crate::{
     Store, StoreError,
     client::rows::{Columns, sql_limit},
@@ -133,7 +139,9 @@ impl Store {
             let workspaces = chunk.iter().map(|one| one.workspace.clone()).collect();
             let workspaces = selected(&tx, namespace, visible, workspaces).await?;
             let own_name = requested_by.map(Principal::as_str);
-            chunk.retain(|one| workspaces.contains(&one.workspace) || own_name == Some(one.requested_by));
+            chunk.retain(|one| {
+                workspaces.contains(&one.workspace) || own_name == Some(one.requested_by)
+            });
 
             let workspaces = chunk.iter().flat_map(|one| &one.addressed_to).cloned().collect();
             let workspaces = selected(&tx, namespace, addressed, workspaces).await?;

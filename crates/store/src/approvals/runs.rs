@@ -66,7 +66,10 @@ pub struct EarlierRuns {
 
 impl Store {
     /// The newest earlier request for the same workspace and action that is approved or consumed.
-    pub async fn last_approved_before(&self, request: &Request) -> Result<Option<Uuid>, StoreError> {
+    pub async fn last_approved_before(
+        &self,
+        request: &Request,
+    ) -> Result<Option<Uuid>, StoreError> {
         let parameters: [&(dyn ToSql + Sync); 4] = [
             &request.namespace.as_str(),
             &request.operation.workspace_id.as_str(),

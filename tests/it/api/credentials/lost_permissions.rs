@@ -88,7 +88,10 @@ async fn reload_that_changes_the_scope_during_the_pending_approvals_ends_the_str
     // More than the buffers between the server and the subscriber hold.
     for number in 0..48 {
         let context = json!({"text": "x".repeat(60_000)});
-        backend.ask(request_with(&format!("w{number}"), "delete_workspace", context)).await.unwrap();
+        backend
+            .ask(request_with(&format!("w{number}"), "delete_workspace", context))
+            .await
+            .unwrap();
     }
     let viewer = Caller::with_min_windows(server.address, "viewer").await;
     let mut stream = viewer.watch(crate::watch::from(WatchStart::Pending)).await.unwrap();

@@ -27,10 +27,14 @@ async fn approvers_are_counted_along_the_path() {
         admin.put_workspace(workspace, parent).await.unwrap();
     }
     let nobody = "1 must approve, but the policy names nobody who can";
-    for (workspace, person, expected) in
-        [("w1", "sam", ""), ("w1", "alice", nobody), ("uncovered", "sam", nobody), ("w2", "alice", "")]
-    {
-        let call = RequireApprovalRequest { on_behalf_of: person.into(), ..request(workspace, "deploy") };
+    for (workspace, person, expected) in [
+        ("w1", "sam", ""),
+        ("w1", "alice", nobody),
+        ("uncovered", "sam", nobody),
+        ("w2", "alice", ""),
+    ] {
+        let call =
+            RequireApprovalRequest { on_behalf_of: person.into(), ..request(workspace, "deploy") };
         let held = backend.ask(call).await.unwrap();
         assert_eq!(held.blocked_reason, expected, "{workspace} for {person}");
         let notices = admin.get(&id(&held)).await.unwrap().reader_view.unwrap().notices;

@@ -36,7 +36,8 @@ fn last_run(page: &BTreeMap<String, f64>, task: &str) -> f64 {
 #[tokio::test]
 async fn count_of_pending_approvals_does_not_depend_on_their_namespaces() {
     let database = Database::new().await;
-    let which = "SELECT 'tenant-' || least(n, 5), n, clock_timestamp() FROM generate_series(1, 1005) AS n";
+    let which =
+        "SELECT 'tenant-' || least(n, 5), n, clock_timestamp() FROM generate_series(1, 1005) AS n";
     fill(&database, which).await;
     assert_eq!(database.store().count_pending().await.expect("counted").0, 1_005);
 }

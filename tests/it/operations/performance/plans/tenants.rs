@@ -57,7 +57,8 @@ async fn cheaply<T>(database: &Database, read: impl AsyncFnOnce(Store) -> T) -> 
     let plans = log.plans(database).await;
     assert!(!plans.is_empty());
     for (label, plan) in plans.iter().filter(|(label, _)| label != "check_server") {
-        let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64().unwrap());
+        let blocks =
+            ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64().unwrap());
         assert!(blocks[0] + blocks[1] <= MAX_BUFFERS, "{label}: {plan:#}");
     }
     result
@@ -68,7 +69,9 @@ async fn cheaply<T>(database: &Database, read: impl AsyncFnOnce(Store) -> T) -> 
 async fn reads_of_large_and_small_teams_use_few_buffers() {
     let database = large_tenant().await;
     let namespace = Namespace::default_namespace();
-    for (team, pending, first_page) in [("large", 2, "l1 l10 l100 l1000 l1001"), ("small", 3, "s1 s2 s3 small")] {
+    for (team, pending, first_page) in
+        [("large", 2, "l1 l10 l100 l1000 l1001"), ("small", 3, "s1 s2 s3 small")]
+    {
         let visible = Selection::Below(roots(team));
         let read = async |store: Store| store.pending(&namespace, (&visible, None), &visible).await;
         assert_eq!(cheaply(&database, read).await.unwrap().0, [Uuid::from_u128(pending)]);

@@ -88,7 +88,8 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let default = Namespace::default_namespace();
     let unknown = uuid::Uuid::nil();
     database.store().budget_use(&default, unknown).await.expect("looked up");
-    let approval = database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
+    let approval =
+        database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
     database.store().last_approved_before(&approval.request).await.expect("looked up");
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
