@@ -39,6 +39,8 @@ jobs:
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - uses: ./.github/actions/setup
       - run: make advisories && scripts/dist/build packages
+      - run: scripts/dist/test-crates
+      - run: cargo publish --dry-run --locked --no-verify --package approval-api --package approval-client
       - uses: actions/upload-artifact@v6
         with:
           name: dist-packages
@@ -120,8 +122,31 @@ jobs:
         with:
           packages-dir: pypi
 
-  publish:
+  # Cargo cannot upload a packed crate, so it packs the same commit again. With --no-verify it compiles nothing.
+  crates:
     needs: pypi
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      contents: read
+      id-token: write
+    env:
+      # A crate can have a trusted publisher only once it exists, so the first release needs a token.
+      HAS_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
+      - if: env.HAS_TOKEN != 'true'
+        id: auth
+        uses: rust-lang/crates-io-auth-action@v1
+      - run: cargo publish --locked --no-verify --package approval-api --package approval-client
+        env:
+          CARGO_REGISTRY_TOKEN: ${{ steps.auth.outputs.token || secrets.CARGO_REGISTRY_TOKEN }}
+
+  publish:
+    needs: [pypi, crates]
     runs-on: ubuntu-24.04
     permissions:
       attestations: write
