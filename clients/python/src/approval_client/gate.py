@@ -316,7 +316,8 @@ class AsyncGate(_Gate, AsyncMethods):
                 attempts.succeeded()
                 return response
             except grpc.RpcError as error:
-                delay = attempts.failed(error)
+                # Its traceback refers to the call, which would keep the socket open after `close`.
+                delay = attempts.failed(error.with_traceback(None))
             await asyncio.sleep(delay)
 
     async def close(self) -> None:

@@ -188,7 +188,9 @@ class AsyncSubscription(_Subscription):
 
     def __init__(self, servers: Servers, request: proto.WatchApprovalsRequest) -> None:
         super().__init__(servers, request)
-        self._channels: dict[grpc.aio.Channel, asyncio.AbstractEventLoop] = {}
+        # A closed channel keeps its socket while anything refers to its stream, even a traceback or
+        # a suspended generator. So this is the only lasting reference.
+        self._streams: dict[grpc.aio.Channel, tuple[Any, asyncio.AbstractEventLoop]] = {}
         self._waits: set[asyncio.Future[Any]] = set()
 
     async def close(self) -> None:
@@ -197,8 +199,8 @@ class AsyncSubscription(_Subscription):
         for wait in self._waits.copy():
             if not wait.get_loop().is_closed():
                 wait.get_loop().call_soon_threadsafe(wait.cancel)
-        for channel, loop in self._channels.copy().items():
-            await close_channel(channel, loop)
+        for channel in list(self._streams):
+            await self._disconnect(channel)
 
     async def __aenter__(self) -> "AsyncSubscription":
         return self
@@ -209,20 +211,36 @@ class AsyncSubscription(_Subscription):
     async def __aiter__(self) -> AsyncIterator[tuple[Message, str]]:
         while self._is_open():
             try:
-                channel, stream = self._open(grpc.aio)
-                self._channels[channel] = asyncio.get_running_loop()
+                channel = self._connect()
                 try:
-                    while response := await self._wait(stream.read(), IDLE_TIMEOUT_SECONDS):
+                    while response := await self._wait(self._read(channel), IDLE_TIMEOUT_SECONDS):
                         for message in self._received(response):
                             yield message
                 finally:
-                    del self._channels[channel]
-                    stream.cancel()
-                    await channel.close()
+                    await self._disconnect(channel)
                 delay = self._interrupted(None)
             except (grpc.RpcError, Unavailable) as error:
                 delay = self._interrupted(error)
             await self._wait(asyncio.Future(), delay)
+
+    def _connect(self) -> grpc.aio.Channel:
+        channel, stream = self._open(grpc.aio)
+        self._streams[channel] = (stream, asyncio.get_running_loop())
+        return channel
+
+    async def _disconnect(self, channel: grpc.aio.Channel) -> None:
+        stream, loop = self._streams.pop(channel, (None, None))
+        if stream and loop:
+            if loop is asyncio.get_running_loop():
+                stream.cancel()
+            await close_channel(channel, loop)
+
+    async def _read(self, channel: grpc.aio.Channel) -> Any:
+        try:
+            return await self._streams[channel][0].read()
+        except (grpc.RpcError, asyncio.CancelledError) as error:
+            error.__context__ = None
+            raise error.with_traceback(None) from None
 
     async def _wait(self, awaitable: Awaitable[Any], seconds: float) -> Any:
         """Its result, or None if the time runs out or the subscription is closed."""

@@ -3,6 +3,7 @@ of the client, and must then exit by itself. See ../../../conformance/README.md.
 """
 
 import asyncio
+import gc
 import itertools
 import logging
 import os
@@ -62,7 +63,8 @@ SURVIVING = [
     Source(token=lambda attempt: {1: "", 2: "wrong"}.get(attempt, TOKEN), messages=2),
 ]
 
-# They stay referenced, so that the garbage collector cannot close what the client forgot.
+# The garbage collector must not close what the client forgot.
+gc.disable()
 subscribers = []
 
 
