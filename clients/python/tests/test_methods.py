@@ -82,7 +82,7 @@ class Scenario:
         self.operation = Operation(workspace_id=self.w, action="delete_workspace", on_behalf_of="sam", **TENANT)
 
     async def run(self):
-        for step in (self.register, self.withdraw, self.move, self.approve, self.deny, self.delete):
+        for step in (self.register, self.withdraw, self.move, self.approve, self.deny, self.delete, self.tag):
             await step()
 
     async def put(self, workspace_id, parent_id, **fields):
@@ -122,7 +122,8 @@ class Scenario:
 
     async def move(self):
         approval = await self.request()
-        await self.put(self.w, self.a, display_name="Payments")
+        renamed = await self.put(self.w, self.a, display_name="a\t" + "b" * 200)
+        assert renamed.display_name == "a " + "b" * 197 + "…"
         assert await self.current_state(approval) == "PENDING"
         await self.put(self.w, self.b)
         with raises(Closed, reason="NOT_PENDING", state="CANCELLED"):
@@ -167,7 +168,18 @@ class Scenario:
         with raises(Refused, reason="WORKSPACE_DELETED"):
             await self.request(context={"force": True})
         await self.put(self.w, self.a)
-        await self.request(context={"force": True})
+
+    async def tag(self):
+        async def tags(names):
+            return (await self.put(self.a, ROOT, tags=names)).tags.names
+
+        assert await tags(["y", "x"]) == ["x", "y"]
+        approval = await self.request(context={"force": True})
+        for invalid in (["Not a tag"], "prod"):
+            with raises(InvalidOperation):
+                await tags(invalid)
+        assert (await tags(None), await self.current_state(approval)) == (["x", "y"], "PENDING")
+        assert (await tags([]), await self.current_state(approval)) == ([], "CANCELLED")
 
 
 @pytest.mark.parametrize("kind", [FakeGate, AsyncFakeGate, Gate, AsyncGate])

@@ -11,6 +11,7 @@ import { type Approval, ApprovalState, CancellationCause, Decision, Outcome } fr
 
 const DEFAULT_PAGE_SIZE = 50;
 const MAX_NAME_CHARACTERS = 200;
+const MAX_TAGS = 16;
 
 /** A namespace's workspaces by id. Deleted ones keep their place. */
 type Tree = Map<string, { workspace: proto.Workspace; isDeleted: boolean }>;
@@ -118,7 +119,16 @@ export class FakeAuthority {
     if (parentId && !tree.has(parentId)) throw refusal("PARENT_NOT_FOUND");
     if (tree.get(parentId)?.isDeleted) throw refusal("WORKSPACE_DELETED");
     const old = tree.get(id)?.workspace;
+    const oldTags = old?.tags?.names ?? [];
+    const names = [...new Set(workspace.tags?.names ?? oldTags)].sort();
+    if (names.length > MAX_TAGS || !names.every((name) => /^[a-z0-9_.-]{1,63}$/.test(name))) {
+      throw refusal("FIELD_INVALID");
+    }
+    workspace.tags = create(proto.WorkspaceTagsSchema, { names });
     if (old && old.parentId !== parentId) this.#cancelSubtree(namespace, id, CancellationCause.WORKSPACE_MOVED);
+    if (old && oldTags.join() !== names.join()) {
+      this.#cancelSubtree(namespace, id, CancellationCause.WORKSPACE_TAGS_CHANGED);
+    }
     tree.set(id, { workspace, isDeleted: false });
     return { workspace };
   }
@@ -208,7 +218,9 @@ function cancel(approval: Approval, cause: CancellationCause, denialId = ""): vo
 }
 
 function cleanName(name: string): string {
-  return [...name.replace(/\p{Cc}/gu, " ")].slice(0, MAX_NAME_CHARACTERS).join("");
+  const characters = [...name.replace(/\p{Cc}/gu, " ")];
+  if (characters.length <= MAX_NAME_CHARACTERS) return characters.join("");
+  return `${characters.slice(0, MAX_NAME_CHARACTERS - 1).join("")}…`;
 }
 
 /** A token is the id of the next item, so changes between two pages skip nothing. */

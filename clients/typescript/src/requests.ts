@@ -64,11 +64,24 @@ export interface WorkspaceInput {
   readonly parentId: string | typeof ROOT;
   /** The name that approvers see. Leaving it out removes the name. */
   readonly displayName?: string;
+  /**
+   * At most 16 names that the policy can read, each 1 to 63 characters of a-z, 0-9, "_", "." and
+   * "-". Leaving this out keeps the tags, and `[]` removes them. A change needs the admin role for
+   * all workspaces, and cancels the open approvals of the subtree.
+   */
+  readonly tags?: readonly string[];
 }
 
-export function workspaceFor({ namespace, id, parentId, displayName }: WorkspaceInput): Workspace {
+export function workspaceFor({ namespace, id, parentId, displayName, tags }: WorkspaceInput): Workspace {
   if (parentId !== ROOT && (typeof parentId !== "string" || parentId === "")) {
     throw new InvalidOperation("parentId is empty: set it to the parent, or to ROOT");
   }
-  return create(WorkspaceSchema, { namespace, id, parentId: parentId === ROOT ? "" : parentId, displayName });
+  if (tags !== undefined && !Array.isArray(tags)) throw new InvalidOperation("tags must be an array of names");
+  return create(WorkspaceSchema, {
+    namespace,
+    id,
+    parentId: parentId === ROOT ? "" : parentId,
+    displayName,
+    tags: tags && { names: [...tags] },
+  });
 }

@@ -37,7 +37,8 @@ async function scenario(backend, approver, admin) {
   await assert.rejects(backend.require(operation, { approvalId }), { name: "Closed", state: "WITHDRAWN" });
 
   const moved = await request();
-  await put(w, a, { displayName: "Payments" });
+  const renamed = await put(w, a, { displayName: `a\t${"b".repeat(200)}` });
+  assert.equal(renamed.displayName, `a ${"b".repeat(197)}…`);
   assert.equal(await state(moved), "PENDING");
   await put(w, b);
   await assert.rejects(approver.decide(moved, "approve"), { reason: "NOT_PENDING", state: "CANCELLED" });
@@ -68,7 +69,13 @@ async function scenario(backend, approver, admin) {
   assert.deepEqual([await state(open), await tree()], ["CANCELLED", [a]]);
   await assert.rejects(backend.require({ ...operation, ...other }), { reason: "WORKSPACE_DELETED" });
   await put(w, a);
-  await request(other);
+
+  const tags = async (tags) => (await put(a, ROOT, { tags })).tags.names;
+  assert.deepEqual(await tags(["y", "x"]), ["x", "y"]);
+  const tagged = await request(other);
+  await assert.rejects(tags(["Not a tag"]), { name: "InvalidOperation" });
+  assert.deepEqual([await tags(undefined), await state(tagged)], [["x", "y"], "PENDING"]);
+  assert.deepEqual([await tags([]), await state(tagged)], [[], "CANCELLED"]);
 }
 
 test("the scenario with the fake", () => {

@@ -1,6 +1,7 @@
 """The methods of `AsyncGate` that only make a call."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
@@ -97,10 +98,17 @@ class AsyncMethods(ABC):
         return response
 
     async def put_workspace(
-        self, workspace_id: str, *, parent_id: str | Root, display_name: str = "", namespace: str = "default"
+        self,
+        workspace_id: str,
+        *,
+        parent_id: str | Root,
+        display_name: str = "",
+        tags: Sequence[str] | None = None,
+        namespace: str = "default",
     ) -> proto.Workspace:
         """Like `Gate.put_workspace`."""
-        return workspace_of(await self.call(put_workspace_request(namespace, workspace_id, parent_id, display_name)))
+        request = put_workspace_request(namespace, workspace_id, parent_id, display_name, tags)
+        return workspace_of(await self.call(request))
 
     def list_workspaces(
         self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""

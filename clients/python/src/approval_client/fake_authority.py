@@ -16,6 +16,7 @@ from .errors import Closed, InvalidOperation, Refused
 
 DEFAULT_PAGE_SIZE = 50
 MAX_NAME_CHARACTERS = 200
+MAX_TAGS = 16
 OPEN_STATES = (proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED)
 
 _Item = TypeVar("_Item", proto.Approval, proto.Workspace)
@@ -199,8 +200,14 @@ class _Namespace:
             raise Refused("the parent does not exist", "PARENT_NOT_FOUND")
         workspace.namespace, workspace.display_name = self._name, _clean_name(workspace.display_name)
         old = self._workspaces.get(workspace.id, workspace)
+        tags = sorted(set((workspace if workspace.HasField("tags") else old).tags.names))
+        if len(tags) > MAX_TAGS or not all(re.fullmatch("[a-z0-9_.-]{1,63}", tag) for tag in tags):
+            raise InvalidOperation("the tags are invalid", "FIELD_INVALID")
+        workspace.tags.CopyFrom(proto.WorkspaceTags(names=tags))
         if old.parent_id != workspace.parent_id:
             self._cancel_subtree(workspace.id, proto.CANCELLATION_CAUSE_WORKSPACE_MOVED)
+        elif old.tags != workspace.tags:
+            self._cancel_subtree(workspace.id, proto.CANCELLATION_CAUSE_WORKSPACE_TAGS_CHANGED)
         self._workspaces[workspace.id] = workspace
         self._deleted.discard(workspace.id)
         return workspace
@@ -239,7 +246,8 @@ def _wrong_state(approval: proto.Approval, reason: str) -> Closed:
 
 
 def _clean_name(name: str) -> str:
-    return re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", name)[:MAX_NAME_CHARACTERS]
+    name = re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", name)
+    return name if len(name) <= MAX_NAME_CHARACTERS else name[: MAX_NAME_CHARACTERS - 1] + "…"
 
 
 def _page(

@@ -1,6 +1,7 @@
 """The methods of `Gate` that only make a call."""
 
 from abc import ABC, abstractmethod
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from google.protobuf.message import Message
@@ -111,7 +112,13 @@ class Methods(ABC):
         return response
 
     def put_workspace(
-        self, workspace_id: str, *, parent_id: str | Root, display_name: str = "", namespace: str = "default"
+        self,
+        workspace_id: str,
+        *,
+        parent_id: str | Root,
+        display_name: str = "",
+        tags: Sequence[str] | None = None,
+        namespace: str = "default",
     ) -> proto.Workspace:
         """Creates, renames, moves or revives a workspace, and returns it as stored. Needs the admin
         role. Never reuse an id, because the history follows it.
@@ -119,10 +126,15 @@ class Methods(ABC):
         `parent_id` is the parent or ROOT, also for a rename. Another parent is a move, which
         cancels the open approvals of the subtree. Leaving out `display_name` removes the name.
 
+        `tags` are at most 16 names that the policy can read, each 1 to 63 characters of a-z, 0-9,
+        "_", "." and "-". None keeps the tags, and [] removes them. A change needs the admin role
+        for all workspaces, and cancels open approvals as a move does.
+
         Raises InvalidOperation for an empty parent or a cycle, and Refused with PARENT_NOT_FOUND
         unless you have put the parent first.
         """
-        return workspace_of(self.call(put_workspace_request(namespace, workspace_id, parent_id, display_name)))
+        request = put_workspace_request(namespace, workspace_id, parent_id, display_name, tags)
+        return workspace_of(self.call(request))
 
     def list_workspaces(
         self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""

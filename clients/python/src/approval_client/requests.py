@@ -82,11 +82,15 @@ def decide_request(
 
 
 def put_workspace_request(
-    namespace: str, workspace_id: str, parent_id: str | Root, display_name: str
+    namespace: str, workspace_id: str, parent_id: str | Root, display_name: str, tags: Sequence[str] | None
 ) -> proto.PutWorkspaceRequest:
     if parent_id is ROOT:
         parent_id = ""
     elif not parent_id:
         raise InvalidOperation("parent_id is empty: set it to the parent, or to ROOT")
     workspace = proto.Workspace(namespace=namespace, id=workspace_id, parent_id=parent_id, display_name=display_name)
+    if isinstance(tags, str):
+        raise InvalidOperation("tags must be a list of names")
+    if tags is not None:
+        workspace.tags.CopyFrom(proto.WorkspaceTags(names=tags))
     return proto.PutWorkspaceRequest(workspace=workspace)
