@@ -39,6 +39,7 @@ jobs:
       - run: rustup toolchain install 1.95.0 --profile minimal && rustup default 1.95.0
       - uses: ./.github/actions/setup
       - run: make advisories && scripts/dist/build packages
+      - run: scripts/dist/test-npm dist/approval-client-*.tgz
       - run: scripts/dist/test-crates
       - run: cargo publish --dry-run --locked --no-verify --package approval-api --package approval-client
       - uses: actions/upload-artifact@v6
@@ -145,8 +146,25 @@ jobs:
         env:
           CARGO_REGISTRY_TOKEN: ${{ steps.auth.outputs.token || secrets.CARGO_REGISTRY_TOKEN }}
 
+  npm:
+    needs: pypi
+    runs-on: ubuntu-24.04
+    environment: release
+    permissions:
+      id-token: write
+    steps:
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 24            # trusted publishing needs npm 11.5.1
+          package-manager-cache: false
+      - uses: actions/download-artifact@v7
+        with:
+          name: dist-packages
+          path: dist
+      - run: npm publish ./dist/approval-client-*.tgz --ignore-scripts --access public --provenance
+
   publish:
-    needs: [pypi, crates]
+    needs: [pypi, crates, npm]
     runs-on: ubuntu-24.04
     permissions:
       attestations: write
