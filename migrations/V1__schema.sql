@@ -771,6 +771,21 @@ CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time)
 COMMENT ON INDEX approval_authority.stops_recent_idx IS 'Finds the stops that may have ended an idempotency key';
 CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE NOT is_over;
 COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
+CREATE INDEX stops_aliases_idx ON approval_authority.stops USING gin (aliases) WHERE NOT is_over;
+COMMENT ON INDEX approval_authority.stops_aliases_idx IS 'Finds the stops that a new alias extends';
+
+CREATE TABLE approval_authority.stop_changes (
+    number    bigint NOT NULL,
+    tag       uuid   NOT NULL DEFAULT gen_random_uuid(),
+    namespace text COLLATE "C" NOT NULL,
+    stop_id   uuid   NOT NULL,
+    CONSTRAINT stop_changes_pkey PRIMARY KEY (number)
+);
+COMMENT ON TABLE approval_authority.stop_changes IS 'Each change of a stop or of the principals that it reaches. Servers poll it to update their caches';
+COMMENT ON COLUMN approval_authority.stop_changes.number IS 'Counts from 1 across all namespaces, in commit order';
+COMMENT ON COLUMN approval_authority.stop_changes.tag IS 'Random, because a number is used again if a failover loses its change';
+COMMENT ON COLUMN approval_authority.stop_changes.namespace IS 'The namespace of the stop';
+COMMENT ON COLUMN approval_authority.stop_changes.stop_id IS 'The stop';
 
 -- Functions and triggers.
 
@@ -1348,5 +1363,34 @@ COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that the last eve
 CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();
+
+-- The lock puts the numbers in commit order. All namespaces share it, so the triggers are deferred:
+-- it is held only during COMMIT, where a frozen server cannot keep it. A GIN index needs a
+-- bitmap scan, which the service's sessions switch off.
+CREATE FUNCTION approval_authority.record_stop_change() RETURNS trigger
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_bitmapscan = on
+AS $$
+DECLARE
+    newest bigint;
+BEGIN
+    PERFORM pg_advisory_xact_lock(1937010544);
+    SELECT coalesce(max(c.number), 0) INTO newest FROM approval_authority.stop_changes AS c;
+    IF TG_TABLE_NAME = 'stops' THEN
+        INSERT INTO approval_authority.stop_changes (number, namespace, stop_id) VALUES (newest + 1, NEW.namespace, NEW.id);
+    ELSE
+        INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
+        SELECT newest + row_number() OVER (), s.namespace, s.id FROM approval_authority.stops AS s
+        WHERE NOT s.is_over AND s.aliases @> ARRAY[coalesce(NEW.name, OLD.name)];
+    END IF;
+    RETURN NULL;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.record_stop_change() IS 'Appends to stop_changes';
+CREATE CONSTRAINT TRIGGER stops_recorded AFTER INSERT OR UPDATE ON approval_authority.stops
+    DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();
+CREATE CONSTRAINT TRIGGER used_aliases_recorded AFTER INSERT OR DELETE ON approval_authority.used_aliases
+    DEFERRABLE INITIALLY DEFERRED
+    FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();
 
 INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) VALUES (1, '0.1.0');

@@ -42,6 +42,7 @@ GRANT SELECT, INSERT, UPDATE (parent_id, display_name, tags, is_deleted, replay_
 -- Stops are never deleted. The service can resume one, together with an event.
 GRANT SELECT, INSERT (id, namespace, workspace_id, requester, aliases, reason, stopped_by, stop_time), UPDATE (resume_time, is_swept)
     ON approval_authority.stops TO approval_authority_service;
+GRANT SELECT ON approval_authority.stop_changes TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.used_aliases TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (names, request_count, first_time, last_time), DELETE ON approval_authority.request_groups
     TO approval_authority_service;

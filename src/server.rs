@@ -130,7 +130,7 @@ impl Server {
             AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
         let (health, health_service) = Health::serving(self.readiness).await;
         let checks =
-            Arc::new(AuthorizationService::new(approvals.clone(), self.proxy, self.limits));
+            Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
         let service = services(
             &auth_layer,
             approvals.clone(),

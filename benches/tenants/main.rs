@@ -10,6 +10,7 @@ mod bench;
 mod delivery;
 mod import;
 mod reads;
+mod stops;
 mod table;
 
 use table::Table;
@@ -20,6 +21,8 @@ async fn main() {
     table.add("import", import::measure).await;
     table.add("webhooks", delivery::measure_webhooks).await;
     table.add("proofs", delivery::measure_proofs).await;
+    table.add("stops", stops::measure).await;
+    table.add("stop-memory", stops::measure_memory).await;
     table.add("subtrees", reads::measure_subtrees).await;
     table.add("inbox", reads::measure_inbox).await;
     table.add("streams", reads::measure_streams).await;

@@ -1,26 +1,31 @@
 //! Stops and resumes by the schema's owner, directly in the database. They need no server.
 
-use std::path::Path;
+use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Error, Result, anyhow, bail};
 use approval_api::{
     escape::{Visible, quoted},
-    names::{Namespace, Principal, Text, WorkspaceId},
+    names::{Namespace, Principal, Text},
 };
 use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop};
 use approval_display as display;
 use approval_display::short_id;
 use approval_store::{Store, schema::role::LogPrivileges};
-use jiff::Timestamp;
-use uuid::Uuid;
 
 use crate::{commands::open_store::open_as_owner, config::Config, proto::convert};
+
+/// If a restore has more stops than this, lists only count them.
+const MAX_LISTED_RESTORE_STOPS: usize = 10;
 
 /// Arguments of `force-resume`.
 #[derive(clap::Args)]
 pub(super) struct ForceResume {
     /// The stop's id, or the short id that `stops` prints.
-    stop: String,
+    #[arg(required_unless_present = "restore")]
+    stop: Option<String>,
+    /// Resume all stops that a restore with `--stopped` created. Other stops stay active.
+    #[arg(long, conflicts_with = "stop")]
+    restore: bool,
     /// The reason, for the event log.
     #[arg(long, short, value_name = "TEXT", value_parser = reason)]
     reason: Text,
@@ -31,41 +36,45 @@ fn reason(text: &str) -> Result<Text, String> {
     if reason.is_blank() { Err("must not be blank".to_owned()) } else { Ok(reason) }
 }
 
-/// Resumes a stop, regardless of its target.
+/// Resumes a stop regardless of its target, or all stops of a restore.
 pub(super) async fn force_resume(arguments: ForceResume, config: &Path) -> Result<()> {
-    let ForceResume { stop: wanted, reason } = arguments;
+    let ForceResume { stop: wanted, restore, reason } = arguments;
     let database = open_as_owner(&Config::load(config).map_err(|why| anyhow!(why))?).await?;
     let store = &database.store;
     let owner = owner(store).await?;
-    let stops = store.active_stops().await?;
+    let mut stops = store.active_stops().await?;
+    if restore {
+        stops.retain(Stop::is_from_restore);
+        let count = store.resume_namespaces(&stops, &owner, &reason).await?;
+        print_line!("resumed the restore's stops: {count}");
+    } else {
+        let stop = find(&stops, &wanted.unwrap_or_default())?;
+        store.resume(stop, &owner, &[], reason).await?;
+        print_line!("resumed: {}", describe(stop));
+    }
+    print_line!("{}", list(&store.active_stops().await?));
+    Ok(())
+}
+
+fn find<'a>(stops: &'a [Stop], wanted: &str) -> Result<&'a Stop> {
     let mut matching = stops.iter().filter(|stop| {
         let id = stop.id.to_string();
         wanted == id || wanted == short_id(&id)
     });
     let (Some(stop), None) = (matching.next(), matching.next()) else {
-        bail!("{} is not the id of exactly one stop\n{}", quoted(&wanted), list(&stops));
+        bail!("{} is not the id of exactly one stop\n{}", quoted(wanted), list(stops));
     };
-    store.resume(stop, &owner, &[], reason).await?;
-    print_line!("resumed: {}", describe(stop));
-    print_line!("{}", list(&store.active_stops().await?));
-    Ok(())
+    Ok(stop)
 }
 
-/// Stops everything in a namespace after a restore. A second call adds no second stop.
-pub(super) async fn stop_after_restore(store: &Store, namespace: Namespace) -> Result<()> {
-    let stop = Stop {
-        id: Uuid::new_v4(),
-        namespace,
-        workspace_id: WorkspaceId::wildcard(),
-        requester: None,
-        users: Vec::new(),
-        reason: Text::parse("the database was restored from a backup").map_err(Error::msg)?,
-        stopped_by: owner(store).await?,
-        stop_time: Timestamp::now(),
-        is_resumed: false,
-    };
-    store.stop(stop, &[]).await?;
-    Ok(())
+/// Stops everything in some namespaces after a restore. A second call adds no second stop.
+pub(super) async fn stop_after_restore(store: &Store, mut namespaces: BTreeSet<Namespace>) -> Result<()> {
+    for stop in store.active_stops().await?.iter().filter(|stop| stop.is_from_restore()) {
+        namespaces.remove(&stop.namespace);
+    }
+    let reason = Text::parse("the database was restored from a backup").map_err(Error::msg)?;
+    let owner = owner(store).await?;
+    Ok(store.stop_namespaces(&Vec::from_iter(namespaces), &owner, &reason).await?)
 }
 
 /// Formats the active stops, one per line, below a heading.
@@ -73,8 +82,15 @@ pub(super) fn list(stops: &[Stop]) -> String {
     if stops.is_empty() {
         return "No stops are active.".to_owned();
     }
-    let lines = stops.iter().map(|stop| format!("\n  {}  {}", stop.id, describe(stop)));
-    format!("Active stops:{}", lines.collect::<String>())
+    let mut lines = vec!["Active stops:".to_owned()];
+    let restored = stops.iter().filter(|stop| stop.is_from_restore()).count();
+    let lists_all = restored <= MAX_LISTED_RESTORE_STOPS;
+    if !lists_all {
+        lines.push(format!("  {restored} namespaces: everything, stopped by a restore"));
+    }
+    let listed = stops.iter().filter(|stop| lists_all || !stop.is_from_restore());
+    lines.extend(listed.map(|stop| format!("  {}  {}", stop.id, describe(stop))));
+    lines.join("\n")
 }
 
 fn describe(stop: &Stop) -> String {

@@ -63,9 +63,8 @@ impl AuthorizationService {
         }
         let request = counted.take_if(|_| waiting.wait != Wait::default());
         let mut dropped = CountOnDrop { traffic: &self.approvals.traffic, request };
-        let answer = self.waiters.ask(
+        let answer = waiting.ask(
             &self.approvals,
-            waiting,
             deadline,
             slot,
             caller.clone(),

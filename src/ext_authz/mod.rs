@@ -16,11 +16,11 @@ use std::{
 
 use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
 use approval_core::{
-    approval::{gate::Consumes, stop::Stop},
+    approval::gate::Consumes,
     error::Error,
     traffic::TrafficOutcome,
 };
-use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_engine::{auth::Caller, background::{stops::StopsByNamespace, traffic::CheckedRequest}};
 use approval_policy::{
     backend::{Backend, extensions::Extensions},
     observe::Decision,
@@ -38,7 +38,7 @@ use self::{
     response::{Pass, Rejection, ResponseFormat, UPGRADE_HEADER},
     tool_calls::StdioCheck,
     user::user,
-    wait::{Waiters, Waiting},
+    wait::Waiting,
 };
 use crate::{
     config::{PendingStatus, ProxyConfig, UserSource},
@@ -51,7 +51,6 @@ use crate::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::{
         auth_layer::{self, AuthenticatedCall},
-        limits::Limits,
         timeout_header,
     },
 };
@@ -95,7 +94,6 @@ impl Default for Proxy {
 pub(crate) struct AuthorizationService {
     approvals: Arc<ApprovalService>,
     proxy: Proxy,
-    waiters: Waiters,
     has_warned: AtomicBool,
 }
 
@@ -177,8 +175,8 @@ impl authorization_server::Authorization for AuthorizationService {
 }
 
 impl AuthorizationService {
-    pub(crate) fn new(approvals: Arc<ApprovalService>, proxy: Proxy, limits: Limits) -> Self {
-        Self { approvals, proxy, waiters: Waiters::new(limits), has_warned: AtomicBool::new(false) }
+    pub(crate) fn new(approvals: Arc<ApprovalService>, proxy: Proxy) -> Self {
+        Self { approvals, proxy, has_warned: AtomicBool::new(false) }
     }
 
     async fn decide(
@@ -214,7 +212,7 @@ impl AuthorizationService {
         &self,
         check: &ProxyCheck,
         caller: &Caller,
-        stops: Result<Arc<[Stop]>, Error>,
+        stops: Result<Arc<StopsByNamespace>, Error>,
     ) -> Result<(Step, Reply, Option<CheckedRequest>), Error> {
         let ProxyCheck { attributes, stdio, metadata, sent, extensions, .. } = check;
         let http = attributes.request.as_ref().and_then(|request| request.http.as_ref());
@@ -271,7 +269,7 @@ impl AuthorizationService {
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
-                let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
+                let stops = self.stops_of_sender(backend, &request, check, caller, stops?.as_ref());
                 let observed = Observed::new(backend, &treatment, stops, may_upgrade);
                 let call = match treatment {
                     Treatment::Gated(gated) => {
@@ -284,8 +282,8 @@ impl AuthorizationService {
             Treatment::Ungated => {
                 caller.check_again()?;
                 // An ungated request names no workspace.
-                let stops = self.stops_of_sender(backend, &request, check, caller, &stops?);
-                if stops.iter().any(Stop::is_everywhere) {
+                let stops = self.stops_of_sender(backend, &request, check, caller, stops?.as_ref());
+                if stops.iter().any(|stop| stop.is_everywhere()) {
                     counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {

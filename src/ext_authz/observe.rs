@@ -1,7 +1,7 @@
 //! Requests that pass because their backend is in observe mode, and the outcomes under which gated
 //! requests are counted.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use approval_api::{
     names::WorkspaceId,
@@ -35,7 +35,7 @@ pub(super) struct Observed {
     /// The call that a gated request would have made, or why it would have made none.
     pub(super) call: Option<Result<ParsedRequire, Rejection>>,
     /// The stops that apply to its sender.
-    pub(super) stops: Vec<Stop>,
+    pub(super) stops: Vec<Arc<Stop>>,
     /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
     /// Otherwise a sender could evade a stop with a path variant that would be refused, such as
     /// `//`.
@@ -49,7 +49,7 @@ impl Observed {
     pub(super) fn new(
         backend: &Backend,
         treatment: &Treatment,
-        mut stops: Vec<Stop>,
+        mut stops: Vec<Arc<Stop>>,
         may_upgrade: bool,
     ) -> Self {
         let workspaces = match treatment {
@@ -99,7 +99,7 @@ impl AuthorizationService {
     /// Whether one of the stops applies to one of the workspaces.
     async fn is_any_over(
         &self,
-        stops: &[Stop],
+        stops: &[Arc<Stop>],
         workspaces: Option<&[WorkspaceId]>,
         ignores_case: bool,
     ) -> Result<bool, Error> {

@@ -1,8 +1,10 @@
 //! The stops for requests that pass without the gate.
 
+use std::sync::Arc;
+
 use approval_api::names::OnBehalfOf;
 use approval_core::approval::stop::Stop;
-use approval_engine::{auth::Caller, background::stops::StopSubject};
+use approval_engine::{auth::Caller, background::stops::{StopSubject, StopsByNamespace}};
 use approval_policy::{backend::Backend, routes::HttpRequest};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
@@ -16,12 +18,15 @@ impl AuthorizationService {
         request: &HttpRequest<'_>,
         check: &ProxyCheck,
         caller: &Caller,
-        stops: &[Stop],
-    ) -> Vec<Stop> {
-        let is_theirs = |stop: &&Stop| {
-            backend.serves(&stop.namespace) && caller.scope(&stop.namespace).is_some()
-        };
-        let mut stops: Vec<Stop> = stops.iter().filter(is_theirs).cloned().collect();
+        active: &StopsByNamespace,
+    ) -> Vec<Arc<Stop>> {
+        let mut stops = Vec::new();
+        for namespace in backend.namespaces() {
+            let active = active.of(namespace);
+            if !active.is_empty() && caller.scope(namespace).is_some() {
+                stops.extend_from_slice(active);
+            }
+        }
         if stops.is_empty() {
             return stops;
         }

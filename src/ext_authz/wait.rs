@@ -12,20 +12,13 @@ use approval_core::{
 };
 use approval_engine::auth::Caller;
 use approval_policy::routes::Wait;
-use approval_runtime::telemetry::metrics::METRICS;
-use tokio::{
-    sync::{Semaphore, SemaphorePermit},
-    time::Instant,
-};
+use tokio::time::Instant;
 
 use super::response::{self, Rejection};
 use crate::{
     rpc::{ApprovalService, require::ParsedRequire},
-    transport::limits::{CallSlot, Limits},
+    transport::limits::CallSlot,
 };
-
-/// A waiting check occupies one of its proxy's calls, so only one call in this many may wait.
-const CALLS_PER_WAITER: usize = 10;
 
 /// How a check treats the `wait` of its route.
 #[derive(Clone, Copy)]
@@ -47,37 +40,6 @@ impl Waiting {
     pub(super) fn continues(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
         self.is_next(consumes, answer) || !consumes.may_consume() && response::would_pass(answer)
     }
-}
-
-fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
-    answer.outcome() == Outcome::Pending && answer.blocked_reason.is_empty()
-}
-
-/// The slots for waiting checks on this server.
-pub(super) struct Waiters(Semaphore);
-
-/// One of these slots.
-struct Waiter<'a> {
-    _permit: SemaphorePermit<'a>,
-}
-
-impl Drop for Waiter<'_> {
-    fn drop(&mut self) {
-        METRICS.waiting_checks.dec();
-    }
-}
-
-impl Waiters {
-    pub(super) fn new(limits: Limits) -> Self {
-        let calls = limits.calls_per_principal.min(limits.calls);
-        Self(Semaphore::new(calls.div_ceil(CALLS_PER_WAITER)))
-    }
-
-    fn enter(&self) -> Option<Waiter<'_>> {
-        let permit = self.0.try_acquire().ok()?;
-        METRICS.waiting_checks.inc();
-        Some(Waiter { _permit: permit })
-    }
 
     /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
     /// that approval, and consumes it unless the proxy has cancelled the check.
@@ -85,18 +47,17 @@ impl Waiters {
     /// Fails with [`Error::Cancelled`] or [`Error::NotApproved`] if the approval is closed in
     /// another way, for example because an identical request has consumed it.
     pub(super) async fn ask(
-        &self,
+        self,
         approvals: &Arc<ApprovalService>,
-        Waiting { wait, is_separate }: Waiting,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
         caller: Caller,
         call: ParsedRequire,
     ) -> Result<RequireApprovalResponse, Error> {
+        let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
         if is_separate
             && matches!(call.consumes, Consumes::NotYet(_))
-            && let Some(_waiter) = self.enter()
         {
             return approvals
                 .answer_within_deadline(None, slot, caller, ParsedRequire { wait, ..call })
@@ -114,13 +75,16 @@ impl Waiters {
             answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
         let Some(pending) = pending else { return Ok(answer) };
         let id = pending.id.parse().map_err(Error::internal)?;
-        let Some(_waiter) = self.enter() else { return Ok(answer) };
         drop(answer);
         // Without the id, the second of two identical waiters would ask the approvers again.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
         // `wait` already ends before the deadline.
         approvals.answer_within_deadline(None, slot, caller, call).await
     }
+}
+
+fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
+    answer.outcome() == Outcome::Pending && answer.blocked_reason.is_empty()
 }
 
 /// The rejection of a request whose approval was closed while it waited.

@@ -158,7 +158,8 @@ impl ParsedRequire {
 }
 
 impl ApprovalService {
-    /// Answers a call to the gate within the client's deadline.
+    /// Answers a call to the gate within the client's deadline. If too many calls are waiting, it
+    /// ignores the call's `wait`.
     pub(crate) async fn answer_within_deadline(
         self: &Arc<Self>,
         deadline: Option<Duration>,
@@ -166,7 +167,8 @@ impl ApprovalService {
         caller: Caller,
         call: ParsedRequire,
     ) -> Result<proto::RequireApprovalResponse, Error> {
-        let wait = deadline::wait(deadline, call.wait);
+        let wait_slot = if call.wait.is_zero() { None } else { slot.begin_wait(&call.namespace) };
+        let wait = if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
         let contexts = slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();
@@ -176,6 +178,7 @@ impl ApprovalService {
         let on_timeout = OnTimeout::Cancel(caller.call.clone());
         let work = Box::pin(async move {
             let _contexts = contexts;
+            let _wait_slot = wait_slot;
             let answer = |caller| service.answer(caller, &call, until, &disconnected);
             service.with_current_permissions(caller, answer).await
         });

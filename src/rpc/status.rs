@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::{names::Namespace, proto, selector::Selector};
 use approval_core::{approval::stop::Stop, error::Error};
-use approval_engine::auth::{Caller, ReadScope, Scope, permissions::Rpc};
+use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
 use approval_policy::{Binding, Role};
 use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
 
 use super::{
     ApprovalService,
-    scope::{is_in_scope, selection},
+    scope::selection, stop::visibility::StopVisibility,
 };
 use crate::proto::{convert, fields::FieldParser};
 
@@ -57,38 +57,22 @@ impl ApprovalService {
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
         let reader = caller.calling(Rpc::ListStops);
-        let mut stops = Vec::new();
-        let active = self.store.active_stops().await?;
-        for stop in active.into_iter().filter(|stop| stop.namespace == *namespace) {
+        let requester = caller.calling(Rpc::RequireApproval);
+        let store = self.store.for_reader(&caller.principal);
+        let _turn = store.page_turn(&caller.principal).await?;
+        let stops = store.active_stops_in(namespace).await?;
+        let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
+        let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
+        let actor = caller.actor();
+        let view = |stop: &Stop| {
             // A refused call reveals the same information: who stopped it, and why.
-            if self.refuses_requests(&stop, caller).await? {
-                stops.push(convert::stop(&stop));
+            if as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy.people()) {
+                Some(convert::stop(stop))
             } else {
-                stops.extend(self.visible_stops(&reader, &[stop]).await?);
+                as_reader.view(stop)
             }
-        }
-        Ok(stops)
-    }
-
-    /// Whether a stop applies to the caller in a workspace in which it may request.
-    async fn refuses_requests(&self, stop: &Stop, caller: &Caller) -> Result<bool, Error> {
-        let store = &self.store;
-        let namespace = &stop.namespace;
-        let scope = caller.calling(Rpc::RequireApproval).scope(namespace);
-        let is_target = stop.applies_to(&caller.actor(), None, caller.policy.people());
-        let Some(scope) = scope.filter(|_| is_target) else { return Ok(false) };
-        if stop.is_everywhere() {
-            return Ok(true);
-        }
-        // Two subtrees overlap if one contains the other.
-        if let Scope::Subtrees(roots) = &scope {
-            for root in roots {
-                if store.path(namespace, root).await?.contains(&stop.workspace_id) {
-                    return Ok(true);
-                }
-            }
-        }
-        is_in_scope(&scope, store, namespace, &stop.workspace_id).await
+        };
+        Ok(stops.iter().filter_map(view).collect())
     }
 }
 

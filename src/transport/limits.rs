@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::names::Principal;
+use approval_api::names::{Namespace, Principal};
 use approval_core::error::Error;
 use approval_runtime::{
     connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
@@ -19,6 +19,7 @@ use approval_runtime::{
 use super::{
     memory::MemoryBudget,
     quota::{Quota, StreamConnections},
+    wait_quota::{WaitQuota, WaitSlot},
     write_timeout::{self, UnreadTracker},
 };
 
@@ -61,6 +62,7 @@ pub(crate) struct CallLimits {
     calls: Arc<Pool>,
     streams: Arc<Pool>,
     stream_connections: Arc<Mutex<StreamConnections>>,
+    waits: Arc<WaitQuota>,
     unread: UnreadTracker,
 }
 
@@ -91,6 +93,7 @@ impl CallLimits {
             calls: Pool::new(calls, limits.memory),
             streams: Pool::new(streams, limits.memory / 2),
             stream_connections: Arc::new(Mutex::new(StreamConnections::new(limits.connections))),
+            waits: WaitQuota::new(limits.calls, limits.calls_per_principal),
             unread: UnreadTracker::new(limits.write_timeout),
         }
     }
@@ -220,6 +223,11 @@ impl CallSlot {
             locked(&self.pool().memory).remove(&self.principal, &self.connection, less);
         }
         *held -= bytes;
+    }
+
+    /// Lets the call wait for a decision. `None` if too many calls are waiting.
+    pub(crate) fn begin_wait(&self, namespace: &Namespace) -> Option<WaitSlot> {
+        self.call_limits.waits.take(self.principal.as_ref()?, namespace)
     }
 
     /// Marks the response as complete. From now on, the client must read it in time.

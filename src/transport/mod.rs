@@ -34,4 +34,5 @@ pub(crate) mod metrics;
 mod quota;
 pub(crate) mod timeout_header;
 pub(crate) mod unauthenticated;
+mod wait_quota;
 mod write_timeout;

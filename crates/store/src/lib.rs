@@ -3,11 +3,12 @@
 
 use std::{
     collections::{HashMap, HashSet},
+    hash::Hash,
     path::PathBuf,
     sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
 };
 
-use approval_api::names::Principal;
+use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
 use deadpool::{
     Runtime, Status,
@@ -32,7 +33,7 @@ pub mod removed_passkeys;
 mod request_groups;
 pub mod schema;
 pub mod sessions;
-mod stops;
+pub mod stops;
 mod subtrees;
 pub mod tree_changes;
 pub mod workspaces;
@@ -51,20 +52,27 @@ const RESERVED_CONNECTIONS: usize = 2 * LOOKUP_CONNECTIONS;
 /// The maximum number of connections for the lists and streams of one principal.
 const MAX_CONNECTIONS_PER_READER: usize = 2;
 
-/// The permits of each principal that currently uses any.
-#[derive(Default)]
-struct ReaderShares(Mutex<HashMap<Principal, Weak<Semaphore>>>);
+/// The permits of each principal or namespace that currently uses any.
+struct Shares<Owner, const PERMITS: usize>(Mutex<HashMap<Owner, Weak<Semaphore>>>);
 
-impl ReaderShares {
-    fn of(&self, principal: &Principal) -> Arc<Semaphore> {
+type ReaderShares = Shares<Principal, MAX_CONNECTIONS_PER_READER>;
+
+impl<Owner, const PERMITS: usize> Default for Shares<Owner, PERMITS> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<Owner: Clone + Eq + Hash, const PERMITS: usize> Shares<Owner, PERMITS> {
+    fn of(&self, owner: &Owner) -> Arc<Semaphore> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         // Only before the map grows, because thousands of principals may have streams.
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);
         }
-        shares.get(principal).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let share = Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER));
-            shares.insert(principal.clone(), Arc::downgrade(&share));
+        shares.get(owner).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let share = Arc::new(Semaphore::new(PERMITS));
+            shares.insert(owner.clone(), Arc::downgrade(&share));
             share
         })
     }
@@ -109,6 +117,8 @@ pub struct Store {
     /// The connection permits of each principal that is currently reading.
     shares: Arc<ReaderShares>,
     page_turns: Arc<ReaderShares>,
+    stop_turns: Arc<Shares<Namespace, 1>>,
+    stream_turns: Arc<Shares<Namespace, 1>>,
     /// The one connection permit that all calls of `GetStats` share.
     stats_share: Arc<Semaphore>,
     announcer: log::wakeup::Announcer,
@@ -161,6 +171,8 @@ impl Store {
             share: None,
             shares: Arc::default(),
             page_turns: Arc::default(),
+            stop_turns: Arc::default(),
+            stream_turns: Arc::default(),
             stats_share: Arc::new(Semaphore::new(1)),
             announcer,
             log_count: Arc::default(),
@@ -224,6 +236,17 @@ impl Store {
         principal: &Principal,
     ) -> Result<OwnedSemaphorePermit, StoreError> {
         acquire_permit(&self.page_turns.of(principal)).await
+    }
+
+    /// Waits for a namespace's turn to stop or resume. Otherwise each such call would hold a
+    /// connection while it waits for the log's lock.
+    pub async fn stop_turn(&self, namespace: &Namespace) -> Result<OwnedSemaphorePermit, StoreError> {
+        acquire_permit(&self.stop_turns.of(namespace)).await
+    }
+
+    /// Waits for a stream's turn to make a read that all streams of its namespace need at once.
+    pub async fn stream_turn(&self, namespace: &Namespace) -> Result<OwnedSemaphorePermit, StoreError> {
+        acquire_permit(&self.stream_turns.of(namespace)).await
     }
 
     /// A handle for readers that are not identified yet. Together they get as many connections as

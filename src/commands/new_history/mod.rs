@@ -56,14 +56,12 @@ pub(super) async fn begin_histories(
     // older than the namespace.
     begun.store.create_logs(&signed).await?;
     let executor = Executor::new(begun.store.clone());
-    for namespace in store.namespaces().await? {
-        let ended = executor.begin_history(&namespace).await?;
-        print_line!("{namespace}: started a new history; open approvals cancelled: {ended}");
-    }
+    let cancelled = executor.begin_histories(&store.namespaces().await?).await?;
+    print_line!("Started a new history in every namespace; open approvals cancelled: {cancelled}");
     // Do this while servers still refuse to start, so that no call runs before the stops are
     // active.
-    for namespace in to_stop {
-        owner_stops::stop_after_restore(&begun.store, namespace).await?;
+    if stopped {
+        owner_stops::stop_after_restore(&begun.store, to_stop).await?;
     }
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
     repeat_removals(config, &begun.store, &removals, backup_time).await?;
@@ -76,7 +74,8 @@ pub(super) async fn begin_histories(
     }
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
     if stopped {
-        print_line!("A namespace that is not listed here is not stopped.");
+        print_line!("A namespace that was first used after the backup may not be stopped. To resume all \
+             namespaces, run `force-resume --restore --reason TEXT`.");
     } else {
         print_line!(
             "To start with every namespace stopped, run `migrate --new-history --stopped`."

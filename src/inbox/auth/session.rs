@@ -54,15 +54,19 @@ pub(in crate::inbox) struct CurrentUser {
     /// Whether a script fetches the page to update it.
     pub(in crate::inbox) is_refresh: bool,
     session: Session,
-    /// The stops in all namespaces that the person may see.
+    /// The namespace's stops that the person may see.
     stops: Vec<proto::Stop>,
 }
 
 impl CurrentUser {
     /// The same person, in the namespace of a form.
-    pub(in crate::inbox) fn in_namespace_of(self, form: &FormFields) -> Result<Self, Problem> {
+    pub(in crate::inbox) async fn in_namespace_of(self, inbox: &Inbox, form: &FormFields) -> Result<Self, Problem> {
         match form.namespace() {
-            Ok(namespace) => Ok(Self { namespace, ..self }),
+            Ok(namespace) if namespace == self.namespace => Ok(self),
+            Ok(namespace) => {
+                let stops = visible_stops(inbox, &self.caller, &namespace).await;
+                Ok(Self { namespace, stops, ..self })
+            }
             Err(why) => Err(self.problem(&Error::invalid("namespace", why))),
         }
     }
@@ -75,9 +79,7 @@ impl CurrentUser {
     ) -> Layout {
         let can_stop = self.caller.calling(Rpc::Stop).scope(&self.namespace).is_some();
         let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
-        let here_stopped =
-            self.stops.iter().filter(|stop| stop.namespace == self.namespace.as_str());
-        let stops = here_stopped.map(ActiveStop::new).collect();
+        let stops = self.stops.iter().map(ActiveStop::new).collect();
         let observed_backends = match self.caller.calling(Rpc::ListApprovals).scope(&self.namespace)
         {
             Some(_) => self.caller.policy.backends().observed_in(&self.namespace),
@@ -199,9 +201,7 @@ impl CurrentUser {
             let text = format!("The namespace {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
-        // If the database is down, the page itself reports the error.
-        let stops = inbox.service.stops.active().await.unwrap_or_default();
-        let seen = inbox.service.visible_stops(&caller.calling(Rpc::ListStops), &stops).await;
+        let stops = visible_stops(inbox, &caller, &namespace).await;
         Ok(Self {
             caller,
             namespace,
@@ -209,9 +209,14 @@ impl CurrentUser {
             session_hash: key,
             is_refresh: !is_use,
             session,
-            stops: seen.unwrap_or_default(),
+            stops,
         })
     }
+}
+
+/// Empty if the database is down, because the page itself reports that error.
+async fn visible_stops(inbox: &Inbox, caller: &Caller, namespace: &Namespace) -> Vec<proto::Stop> {
+    inbox.service.cached_stops(&caller.calling(Rpc::ListStops), namespace).await.unwrap_or_default()
 }
 
 /// Whether `page` is the page of an approval, or a summary page that includes these approvals. The

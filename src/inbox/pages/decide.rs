@@ -120,7 +120,7 @@ pub(in crate::inbox) async fn challenge(
     user: CurrentUser,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&form)?;
+    let user = user.in_namespace_of(&inbox, &form).await?;
     let statements = Decisions::parse(&form).and_then(|all| all.statements(&inbox, &user));
     let Some(statements) = statements else {
         return Err(user.problem(&Error::invalid("form", "is incomplete")));
@@ -133,7 +133,7 @@ pub(in crate::inbox) async fn decide(
     user: CurrentUser,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&form)?;
+    let user = user.in_namespace_of(&inbox, &form).await?;
     let Some(decisions) = Decisions::parse(&form) else {
         return Err(user.problem(&Error::invalid("form", "is incomplete")));
     };
@@ -216,7 +216,7 @@ pub(in crate::inbox) async fn change(
     user: CurrentUser,
     PostedForm(form): PostedForm,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&form)?;
+    let user = user.in_namespace_of(&inbox, &form).await?;
     let incomplete = || user.problem(&Error::invalid("form", "is incomplete"));
     let Some(&[SelectedApproval { id, .. }]) = selected(&form, "approval").as_deref() else {
         return Err(incomplete());

@@ -31,6 +31,9 @@ use crate::{
 /// The field with the id of the stop that was just created.
 const STOPPED_FIELD: &str = "stopped";
 
+/// The form that resumes a stop names at most this many others, or else counts them.
+const MAX_NAMED_STOPS: usize = 10;
+
 /// The path of the second page.
 pub(in crate::inbox) const CONFIRM_PATH: &str = "/stop/check";
 
@@ -95,7 +98,8 @@ pub(in crate::inbox) async fn check(
     user: CurrentUser,
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    render_confirmation(&inbox, &user.in_namespace_of(&fields)?, &fields, String::new()).await
+    let user = user.in_namespace_of(&inbox, &fields).await?;
+    render_confirmation(&inbox, &user, &fields, String::new()).await
 }
 
 /// The second page, from the link on a request.
@@ -112,7 +116,7 @@ pub(in crate::inbox) async fn stop(
     user: CurrentUser,
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&fields)?;
+    let user = user.in_namespace_of(&inbox, &fields).await?;
     let stopped = async {
         let (stop, reason) = FieldParser::run(|parser| {
             let stop = requested_stop(parser, &user, &fields);
@@ -134,7 +138,7 @@ pub(in crate::inbox) async fn resume(
     user: CurrentUser,
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
-    let user = user.in_namespace_of(&fields)?;
+    let user = user.in_namespace_of(&inbox, &fields).await?;
     let caller = user.resuming_stops().calling(Rpc::Resume);
     let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
         Ok(caller) => caller,
@@ -179,7 +183,7 @@ async fn render_form(
 ) -> Response {
     let layout = user.layout("Stop", "/stop");
     let caller = user.caller.calling(Rpc::Stop);
-    let impact = inbox.service.active_stop_impact(&caller, fields.get(STOPPED_FIELD)).await;
+    let impact = inbox.service.active_stop_impact(&caller, &user.namespace, fields.get(STOPPED_FIELD)).await;
     let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
@@ -191,6 +195,7 @@ async fn render_form(
             target: stop.target.clone(),
             remains: match &others[..] {
                 [] => "No other stops are active.".to_owned(),
+                others if others.len() > MAX_NAMED_STOPS => format!("{} other stops are active.", others.len()),
                 others => format!("Other active stops: {}.", others.join("; ")),
             },
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },

@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use approval_api::names::OnBehalfOf;
 use approval_core::approval::{
     ApprovalView,
-    people::{People, target::Target},
+    people::{Actor, People, target::Target},
     stop::Stop,
 };
 use approval_display::MAX_COUNTED_APPROVALS;
@@ -83,10 +84,14 @@ impl ApprovalService {
         let store = self.store.for_reader(&stop.stopped_by);
         let namespace = &stop.namespace;
         let workspace = &stop.workspace_id;
-        if let Some(name) = stop.requester.as_ref().filter(|_| stop.users.is_empty()) {
+        if let Some(name) = &stop.requester {
             let named = Target::new(name, people);
-            if !store.has_budget_use(namespace, |who, name, _| named.reaches(who, name)).await?
-                && !store.has_asked(namespace, |who, name| named.reaches(who, name)).await?
+            // `users` come from all namespaces, so only those count that have asked in this one.
+            let is_target = |who: &Actor, name: Option<&OnBehalfOf>| {
+                stop.users.contains(&who.principal) || named.reaches(who, name)
+            };
+            if !store.has_budget_use(namespace, |who, name, _| is_target(who, name)).await?
+                && !store.has_asked(namespace, is_target).await?
             {
                 return Ok(false);
             }

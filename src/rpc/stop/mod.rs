@@ -2,7 +2,7 @@
 
 use std::{
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use approval_api::{
@@ -14,16 +14,19 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::auth::{Caller, Scope};
+use approval_store::Store;
 use jiff::Timestamp;
+use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use self::impact::Impact;
+use self::{impact::Impact, visibility::StopVisibility};
 use crate::{
     proto::{convert, fields::FieldParser},
     rpc::{ApprovalService, scope::is_in_scope},
 };
 
 pub(crate) mod impact;
+pub(crate) mod visibility;
 
 /// How long a stop or resume is retried while another transaction holds the log's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -61,7 +64,7 @@ impl ApprovalService {
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { reason, ..stop };
-        let stop = commit(caller, || self.store.stop(stop.clone(), &aliases)).await?;
+        let stop = commit(&self.store, &stop.namespace, caller, || self.store.stop(stop.clone(), &aliases)).await?;
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
         Ok(stop)
@@ -78,11 +81,10 @@ impl ApprovalService {
     }
 
     /// The impact of an active stop, if the caller may create it.
-    pub(crate) async fn active_stop_impact(&self, caller: &Caller, id: &str) -> Option<Impact> {
-        let stops = self.stops.active().await.ok()?;
-        let stop = stops.iter().find(|stop| stop.id.to_string() == id)?;
-        self.check_scope(caller, stop).await.ok()?;
-        Some(self.impact(stop.clone(), caller.policy.people()).await)
+    pub(crate) async fn active_stop_impact(&self, caller: &Caller, namespace: &Namespace, id: &str) -> Option<Impact> {
+        let id = Uuid::try_parse(id).ok()?;
+        let stop = Stop::clone(self.stops.active().await.ok()?.of(namespace).iter().find(|stop| stop.id == id)?);
+        self.preview_impact(caller, stop).await.ok()
     }
 
     pub(super) async fn resume(
@@ -112,11 +114,10 @@ impl ApprovalService {
         if caller.policy.people().distrusted.contains(&caller.principal) {
             return Err(Error::RoleMissing);
         }
-        let stops = self.store.active_stops().await?.into_iter();
-        let mut stops = stops.filter(|stop| stop.namespace == *namespace);
         // A caller who may not resume any stop must not learn which ones exist.
         caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let stop = stops.find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
+        let stops = self.store.active_stops_in(namespace).await?;
+        let stop = stops.into_iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
         self.check_scope(caller, &stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
@@ -132,7 +133,7 @@ impl ApprovalService {
         caller.confirm_all(Timestamp::now())?;
         let resume =
             || self.store.resume(&stop, &caller.principal, &caller.passkeys, reason.clone());
-        commit(caller, resume).await?;
+        commit(&self.store, namespace, caller, resume).await?;
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
         Ok(())
@@ -148,33 +149,18 @@ impl ApprovalService {
             return Err(fields.into_error());
         };
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let mut stops = self.store.active_stops().await?;
-        stops.retain(|stop| stop.namespace == namespace);
-        let stops = self.visible_stops(&caller, &stops).await?;
+        let _turn = self.store.page_turn(&caller.principal).await?;
+        let stops = self.store.for_reader(&caller.principal).active_stops_in(&namespace).await?;
+        let visibility = StopVisibility::read(&self.store, &caller, &namespace, &stops).await?;
+        let stops = stops.iter().filter_map(|stop| visibility.view(stop)).collect();
         Ok(proto::ListStopsResponse { stops })
     }
 
-    /// Filters stops down to the ones that a caller may see. The reason for a namespace-wide stop
-    /// of a requester is shown only to callers who can see the whole namespace.
-    pub(crate) async fn visible_stops(
-        &self,
-        caller: &Caller,
-        stops: &[Stop],
-    ) -> Result<Vec<proto::Stop>, Error> {
-        let mut visible = Vec::new();
-        for stop in stops {
-            let Some(scope) = caller.scope(&stop.namespace) else { continue };
-            let namespace = &stop.namespace;
-            let workspace = &stop.workspace_id;
-            if stop.is_everywhere()
-                || is_in_scope(&scope, &self.store, namespace, workspace).await?
-            {
-                let is_private = stop.targets_requester_everywhere() && scope != Scope::All;
-                let reason = if is_private { Text::empty() } else { stop.reason.clone() };
-                visible.push(convert::stop(&Stop { reason, ..stop.clone() }));
-            }
-        }
-        Ok(visible)
+    /// Like `ListStops`, but from this server's cache.
+    pub(crate) async fn cached_stops(&self, caller: &Caller, namespace: &Namespace) -> Result<Vec<proto::Stop>, Error> {
+        let stops = self.stops.active().await?.of(namespace).to_vec();
+        let visibility = StopVisibility::read(&self.store, caller, namespace, &stops).await?;
+        Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
     /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all
@@ -201,19 +187,23 @@ impl ApprovalService {
 /// Commits a stop or resume. Retries if another transaction holds the log's lock, because nothing
 /// is more urgent than a stop. The caller's permissions are checked before each attempt.
 async fn commit<Changed, Changing>(
+    store: &Store,
+    namespace: &Namespace,
     caller: &Caller,
     change: impl Fn() -> Changing,
 ) -> Result<Changed, Error>
 where
     Changing: Future<Output = Result<Changed, Error>>,
 {
-    let started = Instant::now();
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
+        let turn = timeout_at(deadline, store.stop_turn(namespace)).await;
+        let _turn = turn.map_err(|_| Error::LogLocked)??;
         let commit = caller.commit_permissions().begin_commit()?;
         let changed = change().await;
         drop(commit);
         match changed {
-            Err(Error::LogLocked) if started.elapsed() < LOCK_TIMEOUT => {}
+            Err(Error::LogLocked) if Instant::now() < deadline => {}
             changed => return changed,
         }
     }

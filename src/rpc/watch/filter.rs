@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use approval_api::{names::WorkspaceId, proto::EventType};
-use approval_core::approval::{Entry, stop::is_everywhere};
+use approval_api::{names::{Text, WorkspaceId}, proto::EventType};
+use approval_core::approval::{Entry, stop::{StopEvent, is_everywhere}};
 use approval_engine::{
     auth::{ReadScope, Scope},
     feed::Topic,
@@ -40,14 +40,37 @@ impl EventFilter {
             Entry::Stop(event) => is_everywhere(&event.workspace_id),
             Entry::Approval(_) | Entry::Workspace(_) | Entry::BudgetUsed(_) => false,
         };
-        let has_type =
-            self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()));
+        let has_type = self.has_type(logged);
         if applies_to_all {
             return has_type && self.read_scope.scope != Scope::Subtrees(Vec::new());
         }
         let is_visible = |path| self.is_own(logged) || self.is_in_scope(logged, path);
         // Both must hold on the same side of a move, or a filter could reveal the other side.
         has_type && logged.paths().any(|path| self.selects(path) && is_visible(path))
+    }
+
+    fn has_type(&self, logged: &LoggedEvent) -> bool {
+        self.types.is_empty() || self.types.contains(&convert::entry_type(logged.entry.kind()))
+    }
+
+    /// Whether the subscriber gets an event if it is about an ancestor of a watched workspace.
+    pub(super) fn matches_above(&self, logged: &LoggedEvent) -> bool {
+        matches!(logged.entry, Entry::Stop(_))
+            && self.has_type(logged)
+            && self.read_scope.scope != Scope::Subtrees(Vec::new())
+    }
+
+    /// The workspaces that the request or the subscriber's roles name.
+    pub(super) fn named_workspaces(&self) -> Vec<WorkspaceId> {
+        match &self.read_scope.scope {
+            Scope::All => self.workspaces.clone(),
+            Scope::Subtrees(roots) => roots.iter().chain(&self.workspaces).cloned().collect(),
+        }
+    }
+
+    /// Whether the subscriber has asked for the first workspace of a path, and may read it.
+    pub(super) fn watches(&self, path: &[WorkspaceId]) -> bool {
+        self.selects(path) && self.read_scope.scope.covers(path)
     }
 
     /// Whether the subscriber has asked for the first workspace of a path.
@@ -58,12 +81,15 @@ impl EventFilter {
     }
 
     /// An event as the subscriber sees it. The reason for a namespace-wide stop of a requester is
-    /// shown only to subscribers who can see the whole namespace.
+    /// shown only to subscribers who can see the whole namespace, and that for a workspace only to
+    /// those who can see the workspace.
     pub(super) fn redact(&self, logged: Arc<LoggedEvent>) -> Arc<LoggedEvent> {
         let scope = &self.read_scope.scope;
         let entry = match &logged.entry {
             _ if *scope == Scope::All => return logged,
-            Entry::Stop(event) => Entry::Stop(event.redacted()),
+            Entry::Stop(event) if is_everywhere(&event.workspace_id) => Entry::Stop(event.redacted()),
+            Entry::Stop(_) if scope.covers(&logged.path) => return logged,
+            Entry::Stop(event) => Entry::Stop(StopEvent { reason: Text::empty(), ..event.clone() }),
             Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),
             Entry::Approval(_) | Entry::BudgetUsed(_) => return logged,
         };

@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-use self::filter::EventFilter;
+use self::{ancestors::Ancestors, filter::EventFilter};
 pub(crate) use self::query::WatchQuery;
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
@@ -39,6 +39,7 @@ use crate::{
     },
 };
 
+mod ancestors;
 mod delivery;
 mod filter;
 mod query;
@@ -144,6 +145,9 @@ pub(crate) struct Watch {
     /// Messages to send before the first event: pending approvals, and then the bookmark.
     first: VecDeque<Update>,
     subscription: Subscription,
+    /// The event that is being filtered. It stays here if [`Self::next`] is cancelled meanwhile.
+    unfiltered: Option<Arc<LoggedEvent>>,
+    ancestors: Ancestors,
     filter: EventFilter,
     namespace: Namespace,
     epoch: Uuid,
@@ -213,6 +217,8 @@ impl Watch {
             pending: pending.unwrap_or_default().into(),
             first: VecDeque::new(),
             subscription: feed.subscribe(&cursor.namespace, cursor.position(), filter.topics()),
+            unfiltered: None,
+            ancestors: Ancestors::default(),
             filter,
             namespace: cursor.namespace,
             epoch: cursor.epoch,
@@ -239,6 +245,10 @@ impl Watch {
             return Ok(first);
         }
         loop {
+            if let Some(logged) = self.take_if_matching().await? {
+                let position = logged.position();
+                return Ok(self.update(Payload::Event(self.filter.redact(logged)), position));
+            }
             let logged = tokio::select! {
                 biased;
                 () = draining.cancelled(), if !self.subscription.is_draining() => {
@@ -254,13 +264,30 @@ impl Watch {
                 }
                 logged = self.subscription.next() => logged?,
             };
-            if self.permissions.are_stale() {
+            self.unfiltered = Some(logged);
+        }
+    }
+
+    /// Takes the unfiltered event, and returns it if the subscriber gets it.
+    async fn take_if_matching(&mut self) -> Result<Option<Arc<LoggedEvent>>, Error> {
+        loop {
+            if self.unfiltered.is_some() && self.permissions.are_stale() {
                 self.renew_permissions()?;
             }
-            if self.filter.matches(&logged) {
-                let position = logged.position();
-                return Ok(self.update(Payload::Event(self.filter.redact(logged)), position));
+            let Some(logged) = &self.unfiltered else { return Ok(None) };
+            if self.filter.matches(logged) {
+                return Ok(self.unfiltered.take());
             }
+            if self.filter.matches_above(logged) {
+                let is_above = Box::pin(self.ancestors.include(logged, &self.store, &self.namespace, &self.filter)).await?;
+                if self.permissions.are_stale() {
+                    continue;
+                }
+                if is_above {
+                    return Ok(self.unfiltered.take());
+                }
+            }
+            self.unfiltered = None;
             tokio::task::consume_budget().await;
         }
     }
@@ -275,6 +302,7 @@ impl Watch {
             return Err(Error::PermissionsChanged);
         }
         self.filter.read_scope = read_scope;
+        self.ancestors = Ancestors::default();
         self.subscription.set_topics(self.filter.topics());
         Ok(())
     }

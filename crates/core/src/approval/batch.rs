@@ -48,7 +48,7 @@ pub struct Snapshot {
     pub series: BTreeMap<SeriesKey, Series>,
     /// For each approval that a step may close by a withdrawal, a duplicate's denial or a change of
     /// the tree: the stops that cover its workspace.
-    pub stops: BTreeMap<ApprovalKey, Vec<Stop>>,
+    pub stops: BTreeMap<ApprovalKey, Vec<Arc<Stop>>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
     /// For each request that a step may approve: as in [`Annotations::lifted_denials`]. No step
@@ -198,7 +198,7 @@ impl Batch {
 
     /// Cancels other requesters' stopped approvals for the call's operation, so that no budget
     /// allows it before the sweep has started its block. The gate cancels the caller's own.
-    fn cancel_stopped_for_others(&mut self, call: &Require, stops: &[Stop], people: &People) {
+    fn cancel_stopped_for_others(&mut self, call: &Require, stops: &[Arc<Stop>], people: &People) {
         if stops.is_empty() || call.terms.charges.is_empty() {
             return;
         }
@@ -445,12 +445,12 @@ impl Batch {
 /// Cancels an approval as the sweep would, if one of its workspace's stops applies to it.
 fn cancel_if_stopped(
     approval: &Approval,
-    stops: &[Stop],
+    stops: &[Arc<Stop>],
     people: &People,
     now: Timestamp,
 ) -> Vec<Event> {
     let ends_it =
-        |stop: &&Stop| stop.cancels(approval) && stop.applies_to_request(approval, people);
+        |stop: &&Arc<Stop>| stop.cancels(approval) && stop.applies_to_request(approval, people);
     let Some(stop) = stops.iter().find(ends_it) else { return Vec::new() };
     let cancel = stop.cancel_command();
     transition::apply(approval, None, &cancel, &[], people, now).events

@@ -24,9 +24,9 @@ impl Stop {
         path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
     }
 
-    /// Whether it applies to one requester in all workspaces.
-    pub fn targets_requester_everywhere(&self) -> bool {
-        self.is_everywhere() && self.requester.is_some()
+    /// Whether a restore created it. The schema's owner creates no other stops.
+    pub fn is_from_restore(&self) -> bool {
+        self.stopped_by.authenticator() == OWNER_AUTHENTICATOR
     }
 
     /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.

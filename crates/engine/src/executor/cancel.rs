@@ -1,4 +1,4 @@
-//! Cancels open approvals in bulk, after a stop, a restore or the removal of a requester.
+//! Cancels open approvals in bulk, after a stop or the removal of a requester.
 
 use approval_api::names::Namespace;
 use approval_core::{

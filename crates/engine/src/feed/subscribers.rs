@@ -7,12 +7,12 @@ use std::{
 };
 
 use approval_api::names::{Principal, WorkspaceId};
-use approval_core::approval::{Entry, stop::is_everywhere};
+use approval_core::approval::Entry;
 use approval_store::log::{Position, events::LoggedEvent};
 use tokio::sync::Notify;
 
 /// The events that may concern a subscriber. A topic grants nothing: the subscriber still checks
-/// its permissions for each event. A stop of the whole namespace belongs to every topic.
+/// its permissions for each event. A stop belongs to every topic, because it may cover the subtree.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Topic {
     All,
@@ -47,7 +47,7 @@ fn requester(logged: &LoggedEvent) -> Option<&Principal> {
 }
 
 fn concerns_everyone(logged: &LoggedEvent) -> bool {
-    matches!(&logged.entry, Entry::Stop(event) if is_everywhere(&event.workspace_id))
+    matches!(&logged.entry, Entry::Stop(_))
 }
 
 pub(super) type SubscriberId = u64;

@@ -62,7 +62,7 @@ pub struct Metrics {
     pub unknown_outcomes: IntCounter,
     pub connections_failed: IntCounter,
     pub feed_lag: Gauge,
-    pub waiting_checks: IntGauge,
+    pub waiting_calls: IntGauge,
     pub deadlines_last_run: IntGauge,
     pub retention_last_run: IntGauge,
     pub pending_last_run: IntGauge,
@@ -201,9 +201,9 @@ impl Metrics {
                 "approval_authority_feed_lag_seconds",
                 "How long the most delayed log has had undelivered events"
             )?,
-            waiting_checks: register_int_gauge!(
-                "approval_authority_waiting_checks",
-                "Requests behind a proxy that are waiting for a decision"
+            waiting_calls: register_int_gauge!(
+                "approval_authority_waiting_calls",
+                "Calls that are waiting for a decision, including those of proxies"
             )?,
             deadlines_last_run: last_run.with_label_values(&["deadlines"]),
             retention_last_run: last_run.with_label_values(&["retention"]),

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::LazyLock,
+    sync::{Arc, LazyLock},
 };
 
 use approval_api::names::WorkspaceId;
@@ -299,7 +299,7 @@ pub(crate) struct RequestCounts {
 /// The inputs of some calls. `counts` covers all calls except those at the indexes in `consuming`.
 pub(crate) fn inputs(
     looked_up: &[Row],
-    stops: Vec<(usize, Stop)>,
+    stops: Vec<(usize, Arc<Stop>)>,
     counts: Vec<RequestCounts>,
     calls: usize,
     consuming: &BTreeSet<usize>,

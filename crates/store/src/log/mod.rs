@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::Namespace;
-use approval_core::error::Error;
+use approval_core::{approval::ApprovalKey, error::Error};
 use jiff::Timestamp;
 use tokio_postgres::Statement;
 use uuid::Uuid;
@@ -23,6 +23,9 @@ pub mod events;
 pub mod retention;
 pub mod tails;
 pub mod wakeup;
+
+/// How many logs a restore changes in one transaction.
+pub const MAX_LOGS_PER_TRANSACTION: usize = 500;
 
 /// The state of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -180,9 +183,16 @@ pub(super) async fn lock_for_batch(
 ///
 /// [`StoreError::NoLog`] if nothing was ever written in the namespace.
 pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
+    lock_each(tx, &[namespace.as_str()]).await
+}
+
+/// Like [`lock`] for several logs. It sorts them, so that two such calls cannot deadlock.
+pub(super) async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreError> {
+    let mut sorted = namespaces.to_vec();
+    sorted.sort_unstable();
     let statement = tx.prepare_cached(LOCK).await?;
-    let locked = lock_all(tx, &statement, &[namespace.as_str()]).await?;
-    if locked.is_empty() { Err(StoreError::NoLog) } else { Ok(()) }
+    let locked = lock_all(tx, &statement, &sorted).await?;
+    if locked.len() < sorted.len() { Err(StoreError::NoLog) } else { Ok(()) }
 }
 
 /// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted.
@@ -231,11 +241,11 @@ async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreErro
 const NAMESPACES: &str = "-- namespaces(): all that have a log
 SELECT l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
-const OPEN: &str = "-- any_open_approval(): pending, or approved and unused
-SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = $1 LIMIT 1";
+const OPEN: &str = "-- open_before_epoch(): pending, or approved and unused
+SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
 
 const NEW_EPOCH: &str = "-- new_epoch(): cursors of the history so far are refused from now on
-UPDATE approval_authority.logs SET epoch = $2 WHERE namespace = $1";
+UPDATE approval_authority.logs SET epoch = gen_random_uuid() WHERE namespace = ANY ($1::text[])";
 
 impl Store {
     /// All namespaces that have a log.
@@ -245,19 +255,23 @@ impl Store {
         rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
-    /// Gives a log a new epoch, unless an approval is open.
-    pub async fn begin_epoch(&self, namespace: &Namespace) -> Result<bool, StoreError> {
+    /// Gives some logs new epochs. If approvals are open there, it changes nothing, and returns up
+    /// to 500 of them.
+    pub async fn begin_epochs(&self, namespaces: &[Namespace]) -> Result<Vec<ApprovalKey>, StoreError> {
         let tx = self.begin().await?;
-        let name = namespace.as_str();
-        tx.with_timeout(lock(&tx, namespace)).await?;
-        let is_closed = tx.rows(OPEN, &[&name]).await?.is_empty();
-        if is_closed {
-            tx.with_timeout(tx.execute(NEW_EPOCH, &[&name, &Uuid::new_v4()])).await?;
+        let names = column(namespaces, Namespace::as_str);
+        tx.with_timeout(lock_each(&tx, &names)).await?;
+        let open = tx.rows(OPEN, &[&names]).await?;
+        if open.is_empty() {
+            tx.with_timeout(tx.execute(NEW_EPOCH, &[&names])).await?;
             tx.commit().await?;
         } else {
             tx.rollback().await?;
         }
-        Ok(is_closed)
+        open.iter()
+            .map(Columns::of)
+            .map(|row| Ok((row.parse("namespace", Namespace::parse)?, row.get("approval_id")?)))
+            .collect()
     }
 
     /// A namespace's log; [`Log::NONE`] if nothing was ever written there.

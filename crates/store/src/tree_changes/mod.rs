@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
+    sync::Arc,
 };
 
 use approval_api::names::{Namespace, WorkspaceId};
@@ -57,7 +58,7 @@ pub struct TreeTransaction<'a> {
     store: &'a Store,
     log: LockedLog<'a>,
     reads: TreeReads,
-    stops: Vec<Stop>,
+    stops: Vec<Arc<Stop>>,
     /// The nodes that are not written yet, each with the revision of its event.
     unwritten_nodes: BTreeMap<WorkspaceId, (Node, i64)>,
     unwritten_events: Vec<(Namespace, Entry)>,
@@ -90,7 +91,7 @@ impl Store {
                 store: self,
                 log,
                 reads,
-                stops,
+                stops: stops.into_iter().map(Arc::new).collect(),
                 unwritten_nodes: BTreeMap::new(),
                 unwritten_events: Vec::new(),
                 event_kinds: Vec::new(),
@@ -185,9 +186,9 @@ impl TreeTransaction<'_> {
         })
     }
 
-    fn stops_of(&self, approval: &Approval) -> Vec<Stop> {
+    fn stops_of(&self, approval: &Approval) -> Vec<Arc<Stop>> {
         let path = self.reads.tree.path(&approval.request.operation.workspace_id);
-        let covers = |stop: &&Stop| stop.is_everywhere() || path.contains(&stop.workspace_id);
+        let covers = |stop: &&Arc<Stop>| stop.is_everywhere() || path.contains(&stop.workspace_id);
         self.stops.iter().filter(covers).cloned().collect()
     }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use approval_authority::transport::limits::Limits;
-use approval_client::proto::{ListApprovalsRequest, RequireApprovalRequest};
+use approval_client::proto::{ListApprovalsRequest, Outcome, RequireApprovalRequest};
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     database::Database,
-    harness::{Caller, TestServer, refusal, request},
+    harness::{Caller, TestServer, id, refusal, request},
     server::{LIMITS, ServerBuilder},
 };
 
@@ -79,10 +79,10 @@ async fn total_call_limit_applies_across_principals() {
 }
 
 #[tokio::test]
-async fn calls_that_wait_for_a_decision_are_counted_like_others() {
-    let limits = Limits { calls_per_principal: 2, ..LIMITS };
+async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
+    let limits = Limits { calls_per_principal: 4, ..LIMITS };
     let (_database, server) = server(limits).await;
-    let (backend, other) = (server.caller("backend").await, server.caller("backend-2").await);
+    let backend = server.caller("backend").await;
     let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
     let waiting = |workspace: &'static str| {
         let caller = backend.clone();
@@ -90,11 +90,14 @@ async fn calls_that_wait_for_a_decision_are_counted_like_others() {
         async move { caller.ask(request).await }
     };
     let mut calls: JoinSet<_> = ["w1", "w2", "w3"].map(waiting).into_iter().collect();
-    let refused = calls.join_next().await.expect("one").expect("no panic").expect_err("the third");
-    assert_has_retry_delay(&refused, Code::ResourceExhausted);
-    ask(&other).await.expect("another principal has calls of its own");
-    drop(calls);
-    until("callers that have gone have no calls", async || ask(&backend).await.is_ok()).await;
+    for _ in 0..2 {
+        assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().outcome(), Outcome::Pending);
+    }
+    let alice = server.caller("alice").await;
+    for workspace in ["w1", "w2", "w3"] {
+        alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+    }
+    assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().outcome(), Outcome::Approved);
 }
 
 /// A cancelled call counts until its statement in the database has ended. Otherwise cancelled calls

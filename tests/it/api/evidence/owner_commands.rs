@@ -3,6 +3,7 @@
 
 use std::process::Output;
 
+use approval_api::names::Namespace;
 use approval_client::proto::{
     EventType, Outcome, RequireApprovalRequest, WatchStart, watch_approvals_response::Message,
 };
@@ -78,7 +79,7 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
     }
     let force = async |id: &str| {
         let fill = |command: &str| command.replace(" STOP ", &format!(" '{id}' "));
-        site.run_runbook("A stop that nobody can resume", "force-resume", fill).await
+        site.run_runbook("A stop that nobody can resume", "force-resume STOP", fill).await
     };
 
     let as_service = site.run(&["force-resume", &stopped, "--reason", "a test"]).await;
@@ -159,6 +160,39 @@ async fn a_new_history_can_start_with_every_namespace_stopped() {
     }
     resume(&alice, &stops(&alice).await[0].id).await.expect("an approver may lift it");
     one_operation(&server, "w1").await;
+    site.assert_verified().await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stops_of_a_restore_are_created_and_resumed_together() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let kept = stop(&server.caller("alice").await, "", "").await.unwrap();
+    call_in("t7", &server.caller("backend").await, "delete_workspace").await.unwrap();
+    server.stop().await;
+    let tenants = (0..508).map(|number| Namespace::parse(format!("t{number}")).unwrap());
+    site.database.store().create_logs(&tenants.collect()).await.unwrap();
+
+    let printed = site.migrate("--new-history", "--stopped").await;
+    for words in ["approvals cancelled: 1\n", "510 namespaces: everything", &kept] {
+        assert!(printed.contains(words), "{words}: {printed}");
+    }
+    assert!(printed.lines().count() < 40, "{printed}");
+    let server = site.server().await;
+    let backend = server.caller("backend").await;
+    call_in("t99", &backend, "unlisted").await.unwrap_err();
+
+    let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 510\n"), "{resumed:?}");
+    let active = site.database.store().active_stops().await.unwrap();
+    assert_eq!(Vec::from_iter(active.iter().map(|stop| stop.id.to_string())), [kept]);
+    while call_in("t99", &backend, "unlisted").await.is_err() {
+        poll::pause().await;
+    }
+    let transactions = "SELECT count(DISTINCT batch_id) FROM approval_authority.events
+        WHERE actor LIKE 'database:%'";
+    assert_eq!(site.database.count(transactions).await, 4);
     site.assert_verified().await;
 }
 

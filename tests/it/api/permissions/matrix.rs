@@ -1,7 +1,7 @@
 //! Tests the table of permissions over the network: every call, by every role, bound at every
 //! level. The expected results are written here and not read from the server.
 
-use std::collections::{BTreeSet, HashMap};
+use std::{collections::{BTreeSet, HashMap}, net::SocketAddr};
 
 use approval_api::proto::v1alpha;
 use approval_authority::proto::envoy::{
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Every call, and those about an approval once more, for one that the caller requested itself.
-const CALLS: [&str; 26] = [
+pub(super) const CALLS: [&str; 26] = [
     "RequireApproval",
     "PrepareApproval",
     "Decide",
@@ -55,7 +55,7 @@ const CALLS: [&str; 26] = [
 ];
 
 /// The route and the tool that the checks ask about.
-const ROUTE: &str = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
+pub(super) const ROUTE: &str = "\n[[backends.api.routes]]\nrequest = \"DELETE /{workspace_id}\"\naction = \"delete_workspace\"\n\
      [[backends.files.tools]]\ntool = \"*\"\naction = \"delete_workspace\"\nworkspace_id = \"here\"\n";
 
 /// Where a role is bound, as seen from the workspace that a call is about.
@@ -128,7 +128,7 @@ fn expected(call: &str, role: &str, bound: BindingScope) -> &'static str {
 }
 
 /// A caller with one role in one place, and the approvals it tries to reach.
-struct Actor {
+pub(super) struct Actor {
     role: &'static str,
     bound: BindingScope,
     subject: String,
@@ -183,6 +183,26 @@ async fn asked(caller: &Caller, workspace: &str, name: &str) -> String {
     id(&caller.ask(operation(workspace, name)).await.expect("held"))
 }
 
+impl Actor {
+    /// Creates what the calls of a subject need in the workspace `here`, where it must be a
+    /// requester.
+    pub(super) async fn new(server: SocketAddr, subject: String) -> Self {
+        let [admin, backend, alice] = ["admin", "backend", "alice"].map(|name| Caller::lazy(server, name));
+        admin.put_workspace(&format!("leaf of {subject}"), "here").await.expect("put");
+        let caller = Caller::new(server, &subject).await;
+        let own_consumed = asked(&caller, "here", "consumed").await;
+        alice.approve(&own_consumed).await;
+        caller.ask(operation("here", "consumed")).await.expect("let through");
+        let own_pending = asked(&caller, "here", "pending").await;
+        let pending = asked(&backend, "here", &format!("for {subject} to decide")).await;
+        let approved = asked(&backend, "here", &format!("for {subject} to revoke")).await;
+        alice.approve(&approved).await;
+        let denied = asked(&backend, "here", &format!("for {subject} to allow again")).await;
+        alice.decide(&denied, proto::Decision::Deny).await.expect("denied");
+        Self { role: "requester", bound: Here, subject, caller, own_pending, own_consumed, pending, approved, denied }
+    }
+}
+
 /// A server with all callers, and their requests.
 async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     let tokens: Vec<String> = everybody()
@@ -207,24 +227,11 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
     let backend = server.caller("backend").await;
-    let alice = server.caller("alice").await;
     for workspace in ["above", "here", "below", "elsewhere"] {
         asked(&backend, workspace, "for all to see").await;
     }
     let actors = everybody().into_iter().map(async |(role, bound)| {
-        let subject = subject(role, bound);
-        admin.put_workspace(&format!("leaf of {subject}"), "here").await.expect("put");
-        let caller = server.caller(&subject).await;
-        let own_consumed = asked(&caller, "here", "consumed").await;
-        alice.approve(&own_consumed).await;
-        caller.ask(operation("here", "consumed")).await.expect("let through");
-        let own_pending = asked(&caller, "here", "pending").await;
-        let pending = asked(&backend, "here", &format!("for {subject} to decide")).await;
-        let approved = asked(&backend, "here", &format!("for {subject} to revoke")).await;
-        alice.approve(&approved).await;
-        let denied = asked(&backend, "here", &format!("for {subject} to allow again")).await;
-        alice.decide(&denied, proto::Decision::Deny).await.expect("denied");
-        Actor { role, bound, subject, caller, own_pending, own_consumed, pending, approved, denied }
+        Actor { role, bound, ..Actor::new(server.address, subject(role, bound)).await }
     });
     let actors = join_all(actors).await;
     server.reload(&format!("{policy}{}", bindings()), &tokens).await;
@@ -232,7 +239,7 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
 }
 
 /// Makes a call and returns its result.
-async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
+pub(super) async fn attempt(call: &str, actor: &Actor, anothers_consumed: &str) -> String {
     let Caller { mut approvals, mut workspaces, mut reports, mut tool_calls, mut authorization } =
         actor.caller.clone();
     let ok = "ok".to_owned();

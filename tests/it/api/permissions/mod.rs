@@ -20,6 +20,7 @@ use crate::{
 mod hidden_approvals;
 mod matrix;
 mod policy_text;
+mod stuck_tenant;
 mod withdraw_revoke_report;
 mod workspaces;
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use approval_api::names::Namespace;
 use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
 use approval_client::proto::RequireApprovalResponse;
 use approval_engine::background::stops::Stops;
@@ -204,7 +205,7 @@ async fn after_an_outage_old_stops_are_read_again_before_an_answer() {
     stop(&server.caller("alice").await, "", "").await.expect("stopped");
     // The maximum time until a stop takes effect on every server.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(stops.active().await.expect("read").len(), 1);
+    assert_eq!(stops.active().await.expect("read").of(&Namespace::default_namespace()).len(), 1);
 }
 
 #[tokio::test]

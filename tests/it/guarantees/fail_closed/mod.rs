@@ -5,5 +5,7 @@ mod invalid_requests;
 mod late_answers;
 mod random_requests;
 mod reach_of_stops;
+mod stop_cache;
 pub mod stops;
+mod stops_of_ancestors;
 pub mod timeouts;

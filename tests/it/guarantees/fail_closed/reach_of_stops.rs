@@ -215,6 +215,20 @@ async fn stop_recognises_requesters_that_have_only_used_budgets() {
     }
 }
 
+#[tokio::test]
+async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
+    let corp = Corp(Key::ec());
+    let database = Database::new().await;
+    let in_acme = CORP_BINDINGS.replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
+    let server = corp.server(&database, &in_acme).await;
+    let call = RequireApprovalRequest { namespace: "acme".to_owned(), ..request("w1", "delete_workspace") };
+    corp.agent(&server, "7", Some("sam@corp.example")).await.ask(call).await.unwrap();
+    let alice = server.caller("alice").await;
+    let unknown = reach(&alice, "", "kim@corp.example").await.warning;
+    assert_eq!(reach(&alice, "", "sam@corp.example").await.warning, unknown);
+    is_stopped(ask(&corp.agent(&server, "7", None).await, "unlisted", "").await);
+}
+
 async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopResponse {
     let request = StopRequest {
         workspace_id: workspace.to_owned(),

@@ -323,7 +323,6 @@ async fn ungated_calls_end_without_the_database() {
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
 }
 
-/// Stops, restores and removals share this loop.
 #[tokio::test]
 async fn bulk_cancellation_reaches_every_page_and_spares_other_requesters() {
     let service = Service::new().await;
@@ -340,5 +339,5 @@ async fn bulk_cancellation_reaches_every_page_and_spares_other_requesters() {
         WHERE state = 'PENDING' AND requested_by = 'tokens:backend'";
     assert_eq!(service.database.count(spared).await, 125);
     let owner = Executor::new(service.database.owners_store());
-    assert_eq!(owner.begin_history(&Namespace::default_namespace()).await, Ok(125));
+    assert_eq!(owner.begin_histories(&[Namespace::default_namespace()]).await, Ok(125));
 }

@@ -60,7 +60,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
 
     let printed = new_history(&restored).await;
     assert!(
-        printed.contains("default: started a new history; open approvals cancelled: 2\n"),
+        printed.contains("a new history in every namespace; open approvals cancelled: 2\n"),
         "{printed}"
     );
     let server = ServerBuilder::new(&restored.url).start().await;
@@ -132,7 +132,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     assert!(
         new_history(&database)
             .await
-            .contains("default: started a new history; open approvals cancelled: 1\n")
+            .contains("a new history in every namespace; open approvals cancelled: 1\n")
     );
     assert_eq!(database.count(alive).await, 0);
     ServerBuilder::new(&database.url)

@@ -51,7 +51,7 @@ allow = true
 
 /// With two places for waiters.
 const CONFIG: &str = "[proxy]\non_behalf_of = \"nobody\"\n\
-    [limits]\ncalls_per_principal = 20\n";
+    [limits]\ncalls_per_principal = 8\n";
 
 /// A scene, and the address of its metrics.
 async fn scene() -> (Scene, SocketAddr) {
@@ -62,7 +62,7 @@ async fn scene() -> (Scene, SocketAddr) {
 
 /// Waits until exactly so many checks are waiting on a server.
 pub async fn until_waiting(admin: SocketAddr, count: u8) {
-    until_page(admin, |page| page["approval_authority_waiting_checks"] == f64::from(count)).await;
+    until_page(admin, |page| page["approval_authority_waiting_calls"] == f64::from(count)).await;
 }
 
 /// The newest first.

@@ -1,5 +1,7 @@
 //! A call to the gate, the stored state that it depends on, and its answer.
 
+use std::sync::Arc;
+
 use approval_api::{
     digest::RequestHash,
     names::{Alias, IdempotencyKey, Namespace, Text, WorkspaceId},
@@ -139,7 +141,7 @@ pub struct RequireInputs {
     pub replay_cutoff: Option<Timestamp>,
     /// The stops that cover one of [`Operation::workspaces`], including resumed ones if
     /// `consumed_with_key` predates them.
-    pub stops: Vec<Stop>,
+    pub stops: Vec<Arc<Stop>>,
     /// The workspace's parent.
     pub parent: Option<WorkspaceId>,
     /// The number of unexpired pending approvals that [share the

@@ -57,7 +57,7 @@ pub fn evaluate(
         return Transition::unchanged(Err(Error::PermissionsChanged));
     }
     let alias = call.requester_alias.as_ref();
-    let is_active = |stop: &&Stop| !stop.is_resumed && applies_to(stop, call, alias, people);
+    let is_active = |stop: &&Arc<Stop>| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);
     if let Some(answer) = answer_for_key(call, inputs, people, now) {
         return Transition::unchanged(match (answer, stop, call.terms.refusal.clone()) {
@@ -322,7 +322,7 @@ fn replay(
     if names_another || !consumed.request.operation.is_same_as(&call.operation) {
         return Err(Error::IdempotencyKeyReused);
     }
-    let has_ended_it = |stop: &&Stop| {
+    let has_ended_it = |stop: &&Arc<Stop>| {
         (!stop.is_resumed || stop.is_newer_than(consumed))
             && applies_to_call_or_approval(stop, consumed, call, people)
     };

@@ -102,7 +102,7 @@ impl World {
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
         let stops = self.stop.iter().flat_map(|stop| {
-            self.approvals.iter().map(move |approval| (approval.key(), vec![stop.clone()]))
+            self.approvals.iter().map(move |approval| (approval.key(), vec![Arc::new(stop.clone())]))
         });
         let self_approvable = self.approvals.iter().filter(|one| one.request.self_approval);
         let snapshot = Snapshot {
@@ -138,7 +138,8 @@ impl World {
 
     /// Changes the tree and cancels approvals, as the store does in one transaction.
     pub(super) fn change_tree(&mut self, change: &Change) -> Result<(), Error> {
-        let plan = self.tree.plan(change, self.stop.as_slice(), &|_| true, self.now)?;
+        let stop = self.stop.clone().map(Arc::new);
+        let plan = self.tree.plan(change, stop.as_slice(), &|_| true, self.now)?;
         if let Some((command, subtree)) = &plan.cancel {
             for index in 0..self.approvals.len() {
                 if subtree.contains(&self.approvals[index].request.operation.workspace_id) {
@@ -248,7 +249,7 @@ impl World {
                 .cloned(),
             named: named.cloned(),
             denial_of_named: by_id(cause.and_then(CancelCause::denial_id)).cloned(),
-            stops: self.stop.iter().cloned().collect(),
+            stops: self.stop.iter().cloned().map(Arc::new).collect(),
             parent: node.and_then(|node| node.parent_id.clone()),
             path: node.map(|_| self.tree.path(&operation.workspace_id)).unwrap_or_default(),
             is_workspace_deleted: node.is_some_and(|node| node.is_deleted),

@@ -7,7 +7,7 @@
 //! The tree mirrors that of a backend, which has already committed its change. After a refusal the
 //! old approvers keep deciding, so these rules refuse as little as possible.
 
-use std::{collections::BTreeMap, iter};
+use std::{collections::BTreeMap, iter, sync::Arc};
 
 use approval_api::names::{Principal, WorkspaceId};
 use jiff::Timestamp;
@@ -115,7 +115,7 @@ impl Tree {
     pub fn plan(
         &self,
         change: &Change,
-        stops: &[Stop],
+        stops: &[Arc<Stop>],
         is_permitted: &dyn Fn(&[WorkspaceId]) -> bool,
         now: Timestamp,
     ) -> Result<Plan, Error> {
@@ -177,7 +177,7 @@ impl Tree {
         change: &Change,
         mut new: Node,
         paths: &MovePaths,
-        stops: &[Stop],
+        stops: &[Arc<Stop>],
         now: Timestamp,
     ) -> Result<Plan, Error> {
         let id = &change.id;
@@ -330,7 +330,7 @@ impl Change {
 
 /// When the latest stop began that a move leaves behind. The gate no longer finds that stop, so the
 /// subtree must remember which idempotency keys it ended. Fails if such a stop is still active.
-fn cutoff_after_move(paths: &MovePaths, stops: &[Stop]) -> Result<Option<Timestamp>, Error> {
+fn cutoff_after_move(paths: &MovePaths, stops: &[Arc<Stop>]) -> Result<Option<Timestamp>, Error> {
     let left_behind = stops.iter().filter(|stop| {
         paths.from.contains(&stop.workspace_id) && !paths.to.contains(&stop.workspace_id)
     });

@@ -5,7 +5,7 @@
 //! because the process was frozen, they wait for a refresh first. The same task closes the
 //! approvals that are older than a stop.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::{
@@ -22,14 +22,22 @@ use approval_store::{
 };
 use nix::time::ClockId;
 use tokio::{
-    sync::{Mutex, watch},
+    sync::{Mutex, Semaphore, watch},
+    task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout_at},
 };
 use uuid::Uuid;
 
+use self::cache::StopCache;
+pub use self::cache::StopsByNamespace;
 use crate::{auth::Access, executor::Executor, retry::log_retry};
 
-/// How often the stops are read, so that a stop reaches ungated calls on other servers within a
+mod cache;
+
+/// How many namespaces cancel the approvals of a stop at once.
+const MAX_CONCURRENT_SWEEPS: usize = 4;
+
+/// How often changes are read, so that a stop reaches ungated calls on other servers within a
 /// second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -56,12 +64,6 @@ pub struct Stops {
     /// When a refresh last timed out. The call that refreshes on behalf of all others holds the
     /// lock.
     waited: Arc<Mutex<Option<Duration>>>,
-}
-
-struct StopCache {
-    stops: Arc<[Stop]>,
-    /// The [`uptime`] before the read. `None` until the first read.
-    read: Option<Duration>,
 }
 
 impl StopCache {
@@ -102,27 +104,26 @@ impl StopSubject<'_> {
 impl Stops {
     /// Cached stops stay usable for `max_staleness` after the last successful read.
     pub fn new(store: &Store, max_staleness: Duration) -> Self {
-        let cache = StopCache { stops: Arc::new([]), read: None };
         Self {
             store: store.clone(),
-            cache: Arc::new(watch::channel(cache).0),
+            cache: Arc::new(watch::channel(StopCache::default()).0),
             max_staleness,
             waited: Arc::default(),
         }
     }
 
-    /// The active stops.
+    /// The active stops. Drop them before you wait, or the next change has to copy them.
     ///
     /// # Errors
     ///
     /// Fails with [`Error::StoreUnavailable`] if the cache is too stale.
-    pub async fn active(&self) -> Result<Arc<[Stop]>, Error> {
+    pub async fn active(&self) -> Result<Arc<StopsByNamespace>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
         }
         let cache = self.cache.borrow();
         match age(cache.read) {
-            Some(age) if age <= self.max_staleness => Ok(cache.stops.clone()),
+            Some(age) if age <= self.max_staleness => Ok(cache.active.clone()),
             _ => Err(Error::StoreUnavailable),
         }
     }
@@ -169,10 +170,11 @@ impl Stops {
     ) -> Result<(), Error> {
         let ignores_case = proxied.is_some_and(|proxied| proxied.may_ignore_case);
         loop {
-            let stops = self.active().await?;
+            let stops = self.active().await?.of(namespace).to_vec();
             let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
                 .iter()
-                .filter(|stop| stop.namespace == *namespace && subject.is_stopped_by(stop))
+                .map(Arc::as_ref)
+.filter(|stop| subject.is_stopped_by(stop))
                 .partition(|stop| stop.is_everywhere());
             if let Some(stop) = everywhere.first() {
                 return Err(Error::stopped(stop));
@@ -184,7 +186,7 @@ impl Stops {
                 }
             }
             // Reading the tree may have been slow, and there may be a new stop by now.
-            if self.active().await? == stops {
+            if below.is_empty() || self.active().await?.of(namespace) == stops.as_slice() {
                 return Ok(());
             }
         }
@@ -193,20 +195,27 @@ impl Stops {
     /// Polls the stops forever, and closes the approvals that are older than a stop.
     pub async fn follow(self, executor: Executor, access: watch::Receiver<Arc<Access>>) {
         // A sweep can take minutes. The stops are read meanwhile.
-        let mut sweeping = tokio::task::JoinSet::new();
+        let mut tasks = JoinSet::new();
+        let mut sweeping: HashMap<Namespace, AbortHandle> = HashMap::new();
+        let turns = Arc::new(Semaphore::new(MAX_CONCURRENT_SWEEPS));
         loop {
+            while tasks.try_join_next().is_some() {}
+            sweeping.retain(|_, task| !task.is_finished());
             match self.read().await {
-                Ok(unswept) => {
+                Ok(()) => {
                     CONNECTION_OUTAGE.record_success();
-                    sweeping.try_join_next();
-                    if sweeping.is_empty() && !unswept.is_empty() {
-                        let people = access.borrow().policy.people().clone();
-                        sweeping.spawn(sweep_all(
-                            self.store.for_background(),
-                            executor.clone(),
-                            unswept,
-                            people,
-                        ));
+                    let people = access.borrow().policy.people().clone();
+                    let cache = self.cache.borrow();
+                    for namespace in cache.unswept.namespaces() {
+                        sweeping.entry(namespace.clone()).or_insert_with(|| {
+                            tasks.spawn(sweep_namespace(
+                                self.store.for_background(),
+                                executor.clone(),
+                                cache.unswept.of(namespace).to_vec(),
+                                people.clone(),
+                                turns.clone(),
+                            ))
+                        });
                     }
                 }
                 Err(failure) => failure.log("cannot read the stops"),
@@ -215,25 +224,31 @@ impl Stops {
         }
     }
 
-    /// Reads the stops. Returns those whose older approvals may still be open.
-    pub async fn read(&self) -> Result<Vec<Stop>, StoreError> {
-        let read = uptime();
-        let stops = self.store.for_background().stops().await?;
-        let active = stops.iter().map(|(stop, _)| stop).filter(|stop| !stop.is_resumed).cloned();
-        let newer = StopCache { stops: active.collect(), read };
-        self.cache.send_if_modified(|cache| {
-            let is_newer = newer.read > cache.read;
-            if is_newer {
-                *cache = newer;
+    /// Updates the cache with every change that was committed before this call.
+    pub async fn read(&self) -> Result<(), StoreError> {
+        let called = uptime();
+        loop {
+            let read = uptime();
+            let since = self.cache.borrow().version;
+            let changes = self.store.for_background().stop_changes(since).await?;
+            let is_applied = self.cache.send_if_modified(|cache| cache.apply(since, changes, read));
+            if is_applied || self.cache.borrow().read > called {
+                return Ok(());
             }
-            is_newer
-        });
-        Ok(stops.into_iter().filter(|(_, is_swept)| !is_swept).map(|(stop, _)| stop).collect())
+        }
     }
 }
 
-async fn sweep_all(store: Store, executor: Executor, stops: Vec<Stop>, people: Arc<People>) {
+/// After each stop, the namespace queues behind the others for its next turn.
+async fn sweep_namespace(
+    store: Store,
+    executor: Executor,
+    stops: Vec<Arc<Stop>>,
+    people: Arc<People>,
+    turns: Arc<Semaphore>,
+) {
     for stop in stops {
+        let _turn = turns.acquire().await;
         if let Err(error) = sweep(&store, &executor, &stop, &people).await {
             log_retry(&error, "cannot cancel the approvals of a stop yet");
         }

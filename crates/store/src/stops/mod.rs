@@ -1,24 +1,22 @@
 //! Stops. Each change has an event in the log of its namespace.
 
-use std::collections::BTreeMap;
-
 use approval_api::names::{Alias, Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
 use approval_core::{
     approval::{
-        Approval, ApprovalKey, Entry,
-        gate::{Require, RequireInputs},
+        Entry,
         people::Actor,
         stop::{Stop, StopEvent},
     },
     error::Error,
 };
 use jiff::Timestamp;
-use tokio_postgres::{Row, types::ToSql};
+use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
+pub(crate) use self::covering::{add_stops_of_retries, of_approvals, of_calls};
 use super::{
     Lease, Store, StoreError,
-    client::rows::{Columns, ordinal_to_index},
+    client::rows::Columns,
     log::append::LockedLog,
     removed_passkeys,
 };
@@ -34,51 +32,21 @@ macro_rules! stop {
     };
 }
 
+// They use the macro, so they come after it.
+pub mod changes;
+mod covering;
+mod restore;
+
 /// After a failover, the clock of the new primary can be behind that of the old one. Ids sort by
 /// time.
 const NEWEST: &str = "-- newest_approval(): when it was requested
 SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
 
-/// The stops that apply to the workspaces of some calls. The tree is only read while a workspace is
-/// stopped. As in [`Stop::is_on_path`], case means ASCII: in the collation "C", `lower` changes
-/// nothing else.
-macro_rules! of_workspaces {
-    ($name:literal, $which:literal) => {
-        concat!(
-            $name,
-            "
-SELECT q.ordinal, ",
-            stop!(),
-            "
-FROM approval_authority.stops AS s
-JOIN unnest($1::text[], $2::text[], $3::boolean[]) WITH ORDINALITY AS q (namespace, workspace_id, ignores_case, ordinal)
-    ON q.namespace = s.namespace
-WHERE ",
-            $which,
-            " AND (s.workspace_id = '*'
-    OR (q.ignores_case AND lower(s.workspace_id) = lower(q.workspace_id COLLATE \"C\"))
-    OR s.workspace_id IN (
-    WITH RECURSIVE up (id) AS (
-        SELECT q.workspace_id COLLATE \"C\"
-        UNION
-        SELECT w.parent_id FROM up JOIN approval_authority.workspaces AS w ON w.namespace = q.namespace AND w.id = up.id
-        WHERE w.parent_id IS NOT NULL
-    ) SELECT up.id FROM up))"
-        )
-    };
-}
-
-/// A stop is over once it was resumed and all older approvals are closed.
-const OF_CALLS: &str = of_workspaces!("-- stops_of_calls(): those with an effect", "NOT s.is_over");
-
-const SINCE: &str =
-    of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");
-
-const ALL: &str = concat!(
-    "-- stops(): of all namespaces, and whether older approvals may still be open
+const ACTIVE: &str = concat!(
+    "-- active_stops(): of a namespace
 SELECT ",
     stop!(),
-    ", s.is_swept FROM approval_authority.stops AS s WHERE NOT s.is_over ORDER BY s.stop_time"
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL ORDER BY s.stop_time"
 );
 
 const EFFECTIVE_OR_RECENT: &str = concat!(
@@ -126,25 +94,18 @@ const RESUME: &str = "-- resume_stop()
 UPDATE approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
 
 const SWEPT: &str = "-- stop_is_swept(): all older approvals have ended
-UPDATE approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2";
+UPDATE approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 
 impl Store {
-    /// The stops that are not over, oldest first. Each comes with a flag for whether all older
-    /// approvals are closed.
-    pub async fn stops(&self) -> Result<Vec<(Stop, bool)>, StoreError> {
-        let lease = self.reading_connection().await?;
-        let rows = lease.rows(ALL, &[]).await?;
-        rows.iter()
-            .map(|row| {
-                let columns = Columns::of(row);
-                Ok((stop(&columns)?, columns.get("is_swept")?))
-            })
-            .collect()
+    /// The stops of a namespace that have not been resumed, oldest first.
+    pub async fn active_stops_in(&self, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
+        let rows = self.reading_connection().await?.rows(ACTIVE, &[&namespace.as_str()]).await?;
+        rows.iter().map(|row| stop(&Columns::of(row))).collect()
     }
 
-    /// The stops that have not been resumed, oldest first.
+    /// The same for all namespaces.
     pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
-        let stops = self.stops().await?.into_iter().map(|(stop, _)| stop);
+        let stops = self.stop_changes(None).await?.stops.into_iter().map(|stored| stored.stop);
         Ok(stops.filter(|stop| !stop.is_resumed).collect())
     }
 
@@ -296,83 +257,6 @@ impl Store {
             failure => failure.into(),
         })
     }
-}
-
-/// The stops that apply to some calls, each with the index of its call.
-pub(super) async fn of_calls(
-    on: &Lease,
-    calls: &[&Require],
-) -> Result<Vec<(usize, Stop)>, StoreError> {
-    let mut indexes = Vec::new();
-    let mut namespaces = Vec::new();
-    let mut workspaces = Vec::new();
-    for (index, call) in calls.iter().enumerate() {
-        for workspace in call.operation.workspaces(call.proxied.as_ref()) {
-            indexes.push(index);
-            namespaces.push(call.namespace.as_str());
-            workspaces.push(workspace.as_str());
-        }
-    }
-    let read = |row: &Row| {
-        let columns = Columns::of(row);
-        let index = indexes[ordinal_to_index(columns.get("ordinal")?, indexes.len())?];
-        Ok((index, stop(&columns)?))
-    };
-    let ignores_case: Vec<bool> =
-        indexes.iter().map(|&index| calls[index].may_ignore_case()).collect();
-    on.rows(OF_CALLS, &[&namespaces, &workspaces, &ignores_case]).await?.iter().map(read).collect()
-}
-
-/// The stops of each approval's workspace that are not over.
-pub(super) async fn of_approvals(
-    on: &Lease,
-    approvals: &[&Approval],
-) -> Result<BTreeMap<ApprovalKey, Vec<Stop>>, StoreError> {
-    let mut stops = BTreeMap::new();
-    for approval in approvals {
-        let request = &approval.request;
-        let found = of_workspace(on, &request.namespace, &request.operation.workspace_id).await?;
-        stops.insert(approval.key(), found);
-    }
-    Ok(stops)
-}
-
-async fn of_workspace(
-    on: &Lease,
-    namespace: &Namespace,
-    workspace: &WorkspaceId,
-) -> Result<Vec<Stop>, StoreError> {
-    let namespace = [namespace.as_str()];
-    let workspace = [workspace.as_str()];
-    let ignores_case = [false];
-    let rows = on.rows(OF_CALLS, &[&&namespace[..], &&workspace[..], &&ignores_case[..]]).await?;
-    rows.iter().map(|row| stop(&Columns::of(row))).collect()
-}
-
-/// For retried attempts, adds the stops that began after the original request. They invalidated
-/// these attempts, even if the stops are over by now.
-pub(super) async fn add_stops_of_retries(
-    on: &Lease,
-    calls: &[&Require],
-    inputs: &mut [RequireInputs],
-) -> Result<(), StoreError> {
-    let attempts = calls.iter().zip(inputs).filter_map(|(call, inputs)| {
-        let consumed =
-            inputs.consumed_with_key.as_ref().map(|approval| approval.request.create_time);
-        let time = consumed.or(inputs.allowed_with_key.map(|earlier| earlier.time))?;
-        Some((call, time, &mut inputs.stops))
-    });
-    for (call, time, stops) in attempts {
-        let workspaces: Vec<&str> =
-            call.operation.workspaces(call.proxied.as_ref()).map(WorkspaceId::as_str).collect();
-        let namespaces = vec![call.namespace.as_str(); workspaces.len()];
-        let ignores_case = vec![call.may_ignore_case(); workspaces.len()];
-        let rows = on.rows(SINCE, &[&namespaces, &workspaces, &ignores_case, &time]).await?;
-        for row in &rows {
-            stops.push(stop(&Columns::of(row))?);
-        }
-    }
-    Ok(())
 }
 
 /// The stops of a namespace that are not over, or that began at `since` or later.

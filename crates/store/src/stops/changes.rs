@@ -1,0 +1,75 @@
+//! Reads the stops that have changed, for the servers' caches.
+
+use approval_core::approval::stop::Stop;
+use uuid::Uuid;
+
+use super::stop;
+use crate::{Store, StoreError, client::rows::Columns};
+
+/// One statement, so that the stops belong to exactly the version that it returns.
+const CHANGES: &str = concat!(
+    "-- stops(): those that changed after a version, or all with an effect if the version is unknown
+SELECT v.number, v.tag, k.is_known, s.is_swept, ",
+    stop!(),
+    "
+FROM (
+    SELECT EXISTS (SELECT c.number FROM approval_authority.stop_changes AS c WHERE c.number = $1 AND c.tag = $2) AS is_known OFFSET 0
+) AS k
+LEFT JOIN (SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDER BY c.number DESC LIMIT 1) AS v ON true
+LEFT JOIN LATERAL (
+    SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c WHERE k.is_known AND c.number > $1
+    UNION
+    SELECT s.namespace, s.id FROM approval_authority.stops AS s WHERE NOT k.is_known AND NOT s.is_over
+) AS c ON true
+LEFT JOIN LATERAL (
+    SELECT s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
+    FROM approval_authority.stops AS s WHERE s.namespace = c.namespace AND s.id = c.stop_id OFFSET 0
+) AS s ON true
+ORDER BY s.stop_time"
+);
+
+/// Identifies the state of all stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StopsVersion {
+    number: i64,
+    tag: Uuid,
+}
+
+#[derive(Debug)]
+pub struct StoredStop {
+    pub stop: Stop,
+    /// Whether all older approvals are closed.
+    pub is_swept: bool,
+}
+
+#[derive(Debug)]
+pub struct StopChanges {
+    /// `None` if nothing was ever stopped.
+    pub version: Option<StopsVersion>,
+    /// Whether `stops` has every stop with an effect, instead of only those that changed.
+    pub is_complete: bool,
+    /// Oldest first.
+    pub stops: Vec<StoredStop>,
+}
+
+impl Store {
+    /// The stops that have changed since a version. The result is complete if there is none, or if
+    /// the database has lost that version in a failover or a restore.
+    pub async fn stop_changes(&self, since: Option<StopsVersion>) -> Result<StopChanges, StoreError> {
+        let (number, tag) = since.map(|since| (since.number, since.tag)).unzip();
+        let rows = self.reading_connection().await?.rows(CHANGES, &[&number, &tag]).await?;
+        let mut stops = Vec::new();
+        for columns in rows.iter().map(Columns::of) {
+            if let Some(is_swept) = columns.get::<Option<bool>>("is_swept")? {
+                stops.push(StoredStop { stop: stop(&columns)?, is_swept });
+            }
+        }
+        let first = rows.first().ok_or_else(|| StoreError::corrupt("stops without a version"))?;
+        let columns = Columns::of(first);
+        let version = match columns.get::<Option<i64>>("number")? {
+            Some(number) => Some(StopsVersion { number, tag: columns.get("tag")? }),
+            None => None,
+        };
+        Ok(StopChanges { version, is_complete: !columns.get::<bool>("is_known")?, stops })
+    }
+}

@@ -1,0 +1,157 @@
+//! Finds the stops that cover the workspaces of a batch. Each stop is read once, and shared by all
+//! commands that it covers.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::approval::{
+    Approval, ApprovalKey,
+    gate::{Require, RequireInputs},
+    stop::Stop,
+};
+use jiff::Timestamp;
+
+use super::stop;
+use crate::{
+    Lease, StoreError,
+    client::rows::{Columns, column, ordinal_to_index},
+};
+
+/// A tree is only read while one of its workspaces is stopped. As in [`Stop::is_on_path`], case
+/// means ASCII: in the collation "C", `lower` changes nothing else.
+macro_rules! of_workspaces {
+    ($name:literal, $which:literal) => {
+        concat!(
+            $name,
+            "
+WITH q AS MATERIALIZED (
+    SELECT q.ordinal, q.namespace, q.workspace_id, q.ignores_case, CASE WHEN EXISTS (
+        SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND s.workspace_id <> '*' AND ",
+            $which,
+            " OFFSET 0
+    ) THEN ARRAY(
+        WITH RECURSIVE up (id) AS (
+            SELECT q.workspace_id COLLATE \"C\"
+            UNION
+            SELECT w.parent_id FROM up CROSS JOIN LATERAL (
+                SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = up.id OFFSET 0
+            ) AS w WHERE w.parent_id IS NOT NULL
+        ) SELECT up.id FROM up) END AS path
+    FROM unnest($1::text[], $2::text[], $3::boolean[]) WITH ORDINALITY AS q (namespace, workspace_id, ignores_case, ordinal))
+SELECT m.ordinals, ",
+            stop!(),
+            "
+FROM approval_authority.stops AS s
+CROSS JOIN LATERAL (
+    SELECT array_agg(q.ordinal) AS ordinals FROM q
+    WHERE q.namespace = s.namespace AND (s.workspace_id = '*' OR s.workspace_id = ANY (q.path)
+        OR (q.ignores_case AND lower(s.workspace_id) = lower(q.workspace_id COLLATE \"C\")))
+) AS m
+WHERE s.namespace = ANY ($1::text[]) AND m.ordinals IS NOT NULL AND ",
+            $which
+        )
+    };
+}
+
+/// A stop is over once it was resumed and all older approvals are closed.
+const OF_CALLS: &str = of_workspaces!("-- stops_of_calls(): those with an effect", "NOT s.is_over");
+
+const SINCE: &str =
+    of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");
+
+/// A workspace of the call or approval at `index`.
+struct Subject<'a> {
+    index: usize,
+    namespace: &'a Namespace,
+    workspace: &'a WorkspaceId,
+    ignores_case: bool,
+}
+
+fn subjects_of<'a>(calls: &[&'a Require]) -> Vec<Subject<'a>> {
+    let mut subjects = Vec::new();
+    for (index, &call) in calls.iter().enumerate() {
+        let ignores_case = call.may_ignore_case();
+        for workspace in call.operation.workspaces(call.proxied.as_ref()) {
+            subjects.push(Subject { index, namespace: &call.namespace, workspace, ignores_case });
+        }
+    }
+    subjects
+}
+
+/// The stops of some subjects, each with its subject's index: those that began at `since` or later,
+/// or else those that are not over.
+async fn read(
+    on: &Lease,
+    subjects: &[Subject<'_>],
+    since: Option<Timestamp>,
+) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
+    if subjects.is_empty() {
+        return Ok(Vec::new());
+    }
+    let namespaces = column(subjects, |subject| subject.namespace.as_str());
+    let workspaces = column(subjects, |subject| subject.workspace.as_str());
+    let ignores_case = column(subjects, |subject| subject.ignores_case);
+    let rows = match since {
+        None => on.rows(OF_CALLS, &[&namespaces, &workspaces, &ignores_case]).await?,
+        Some(time) => on.rows(SINCE, &[&namespaces, &workspaces, &ignores_case, &time]).await?,
+    };
+    let mut stops = Vec::new();
+    for columns in rows.iter().map(Columns::of) {
+        let shared = Arc::new(stop(&columns)?);
+        for ordinal in columns.get::<Vec<i64>>("ordinals")? {
+            let subject = &subjects[ordinal_to_index(ordinal, subjects.len())?];
+            stops.push((subject.index, shared.clone()));
+        }
+    }
+    Ok(stops)
+}
+
+/// The stops that cover some calls, each with the index of its call.
+pub(crate) async fn of_calls(
+    on: &Lease,
+    calls: &[&Require],
+) -> Result<Vec<(usize, Arc<Stop>)>, StoreError> {
+    read(on, &subjects_of(calls), None).await
+}
+
+/// The stops of each approval's workspace that are not over.
+pub(crate) async fn of_approvals(
+    on: &Lease,
+    approvals: &[&Approval],
+) -> Result<BTreeMap<ApprovalKey, Vec<Arc<Stop>>>, StoreError> {
+    let mut subjects = Vec::new();
+    for (index, approval) in approvals.iter().enumerate() {
+        let namespace = &approval.request.namespace;
+        let workspace = &approval.request.operation.workspace_id;
+        subjects.push(Subject { index, namespace, workspace, ignores_case: false });
+    }
+    let mut stops = vec![Vec::new(); approvals.len()];
+    for (index, stop) in read(on, &subjects, None).await? {
+        stops[index].push(stop);
+    }
+    Ok(approvals.iter().map(|approval| approval.key()).zip(stops).collect())
+}
+
+/// For retried attempts, adds the stops that began after the original request. They invalidated
+/// these attempts, even if the stops are over by now.
+pub(crate) async fn add_stops_of_retries(
+    on: &Lease,
+    calls: &[&Require],
+    inputs: &mut [RequireInputs],
+) -> Result<(), StoreError> {
+    let Some(earliest) = inputs.iter().filter_map(original_time).min() else { return Ok(()) };
+    let mut retries = subjects_of(calls);
+    retries.retain(|subject| original_time(&inputs[subject.index]).is_some());
+    for (index, stop) in read(on, &retries, Some(earliest)).await? {
+        if original_time(&inputs[index]).is_some_and(|time| time <= stop.stop_time) {
+            inputs[index].stops.push(stop);
+        }
+    }
+    Ok(())
+}
+
+/// When the attempt that a call repeats was requested. `None` if it is no retry.
+fn original_time(inputs: &RequireInputs) -> Option<Timestamp> {
+    let consumed = inputs.consumed_with_key.as_ref().map(|approval| approval.request.create_time);
+    consumed.or(inputs.allowed_with_key.map(|earlier| earlier.time))
+}

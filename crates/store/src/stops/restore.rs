@@ -1,0 +1,125 @@
+//! Creates and resumes the stops of a restore, for many namespaces in each transaction.
+
+use std::collections::BTreeMap;
+
+use approval_api::names::{Namespace, Principal, Text};
+use approval_core::approval::{
+    Entry,
+    stop::{Stop, StopEvent},
+};
+use jiff::Timestamp;
+use tokio_postgres::types::ToSql;
+
+use super::stop;
+use crate::{
+    Store, StoreError,
+    client::{
+        rows::{Columns, column},
+        transaction::Transaction,
+    },
+    log::{
+        self, MAX_LOGS_PER_TRANSACTION,
+        append::{APPEND, NewEvents},
+    },
+};
+
+/// As with any stop, its time is not before that of the newest approval.
+const INSERT: &str = concat!(
+    "-- stop_namespaces()
+INSERT INTO approval_authority.stops AS s (namespace, id, workspace_id, aliases, reason, stopped_by, is_swept, stop_time)
+SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true, greatest($4::timestamptz, (
+    SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace ORDER BY a.namespace DESC, a.id DESC LIMIT 1))
+FROM unnest($1::text[]) AS q (namespace)
+RETURNING ",
+    stop!()
+);
+
+const RESUME: &str = concat!(
+    "-- resume_namespaces()
+UPDATE approval_authority.stops AS s SET resume_time = $3
+FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id) WHERE s.namespace = q.namespace AND s.id = q.id AND s.resume_time IS NULL
+RETURNING ",
+    stop!()
+);
+
+impl Store {
+    /// Stops everything in some namespaces, which must have no open approvals. For the schema's
+    /// owner. After a failure, some may be stopped.
+    pub async fn stop_namespaces(
+        &self,
+        namespaces: &[Namespace],
+        owner: &Principal,
+        reason: &Text,
+    ) -> Result<(), StoreError> {
+        for namespaces in namespaces.chunks(MAX_LOGS_PER_TRANSACTION) {
+            self.create_logs(&namespaces.iter().cloned().collect()).await?;
+            let names = column(namespaces, Namespace::as_str);
+            let (tx, heads, now) = self.lock_logs(&names).await?;
+            let parameters: [&(dyn ToSql + Sync); 4] =
+                [&names, &reason.as_str(), &owner.as_str(), &now];
+            let mut entries = Vec::new();
+            for row in &tx.rows(INSERT, &parameters).await? {
+                let created = stop(&Columns::of(row))?;
+                entries.push((created.namespace.clone(), Entry::Stop(created.event())));
+            }
+            self.commit_stop_events(tx, heads, &entries).await?;
+        }
+        Ok(())
+    }
+
+    /// Resumes stops, at most one in each namespace, and returns how many were still active. After
+    /// a failure, some may be resumed.
+    pub async fn resume_namespaces(
+        &self,
+        stops: &[Stop],
+        owner: &Principal,
+        reason: &Text,
+    ) -> Result<usize, StoreError> {
+        let mut count = 0;
+        for stops in stops.chunks(MAX_LOGS_PER_TRANSACTION) {
+            let names = column(stops, |stop| stop.namespace.as_str());
+            let ids = column(stops, |stop| stop.id);
+            let (tx, heads, time) = self.lock_logs(&names).await?;
+            let mut entries = Vec::new();
+            for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
+                let resumed = stop(&Columns::of(row))?;
+                let actor = owner.clone();
+                let reason = reason.clone();
+                let event = StopEvent { resumes: true, actor, reason, time, ..resumed.event() };
+                entries.push((resumed.namespace, Entry::Stop(event)));
+            }
+            self.commit_stop_events(tx, heads, &entries).await?;
+            count += entries.len();
+        }
+        Ok(count)
+    }
+
+    /// Returns the transaction, the last revision of each log, and the time.
+    async fn lock_logs(
+        &self,
+        namespaces: &[&str],
+    ) -> Result<(Transaction, BTreeMap<Namespace, i64>, Timestamp), StoreError> {
+        let tx = self.begin().await?;
+        tx.with_timeout(log::lock_each(&tx, namespaces)).await?;
+        let statement = tx.with_timeout(tx.prepare_cached(log::HEADS_AND_TIME)).await?;
+        let (heads, now, _) =
+            tx.with_timeout(log::heads_and_time(&tx, &statement, namespaces)).await?;
+        Ok((tx, heads, now))
+    }
+
+    async fn commit_stop_events(
+        &self,
+        tx: Transaction,
+        heads: BTreeMap<Namespace, i64>,
+        entries: &[(Namespace, Entry)],
+    ) -> Result<(), StoreError> {
+        let events = NewEvents::new(&tx, entries, heads)?;
+        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
+        tx.with_timeout(events.append(&tx, &append)).await?;
+        tx.commit().await?;
+        for (namespace, _) in entries {
+            self.announcer().announce(namespace);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! The ancestors of a subscriber's workspaces. Their stops apply to it too.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::error::Error;
+use approval_store::{Store, StoreError, log::events::LoggedEvent};
+
+use super::filter::EventFilter;
+
+/// A subscriber does not see its ancestors move, so it reads them again after a new stop.
+#[derive(Default)]
+pub(super) struct Ancestors {
+    workspaces: BTreeSet<WorkspaceId>,
+    /// The end of the log before they were read.
+    revision: i64,
+}
+
+impl Ancestors {
+    /// Whether one of them is the workspace of an event. Cancel safe.
+    pub(super) async fn include(
+        &mut self,
+        logged: &LoggedEvent,
+        store: &Store,
+        namespace: &Namespace,
+        filter: &EventFilter,
+    ) -> Result<bool, Error> {
+        if self.revision < logged.revision {
+            let turn = store.stream_turn(namespace).await?;
+            let store = store.clone();
+            let namespace = namespace.clone();
+            let named = filter.named_workspaces();
+            // A separate task keeps the turn until its statements have ended.
+            let read = tokio::spawn(async move {
+                let _turn = turn;
+                let revision = store.log(&namespace).await?.head;
+                Ok::<_, StoreError>((revision, store.paths(&namespace, &named).await?))
+            });
+            let (revision, paths) = read.await.map_err(Error::internal)??;
+            let watched = paths.values().filter(|path| filter.watches(path));
+            let workspaces = watched.flat_map(|path| path.iter().cloned()).collect();
+            *self = Self { workspaces, revision };
+        }
+        Ok(self.workspaces.contains(logged.entry.workspace_id()))
+    }
+}

@@ -1,0 +1,125 @@
+//! Limits the calls that wait for a decision. Each holds its slot for up to a minute, so without
+//! this limit one tenant of a platform could take all calls of the platform's principal.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+use approval_api::names::{Namespace, Principal};
+use approval_runtime::telemetry::metrics::METRICS;
+
+/// Half of a server's calls may wait, and half of each principal's.
+#[derive(Debug)]
+pub(super) struct WaitQuota {
+    server_limit: usize,
+    principal_limit: usize,
+    usage: Mutex<Usage>,
+}
+
+#[derive(Debug, Default)]
+struct Usage {
+    server: Counts,
+    by_principal: HashMap<Principal, Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    total: usize,
+    by_namespace: HashMap<Namespace, usize>,
+}
+
+impl Counts {
+    /// However many slots a namespace takes, it leaves as many for the others.
+    fn has_room(&self, namespace: &Namespace, limit: usize) -> bool {
+        self.total + self.by_namespace.get(namespace).copied().unwrap_or_default() < limit
+    }
+
+    fn add(&mut self, namespace: &Namespace) {
+        self.total += 1;
+        *self.by_namespace.entry(namespace.clone()).or_default() += 1;
+    }
+
+    fn remove(&mut self, namespace: &Namespace) {
+        let Some(own) = self.by_namespace.get_mut(namespace) else { return };
+        self.total -= 1;
+        *own -= 1;
+        if *own == 0 {
+            self.by_namespace.remove(namespace);
+        }
+    }
+}
+
+impl WaitQuota {
+    pub(super) fn new(calls: usize, calls_per_principal: usize) -> Arc<Self> {
+        // No principal gets more than half of the server's calls.
+        let principal_limit = calls_per_principal.min(calls.div_ceil(2)) / 2;
+        Arc::new(Self { server_limit: calls / 2, principal_limit, usage: Mutex::default() })
+    }
+
+    pub(super) fn take(self: &Arc<Self>, principal: &Principal, namespace: &Namespace) -> Option<WaitSlot> {
+        let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let unused = Counts::default();
+        let own = usage.by_principal.get(principal).unwrap_or(&unused);
+        if !own.has_room(namespace, self.principal_limit)
+            || !usage.server.has_room(namespace, self.server_limit)
+        {
+            return None;
+        }
+        usage.server.add(namespace);
+        usage.by_principal.entry(principal.clone()).or_default().add(namespace);
+        METRICS.waiting_calls.inc();
+        Some(WaitSlot { quota: self.clone(), principal: principal.clone(), namespace: namespace.clone() })
+    }
+}
+
+/// Lets one call wait, until it is dropped.
+#[derive(Debug)]
+pub(crate) struct WaitSlot {
+    quota: Arc<WaitQuota>,
+    principal: Principal,
+    namespace: Namespace,
+}
+
+impl Drop for WaitSlot {
+    fn drop(&mut self) {
+        let mut usage = self.quota.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        METRICS.waiting_calls.dec();
+        usage.server.remove(&self.namespace);
+        let Some(own) = usage.by_principal.get_mut(&self.principal) else { return };
+        own.remove(&self.namespace);
+        if own.total == 0 {
+            usage.by_principal.remove(&self.principal);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_core::test_util::example_principal;
+
+    use super::*;
+
+    fn take_all(quota: &Arc<WaitQuota>, subject: &str, namespace: &str) -> Vec<WaitSlot> {
+        let namespace = Namespace::parse(namespace).unwrap();
+        std::iter::from_fn(|| quota.take(&example_principal(subject), &namespace)).collect()
+    }
+
+    #[test]
+    fn tenants_of_one_principal_share_half_of_its_calls() {
+        let quota = WaitQuota::new(1_000, 16);
+        let taken = ["a", "b", "c", "d", "e"].map(|tenant| take_all(&quota, "platform", tenant));
+        assert_eq!(taken.each_ref().map(Vec::len), [4, 2, 1, 1, 0]);
+        drop(taken);
+        let usage = quota.usage.lock().unwrap();
+        assert!(usage.by_principal.is_empty() && usage.server.by_namespace.is_empty());
+    }
+
+    #[test]
+    fn tenant_with_many_principals_leaves_room_for_others() {
+        let quota = WaitQuota::new(32, 1_000);
+        let taken = ["a", "b", "c"].map(|subject| take_all(&quota, subject, "acme"));
+        assert_eq!(taken.each_ref().map(Vec::len), [4, 4, 0]);
+        assert_eq!(take_all(&quota, "c", "globex").len(), 4);
+    }
+}

@@ -1,0 +1,93 @@
+//! A server reads only the stops that have changed, and misses none.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::names::{Alias, Namespace};
+use approval_core::approval::{people::Actor, stop::Stop};
+use approval_engine::background::stops::Stops;
+use futures_util::future::join_all;
+
+use super::stops::{resume, stop};
+use crate::{database::Database, harness::TestServer, poll, server::ServerBuilder, service::{call, principal}};
+
+fn cache_of(database: &Database) -> Stops {
+    Stops::new(&database.store(), Duration::from_secs(60))
+}
+
+async fn read(cache: &Stops) -> Vec<Arc<Stop>> {
+    while cache.read().await.is_err() {
+        poll::pause().await;
+    }
+    cache.active().await.unwrap().of(&Namespace::default_namespace()).to_vec()
+}
+
+async fn until_swept(database: &Database) {
+    let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
+    while database.count(unswept).await > 0 {
+        poll::pause().await;
+    }
+}
+
+#[tokio::test]
+async fn only_the_stop_that_an_alias_changes_is_read_again() {
+    let (database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    stop(&alice, "", "kim@corp.example").await.unwrap();
+    stop(&alice, "", "sam@corp.example").await.unwrap();
+    until_swept(&database).await;
+    let cache = cache_of(&database);
+    let before = read(&cache).await;
+
+    let sam = Actor { principal: principal("7"), alias: Alias::parse("sam@corp.example").ok() };
+    database.store().use_aliases(&sam).unwrap().await.unwrap();
+    let after = read(&cache).await;
+    assert!(Arc::ptr_eq(&before[0], &after[0]));
+    assert_eq!(after[1].users, [sam.principal]);
+
+    let forget = "DELETE FROM approval_authority.used_aliases";
+    database.connect().await.batch_execute(forget).await.unwrap();
+    assert_eq!(read(&cache).await, before);
+}
+
+#[tokio::test]
+async fn concurrent_reads_see_every_change_before_them() {
+    let (database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let cache = cache_of(&database);
+    let stop_and_resume = async |number: usize| {
+        let id = stop(&alice, &format!("w{number}"), "").await.unwrap();
+        assert!(read(&cache).await.iter().any(|stop| stop.id.to_string() == id));
+        resume(&alice, &id).await.unwrap();
+        assert!(read(&cache).await.iter().all(|stop| stop.id.to_string() != id));
+    };
+    join_all((0..16).map(stop_and_resume)).await;
+    assert!(read(&cache).await.is_empty());
+}
+
+/// As after a failover that loses a commit. Both histories have the same number of changes.
+#[tokio::test]
+async fn cache_starts_over_when_the_database_has_lost_changes() {
+    let database = Database::new().await;
+    let other_history = Database::new().await;
+    for (database, workspace) in [(&database, "lost"), (&other_history, "kept")] {
+        let server = ServerBuilder::new(&database.url).spawn().await;
+        stop(&server.caller("alice").await, workspace, "").await.unwrap();
+        until_swept(database).await;
+        server.stop().await;
+    }
+    let cache = cache_of(&database);
+    assert_eq!(read(&cache).await[0].workspace_id.as_str(), "lost");
+    database.replace_by(other_history).await;
+    let stops = read(&cache).await;
+    assert_eq!(stops.iter().map(|stop| stop.workspace_id.as_str()).collect::<Vec<_>>(), ["kept"]);
+}
+
+#[tokio::test]
+async fn calls_of_one_batch_share_their_stops() {
+    let (database, server) = TestServer::new().await;
+    let call = call();
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    stop(&server.caller("alice").await, "", "nobody").await.unwrap();
+    let found = database.store().look_up(&[&call, &call]).await.unwrap();
+    assert!(Arc::ptr_eq(&found[0].0.stops[0], &found[1].0.stops[0]));
+}

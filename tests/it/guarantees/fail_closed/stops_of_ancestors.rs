@@ -1,0 +1,66 @@
+//! A team's lead sees that an ancestor is stopped, but not why.
+
+use approval_client::proto::{
+    self, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart, event::Subject,
+    watch_approvals_response::Message,
+};
+use tonic::Streaming;
+
+use super::stops::{resume, stop, stops};
+use crate::{harness::TestServer, watch};
+
+fn summary(stop: &proto::Stop) -> String {
+    format!("{}: {}", stop.workspace_id, stop.reason)
+}
+
+async fn next_stop(stream: &mut Streaming<WatchApprovalsResponse>) -> String {
+    loop {
+        if let Some(Message::Event(event)) = watch::next(stream).await.message
+            && let Some(Subject::Stop(stop)) = &event.subject
+        {
+            assert!(stop.reason.is_empty() || stop.reason == event.note, "{event:?}");
+            return format!("{:?} {}: {}", event.r#type(), stop.workspace_id, event.note);
+        }
+    }
+}
+
+#[tokio::test]
+async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
+    let (_database, server) = TestServer::new().await;
+    let admin = server.caller("admin").await;
+    for (id, parent) in [("root", ""), ("org", "root"), ("tree", "org"), ("other", "root")] {
+        admin.put_workspace(id, parent).await.unwrap();
+    }
+    let alice = server.caller("alice").await;
+    let mut lead = server.caller("tree-approver").await;
+    let only = |id: &str| WatchApprovalsRequest { workspace_ids: vec![id.to_owned()], ..Default::default() };
+    let mut live = lead.watch(Default::default()).await.unwrap();
+    let mut prying = lead.watch(only("other")).await.unwrap();
+    let mut filtered = alice.watch(only("tree")).await.unwrap();
+    let beside = stop(&alice, "other", "").await.unwrap();
+    let above = stop(&alice, "root", "").await.unwrap();
+    stop(&alice, "tree", "").await.unwrap();
+
+    let status = lead.approvals.get_status(proto::GetStatusRequest::default()).await.unwrap();
+    for seen in [stops(&lead).await, status.into_inner().stops] {
+        assert_eq!(Vec::from_iter(seen.iter().map(summary)), ["root: ", "tree: an agent runs wild"]);
+    }
+    resume(&lead, &above).await.unwrap_err();
+    resume(&alice, &above).await.unwrap();
+    let mut replayed = lead.watch(watch::from(WatchStart::Oldest)).await.unwrap();
+    for stream in [&mut live, &mut replayed] {
+        for expected in ["Stopped root: ", "Stopped tree: an agent runs wild", "Resumed root: "] {
+            assert_eq!(next_stop(stream).await, expected);
+        }
+    }
+    assert_eq!(next_stop(&mut filtered).await, "Stopped root: an agent runs wild");
+
+    // The lead gets no event about this move.
+    admin.put_workspace("org", "other").await.unwrap();
+    resume(&alice, &beside).await.unwrap();
+    assert_eq!(next_stop(&mut live).await, "Resumed other: ");
+
+    // A filter reveals nothing about a workspace outside the lead's scope.
+    stop(&alice, "", "").await.unwrap();
+    assert_eq!(next_stop(&mut prying).await, "Stopped : an agent runs wild");
+}
