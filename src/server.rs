@@ -129,8 +129,7 @@ impl Server {
         let auth_layer =
             AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
         let (health, health_service) = Health::serving(self.readiness).await;
-        let checks =
-            Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
+        let checks = Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
         let service = services(
             &auth_layer,
             approvals.clone(),

@@ -23,7 +23,11 @@ pub async fn measure(program: &Path) -> Vec<Row> {
     bench.connect().await.batch_execute(tenants).await.unwrap();
     add_stops(&mut bench, "SELECT 't1', '*', NULL, 'a restore'").await;
     let one = costs(&bench).await;
-    add_stops(&mut bench, "SELECT 't' || n, '*', NULL, 'a restore' FROM generate_series(2, 10000) AS n").await;
+    add_stops(
+        &mut bench,
+        "SELECT 't' || n, '*', NULL, 'a restore' FROM generate_series(2, 10000) AS n",
+    )
+    .await;
     let many = costs(&bench).await;
     let mut rows = Vec::new();
     for (index, work) in ["an ungated call", "`GetStatus`", "an idle second"].iter().enumerate() {
@@ -38,7 +42,8 @@ pub async fn measure(program: &Path) -> Vec<Row> {
 pub async fn measure_memory(program: &Path) -> Vec<Row> {
     let mut bench = Bench::start_build(program).await;
     let none = peak_mib(&bench).await;
-    let stops = "SELECT 'acme', 'w1', 'agent-' || n, repeat('x', 2000) FROM generate_series(1, 1000) AS n";
+    let stops =
+        "SELECT 'acme', 'w1', 'agent-' || n, repeat('x', 2000) FROM generate_series(1, 1000) AS n";
     add_stops(&mut bench, stops).await;
     let work = "peak memory with 64 callers: 1,000 stops in their workspace / none";
     vec![Row::ratio(work, peak_mib(&bench).await, none, "MiB")]
@@ -68,8 +73,12 @@ async fn costs(bench: &Bench) -> [Duration; 3] {
     };
     // The background jobs visit every log after the start.
     sleep(Duration::from_secs(2)).await;
-    let ungated = cost_of(bench, async || drop(backend.require_approval(call.clone()).await.unwrap())).await;
-    let status = cost_of(bench, async || drop(backend.get_status(GetStatusRequest::default()).await.unwrap())).await;
+    let ungated =
+        cost_of(bench, async || drop(backend.require_approval(call.clone()).await.unwrap())).await;
+    let status = cost_of(bench, async || {
+        drop(backend.get_status(GetStatusRequest::default()).await.unwrap())
+    })
+    .await;
     let idle = cost_of(bench, async || sleep(Duration::from_secs(IDLE_SECONDS.into())).await).await;
     [ungated, status, idle / IDLE_SECONDS]
 }

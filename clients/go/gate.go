@@ -15,6 +15,9 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
+// A busy server ignores Wait. A pending call still takes this long, so that a loop cannot spin.
+const minWait = time.Second
+
 // Gate guards operations. One Gate per process is enough.
 type Gate struct {
 	servers *servers
@@ -123,8 +126,15 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 		return request
 	}
 	response := &pb.RequireApprovalResponse{}
+	pauseEnd := time.Now().Add(min(g.servers.config.Wait, minWait))
 	if err := g.servers.call(ctx, g.servers.config.Wait, message, response); err != nil {
 		return nil, err
+	}
+	if response.GetOutcome() == pb.Outcome_OUTCOME_PENDING {
+		select {
+		case <-time.After(time.Until(pauseEnd)):
+		case <-ctx.Done():
+		}
 	}
 	approval, err := validateResponse(request, hash, response)
 	if err != nil {

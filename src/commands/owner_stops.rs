@@ -68,7 +68,10 @@ fn find<'a>(stops: &'a [Stop], wanted: &str) -> Result<&'a Stop> {
 }
 
 /// Stops everything in some namespaces after a restore. A second call adds no second stop.
-pub(super) async fn stop_after_restore(store: &Store, mut namespaces: BTreeSet<Namespace>) -> Result<()> {
+pub(super) async fn stop_after_restore(
+    store: &Store,
+    mut namespaces: BTreeSet<Namespace>,
+) -> Result<()> {
     for stop in store.active_stops().await?.iter().filter(|stop| stop.is_from_restore()) {
         namespaces.remove(&stop.namespace);
     }

@@ -63,13 +63,7 @@ impl AuthorizationService {
         }
         let request = counted.take_if(|_| waiting.wait != Wait::default());
         let mut dropped = CountOnDrop { traffic: &self.approvals.traffic, request };
-        let answer = waiting.ask(
-            &self.approvals,
-            deadline,
-            slot,
-            caller.clone(),
-            call.clone(),
-        );
+        let answer = waiting.ask(&self.approvals, deadline, slot, caller.clone(), call.clone());
         let answer = answer.await;
         let may_replay = idempotent || has_proxy_key;
         let request = dropped.request.take().or(counted.take());

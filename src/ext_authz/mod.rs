@@ -15,12 +15,11 @@ use std::{
 };
 
 use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
-use approval_core::{
-    approval::gate::Consumes,
-    error::Error,
-    traffic::TrafficOutcome,
+use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
+use approval_engine::{
+    auth::Caller,
+    background::{stops::StopsByNamespace, traffic::CheckedRequest},
 };
-use approval_engine::{auth::Caller, background::{stops::StopsByNamespace, traffic::CheckedRequest}};
 use approval_policy::{
     backend::{Backend, extensions::Extensions},
     observe::Decision,

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use approval_api::names::OnBehalfOf;
 use approval_core::approval::stop::Stop;
-use approval_engine::{auth::Caller, background::stops::{StopSubject, StopsByNamespace}};
+use approval_engine::{
+    auth::Caller,
+    background::stops::{StopSubject, StopsByNamespace},
+};
 use approval_policy::{backend::Backend, routes::HttpRequest};
 
 use super::{AuthorizationService, ProxyCheck, user::names};

@@ -56,9 +56,7 @@ impl Waiting {
     ) -> Result<RequireApprovalResponse, Error> {
         let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
-        if is_separate
-            && matches!(call.consumes, Consumes::NotYet(_))
-        {
+        if is_separate && matches!(call.consumes, Consumes::NotYet(_)) {
             return approvals
                 .answer_within_deadline(None, slot, caller, ParsedRequire { wait, ..call })
                 .await;

@@ -168,7 +168,8 @@ impl ApprovalService {
         call: ParsedRequire,
     ) -> Result<proto::RequireApprovalResponse, Error> {
         let wait_slot = if call.wait.is_zero() { None } else { slot.begin_wait(&call.namespace) };
-        let wait = if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
+        let wait =
+            if wait_slot.is_some() { deadline::wait(deadline, call.wait) } else { Duration::ZERO };
         let contexts = slot.reserve(CONTEXT_COPIES * call.operation.context.as_str().len())?;
         // Cancelled when the client disconnects.
         let disconnected = CancellationToken::new();

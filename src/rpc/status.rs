@@ -8,10 +8,7 @@ use approval_engine::auth::{Caller, ReadScope, permissions::Rpc};
 use approval_policy::{Binding, Role};
 use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
 
-use super::{
-    ApprovalService,
-    scope::selection, stop::visibility::StopVisibility,
-};
+use super::{ApprovalService, scope::selection, stop::visibility::StopVisibility};
 use crate::proto::{convert, fields::FieldParser};
 
 impl ApprovalService {
@@ -66,7 +63,8 @@ impl ApprovalService {
         let actor = caller.actor();
         let view = |stop: &Stop| {
             // A refused call reveals the same information: who stopped it, and why.
-            if as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy.people()) {
+            if as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy.people())
+            {
                 Some(convert::stop(stop))
             } else {
                 as_reader.view(stop)

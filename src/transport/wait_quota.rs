@@ -57,7 +57,11 @@ impl WaitQuota {
         Arc::new(Self { server_limit: calls / 2, principal_limit, usage: Mutex::default() })
     }
 
-    pub(super) fn take(self: &Arc<Self>, principal: &Principal, namespace: &Namespace) -> Option<WaitSlot> {
+    pub(super) fn take(
+        self: &Arc<Self>,
+        principal: &Principal,
+        namespace: &Namespace,
+    ) -> Option<WaitSlot> {
         let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
         let unused = Counts::default();
         let own = usage.by_principal.get(principal).unwrap_or(&unused);
@@ -69,7 +73,11 @@ impl WaitQuota {
         usage.server.add(namespace);
         usage.by_principal.entry(principal.clone()).or_default().add(namespace);
         METRICS.waiting_calls.inc();
-        Some(WaitSlot { quota: self.clone(), principal: principal.clone(), namespace: namespace.clone() })
+        Some(WaitSlot {
+            quota: self.clone(),
+            principal: principal.clone(),
+            namespace: namespace.clone(),
+        })
     }
 }
 

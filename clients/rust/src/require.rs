@@ -2,6 +2,7 @@
 
 use std::{pin::Pin, time::Duration};
 
+use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Status};
 use uuid::Uuid;
 
@@ -15,6 +16,9 @@ use crate::{
     },
     rpc,
 };
+
+/// A busy server ignores `wait`. A pending call still takes this long, so that a loop cannot spin.
+const MIN_WAIT: Duration = Duration::from_secs(1);
 
 /// A call of [`Gate::require`]. Set its options, and then await it.
 #[derive(Debug)]
@@ -157,6 +161,7 @@ impl Require {
         let mut validated = operation.validate()?;
         validated.message.approval_id = approval_id.unwrap_or_default();
         let key = idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
+        let pause_end = Instant::now() + gate.servers.wait.min(MIN_WAIT);
         let response = gate.send_require(&validated, &key, is_abandoned).await.map_err(invalid)?;
         let replayed = response.replayed;
         let url = response.url.clone();
@@ -164,6 +169,9 @@ impl Require {
         match answer::validate(&validated, response)? {
             Answer::Permitted(approval) => Ok(Permit { gate, operation, approval, replayed }),
             Answer::Pending(approval) => {
+                if Instant::now() < pause_end {
+                    sleep_until(pause_end).await;
+                }
                 Err(ApprovalError::Pending(Pending { approval, url, blocked_reason }))
             }
             Answer::Denied(denied) => Err(ApprovalError::Denied(denied)),

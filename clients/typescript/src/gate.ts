@@ -1,6 +1,7 @@
 // The gate.
 
 import { randomUUID } from "node:crypto";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { MessageInitShape as Fields } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { CallOptions, Client } from "@connectrpc/connect";
@@ -9,7 +10,7 @@ import { Closed, InvalidOperation } from "./errors.js";
 import { Listing } from "./listing.js";
 import { type Operation, requestFor } from "./operation.js";
 import type * as proto from "./proto.js";
-import { type Approval, OperationResult } from "./proto.js";
+import { type Approval, OperationResult, Outcome } from "./proto.js";
 import {
   type DecideOptions,
   decideRequest,
@@ -20,6 +21,9 @@ import {
 import { type Attempt, type GateOptions, Servers } from "./servers.js";
 import { Subscription } from "./subscription.js";
 import { checked, fromFile, type Token } from "./token.js";
+
+/** A busy server ignores `wait`. A pending call still takes this long, so that a loop cannot spin. */
+const MIN_WAIT_MS = 1000;
 
 const RESULTS = {
   succeeded: OperationResult.SUCCEEDED,
@@ -156,6 +160,7 @@ export class Gate {
     if (idempotencyKey && !approvalId) throw new InvalidOperation("idempotencyKey needs an approvalId");
     const { request, hash } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: idempotencyKey || randomUUID() });
+    const pauseEnd = performance.now() + Math.min(this.#servers.wait, MIN_WAIT_MS);
     const response = await this.#servers.call(
       this.#token,
       this.#servers.wait,
@@ -163,6 +168,11 @@ export class Gate {
         approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
+    const pause = pauseEnd - performance.now();
+    if (response.outcome === Outcome.PENDING && pause > 0) {
+      // An abort only ends the pause, because the answer is known.
+      await sleep(pause, undefined, { signal }).catch(() => {});
+    }
     return new Permit(this, operation, validateResponse({ request, hash }, response), response.replayed);
   }
 

@@ -240,12 +240,18 @@ impl Store {
 
     /// Waits for a namespace's turn to stop or resume. Otherwise each such call would hold a
     /// connection while it waits for the log's lock.
-    pub async fn stop_turn(&self, namespace: &Namespace) -> Result<OwnedSemaphorePermit, StoreError> {
+    pub async fn stop_turn(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<OwnedSemaphorePermit, StoreError> {
         acquire_permit(&self.stop_turns.of(namespace)).await
     }
 
     /// Waits for a stream's turn to make a read that all streams of its namespace need at once.
-    pub async fn stream_turn(&self, namespace: &Namespace) -> Result<OwnedSemaphorePermit, StoreError> {
+    pub async fn stream_turn(
+        &self,
+        namespace: &Namespace,
+    ) -> Result<OwnedSemaphorePermit, StoreError> {
         acquire_permit(&self.stream_turns.of(namespace)).await
     }
 

@@ -74,8 +74,10 @@ pub(super) async fn begin_histories(
     }
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
     if stopped {
-        print_line!("A namespace that was first used after the backup may not be stopped. To resume all \
-             namespaces, run `force-resume --restore --reason TEXT`.");
+        print_line!(
+            "A namespace that was first used after the backup may not be stopped. To resume all \
+             namespaces, run `force-resume --restore --reason TEXT`."
+        );
     } else {
         print_line!(
             "To start with every namespace stopped, run `migrate --new-history --stopped`."

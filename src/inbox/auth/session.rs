@@ -60,7 +60,11 @@ pub(in crate::inbox) struct CurrentUser {
 
 impl CurrentUser {
     /// The same person, in the namespace of a form.
-    pub(in crate::inbox) async fn in_namespace_of(self, inbox: &Inbox, form: &FormFields) -> Result<Self, Problem> {
+    pub(in crate::inbox) async fn in_namespace_of(
+        self,
+        inbox: &Inbox,
+        form: &FormFields,
+    ) -> Result<Self, Problem> {
         match form.namespace() {
             Ok(namespace) if namespace == self.namespace => Ok(self),
             Ok(namespace) => {
@@ -202,15 +206,7 @@ impl CurrentUser {
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
         let stops = visible_stops(inbox, &caller, &namespace).await;
-        Ok(Self {
-            caller,
-            namespace,
-            now,
-            session_hash: key,
-            is_refresh: !is_use,
-            session,
-            stops,
-        })
+        Ok(Self { caller, namespace, now, session_hash: key, is_refresh: !is_use, session, stops })
     }
 }
 

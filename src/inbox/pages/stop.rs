@@ -183,7 +183,8 @@ async fn render_form(
 ) -> Response {
     let layout = user.layout("Stop", "/stop");
     let caller = user.caller.calling(Rpc::Stop);
-    let impact = inbox.service.active_stop_impact(&caller, &user.namespace, fields.get(STOPPED_FIELD)).await;
+    let impact =
+        inbox.service.active_stop_impact(&caller, &user.namespace, fields.get(STOPPED_FIELD)).await;
     let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
@@ -195,7 +196,9 @@ async fn render_form(
             target: stop.target.clone(),
             remains: match &others[..] {
                 [] => "No other stops are active.".to_owned(),
-                others if others.len() > MAX_NAMED_STOPS => format!("{} other stops are active.", others.len()),
+                others if others.len() > MAX_NAMED_STOPS => {
+                    format!("{} other stops are active.", others.len())
+                }
                 others => format!("Other active stops: {}.", others.join("; ")),
             },
             reason: if is_about { fields.get("reason").to_owned() } else { String::new() },

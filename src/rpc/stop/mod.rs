@@ -1,9 +1,6 @@
 //! The RPCs that manage stops.
 
-use std::{
-    sync::Arc,
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use approval_api::{
     names::{Namespace, OnBehalfOf, Text, WorkspaceId},
@@ -64,7 +61,10 @@ impl ApprovalService {
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { reason, ..stop };
-        let stop = commit(&self.store, &stop.namespace, caller, || self.store.stop(stop.clone(), &aliases)).await?;
+        let stop = commit(&self.store, &stop.namespace, caller, || {
+            self.store.stop(stop.clone(), &aliases)
+        })
+        .await?;
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
         Ok(stop)
@@ -81,9 +81,16 @@ impl ApprovalService {
     }
 
     /// The impact of an active stop, if the caller may create it.
-    pub(crate) async fn active_stop_impact(&self, caller: &Caller, namespace: &Namespace, id: &str) -> Option<Impact> {
+    pub(crate) async fn active_stop_impact(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: &str,
+    ) -> Option<Impact> {
         let id = Uuid::try_parse(id).ok()?;
-        let stop = Stop::clone(self.stops.active().await.ok()?.of(namespace).iter().find(|stop| stop.id == id)?);
+        let stop = Stop::clone(
+            self.stops.active().await.ok()?.of(namespace).iter().find(|stop| stop.id == id)?,
+        );
         self.preview_impact(caller, stop).await.ok()
     }
 
@@ -157,7 +164,11 @@ impl ApprovalService {
     }
 
     /// Like `ListStops`, but from this server's cache.
-    pub(crate) async fn cached_stops(&self, caller: &Caller, namespace: &Namespace) -> Result<Vec<proto::Stop>, Error> {
+    pub(crate) async fn cached_stops(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+    ) -> Result<Vec<proto::Stop>, Error> {
         let stops = self.stops.active().await?.of(namespace).to_vec();
         let visibility = StopVisibility::read(&self.store, caller, namespace, &stops).await?;
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())

@@ -2,8 +2,14 @@
 
 use std::sync::Arc;
 
-use approval_api::{names::{Text, WorkspaceId}, proto::EventType};
-use approval_core::approval::{Entry, stop::{StopEvent, is_everywhere}};
+use approval_api::{
+    names::{Text, WorkspaceId},
+    proto::EventType,
+};
+use approval_core::approval::{
+    Entry,
+    stop::{StopEvent, is_everywhere},
+};
 use approval_engine::{
     auth::{ReadScope, Scope},
     feed::Topic,
@@ -87,7 +93,9 @@ impl EventFilter {
         let scope = &self.read_scope.scope;
         let entry = match &logged.entry {
             _ if *scope == Scope::All => return logged,
-            Entry::Stop(event) if is_everywhere(&event.workspace_id) => Entry::Stop(event.redacted()),
+            Entry::Stop(event) if is_everywhere(&event.workspace_id) => {
+                Entry::Stop(event.redacted())
+            }
             Entry::Stop(_) if scope.covers(&logged.path) => return logged,
             Entry::Stop(event) => Entry::Stop(StopEvent { reason: Text::empty(), ..event.clone() }),
             Entry::Workspace(event) => Entry::Workspace(event.redacted(|path| scope.covers(path))),

@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-use self::{ancestors::Ancestors, filter::EventFilter};
 pub(crate) use self::query::WatchQuery;
+use self::{ancestors::Ancestors, filter::EventFilter};
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
     proto::convert,
@@ -279,7 +279,13 @@ impl Watch {
                 return Ok(self.unfiltered.take());
             }
             if self.filter.matches_above(logged) {
-                let is_above = Box::pin(self.ancestors.include(logged, &self.store, &self.namespace, &self.filter)).await?;
+                let is_above = Box::pin(self.ancestors.include(
+                    logged,
+                    &self.store,
+                    &self.namespace,
+                    &self.filter,
+                ))
+                .await?;
                 if self.permissions.are_stale() {
                     continue;
                 }

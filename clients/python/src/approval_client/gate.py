@@ -4,6 +4,7 @@ import asyncio
 import copy
 import logging
 import threading
+import time
 import uuid
 from collections.abc import Sequence
 from pathlib import Path
@@ -94,6 +95,13 @@ class _Gate:
         with self._lock:
             self._servers.closed.set()
             return list(self._subscriptions)
+
+
+def _pause_seconds(response: proto.RequireApprovalResponse, wait: float, started: float) -> float:
+    """A busy server ignores `wait`. A pending call still takes a second, so that a loop cannot spin."""
+    if response.outcome != proto.OUTCOME_PENDING:
+        return 0
+    return max(started + min(wait, 1) - time.monotonic(), 0)
 
 
 def _require_request(operation: Operation, approval_id: str, key: str) -> tuple[proto.RequireApprovalRequest, str]:
@@ -222,7 +230,10 @@ class Gate(_Gate, Methods):
         recorded that the operation ran. A key must be random, and must never come from an agent.
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
+        started = time.monotonic()
         response = self._call(request, self._servers.wait)
+        if pause := _pause_seconds(response, self._servers.wait, started):
+            self._servers.closed.wait(pause)
         return Permit(self, operation, validate_response(request, request_hash, response), response.replayed)
 
     def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:
@@ -283,7 +294,10 @@ class AsyncGate(_Gate, AsyncMethods):
         was executed.
         """
         request, request_hash = _require_request(operation, approval_id, idempotency_key)
+        started = time.monotonic()
         response = await self._call(request, self._servers.wait)
+        if pause := _pause_seconds(response, self._servers.wait, started):
+            await asyncio.sleep(pause)
         return AsyncPermit(self, operation, validate_response(request, request_hash, response), response.replayed)
 
     async def prepare_approval(self, operation: Operation) -> proto.PrepareApprovalResponse:

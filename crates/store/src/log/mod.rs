@@ -257,7 +257,10 @@ impl Store {
 
     /// Gives some logs new epochs. If approvals are open there, it changes nothing, and returns up
     /// to 500 of them.
-    pub async fn begin_epochs(&self, namespaces: &[Namespace]) -> Result<Vec<ApprovalKey>, StoreError> {
+    pub async fn begin_epochs(
+        &self,
+        namespaces: &[Namespace],
+    ) -> Result<Vec<ApprovalKey>, StoreError> {
         let tx = self.begin().await?;
         let names = column(namespaces, Namespace::as_str);
         tx.with_timeout(lock_each(&tx, &names)).await?;

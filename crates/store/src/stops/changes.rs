@@ -55,7 +55,10 @@ pub struct StopChanges {
 impl Store {
     /// The stops that have changed since a version. The result is complete if there is none, or if
     /// the database has lost that version in a failover or a restore.
-    pub async fn stop_changes(&self, since: Option<StopsVersion>) -> Result<StopChanges, StoreError> {
+    pub async fn stop_changes(
+        &self,
+        since: Option<StopsVersion>,
+    ) -> Result<StopChanges, StoreError> {
         let (number, tag) = since.map(|since| (since.number, since.tag)).unzip();
         let rows = self.reading_connection().await?.rows(CHANGES, &[&number, &tag]).await?;
         let mut stops = Vec::new();

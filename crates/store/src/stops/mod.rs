@@ -15,10 +15,7 @@ use uuid::Uuid;
 
 pub(crate) use self::covering::{add_stops_of_retries, of_approvals, of_calls};
 use super::{
-    Lease, Store, StoreError,
-    client::rows::Columns,
-    log::append::LockedLog,
-    removed_passkeys,
+    Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog, removed_passkeys,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may

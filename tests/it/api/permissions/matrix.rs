@@ -1,7 +1,10 @@
 //! Tests the table of permissions over the network: every call, by every role, bound at every
 //! level. The expected results are written here and not read from the server.
 
-use std::{collections::{BTreeSet, HashMap}, net::SocketAddr};
+use std::{
+    collections::{BTreeSet, HashMap},
+    net::SocketAddr,
+};
 
 use approval_api::proto::v1alpha;
 use approval_authority::proto::envoy::{
@@ -187,7 +190,8 @@ impl Actor {
     /// Creates what the calls of a subject need in the workspace `here`, where it must be a
     /// requester.
     pub(super) async fn new(server: SocketAddr, subject: String) -> Self {
-        let [admin, backend, alice] = ["admin", "backend", "alice"].map(|name| Caller::lazy(server, name));
+        let [admin, backend, alice] =
+            ["admin", "backend", "alice"].map(|name| Caller::lazy(server, name));
         admin.put_workspace(&format!("leaf of {subject}"), "here").await.expect("put");
         let caller = Caller::new(server, &subject).await;
         let own_consumed = asked(&caller, "here", "consumed").await;
@@ -199,7 +203,17 @@ impl Actor {
         alice.approve(&approved).await;
         let denied = asked(&backend, "here", &format!("for {subject} to allow again")).await;
         alice.decide(&denied, proto::Decision::Deny).await.expect("denied");
-        Self { role: "requester", bound: Here, subject, caller, own_pending, own_consumed, pending, approved, denied }
+        Self {
+            role: "requester",
+            bound: Here,
+            subject,
+            caller,
+            own_pending,
+            own_consumed,
+            pending,
+            approved,
+            denied,
+        }
     }
 }
 
@@ -230,8 +244,10 @@ async fn scene(url: &str) -> (TestServer, Vec<Actor>) {
     for workspace in ["above", "here", "below", "elsewhere"] {
         asked(&backend, workspace, "for all to see").await;
     }
-    let actors = everybody().into_iter().map(async |(role, bound)| {
-        Actor { role, bound, ..Actor::new(server.address, subject(role, bound)).await }
+    let actors = everybody().into_iter().map(async |(role, bound)| Actor {
+        role,
+        bound,
+        ..Actor::new(server.address, subject(role, bound)).await
     });
     let actors = join_all(actors).await;
     server.reload(&format!("{policy}{}", bindings()), &tokens).await;

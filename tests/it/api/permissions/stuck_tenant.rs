@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use approval_client::proto::{ApprovalState, Outcome, PutWorkspaceRequest, RequireApprovalRequest, StopRequest, Workspace};
+use approval_client::proto::{
+    ApprovalState, Outcome, PutWorkspaceRequest, RequireApprovalRequest, StopRequest, Workspace,
+};
 use axum::http::StatusCode;
 use tokio::{task::JoinSet, time::timeout};
 
@@ -29,15 +31,20 @@ const WRITERS_OF_EACH_KIND: usize = 10;
 const MAX_BLOCKED_CONNECTIONS: i64 = 3;
 
 fn in_acme(workspace: &str) -> RequireApprovalRequest {
-    RequireApprovalRequest { namespace: "acme".to_owned(), ..request(workspace, "delete_workspace") }
+    RequireApprovalRequest {
+        namespace: "acme".to_owned(),
+        ..request(workspace, "delete_workspace")
+    }
 }
 
 /// Repeats three kinds of writes in `acme`, which all fail.
 async fn keep_writing(mut platform: Caller, mut approver: Caller, id: String) {
     let namespace = "acme".to_owned();
-    let stop = StopRequest { namespace: namespace.clone(), reason: id.clone(), ..Default::default() };
+    let stop =
+        StopRequest { namespace: namespace.clone(), reason: id.clone(), ..Default::default() };
     let call = in_acme(&id);
-    let put = PutWorkspaceRequest { workspace: Some(Workspace { namespace, id, ..Default::default() }) };
+    let put =
+        PutWorkspaceRequest { workspace: Some(Workspace { namespace, id, ..Default::default() }) };
     tokio::join!(
         async { while platform.approvals.require_approval(call.clone()).await.is_err() {} },
         async { while platform.workspaces.put_workspace(put.clone()).await.is_err() {} },
@@ -80,7 +87,8 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     assert_eq!(beyond.expect("it does not wait").unwrap().outcome(), Outcome::Pending);
 
     let session = database.connect().await;
-    let lock = "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = 'acme' FOR UPDATE";
+    let lock =
+        "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = 'acme' FOR UPDATE";
     session.batch_execute(lock).await.unwrap();
     let bob = server.caller("bob").await;
     for number in 0..WRITERS_OF_EACH_KIND {

@@ -66,3 +66,16 @@ async fn an_overloaded_authority_holds_operations() {
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
     assert_eq!(error.reason(), "OVERLOADED");
 }
+
+#[tokio::test]
+async fn gate_pauses_when_the_server_ignores_its_wait() {
+    let database = Database::new().await;
+    let limits = approval_authority::transport::limits::Limits { calls_per_principal: 1, ..LIMITS };
+    let server = ServerBuilder::new(&database.url).limits(limits).start().await;
+    let wait = Duration::from_secs(5);
+    let gate = gate_of("backend", &[server.address], |builder| builder.wait(wait)).await;
+    let started = std::time::Instant::now();
+    let held = gate.require(operation("w1")).await.unwrap_err();
+    assert!(matches!(held, approval_client::ApprovalError::Pending(_)), "{held:?}");
+    assert!(started.elapsed() >= Duration::from_secs(1));
+}

@@ -221,7 +221,10 @@ async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
     let database = Database::new().await;
     let in_acme = CORP_BINDINGS.replace("workspaces =", "namespaces = [\"acme\"]\nworkspaces =");
     let server = corp.server(&database, &in_acme).await;
-    let call = RequireApprovalRequest { namespace: "acme".to_owned(), ..request("w1", "delete_workspace") };
+    let call = RequireApprovalRequest {
+        namespace: "acme".to_owned(),
+        ..request("w1", "delete_workspace")
+    };
     corp.agent(&server, "7", Some("sam@corp.example")).await.ask(call).await.unwrap();
     let alice = server.caller("alice").await;
     let unknown = reach(&alice, "", "kim@corp.example").await.warning;

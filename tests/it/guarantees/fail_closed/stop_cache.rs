@@ -8,7 +8,13 @@ use approval_engine::background::stops::Stops;
 use futures_util::future::join_all;
 
 use super::stops::{resume, stop};
-use crate::{database::Database, harness::TestServer, poll, server::ServerBuilder, service::{call, principal}};
+use crate::{
+    database::Database,
+    harness::TestServer,
+    poll,
+    server::ServerBuilder,
+    service::{call, principal},
+};
 
 fn cache_of(database: &Database) -> Stops {
     Stops::new(&database.store(), Duration::from_secs(60))

@@ -33,7 +33,10 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
     }
     let alice = server.caller("alice").await;
     let mut lead = server.caller("tree-approver").await;
-    let only = |id: &str| WatchApprovalsRequest { workspace_ids: vec![id.to_owned()], ..Default::default() };
+    let only = |id: &str| WatchApprovalsRequest {
+        workspace_ids: vec![id.to_owned()],
+        ..Default::default()
+    };
     let mut live = lead.watch(Default::default()).await.unwrap();
     let mut prying = lead.watch(only("other")).await.unwrap();
     let mut filtered = alice.watch(only("tree")).await.unwrap();
@@ -43,7 +46,10 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
 
     let status = lead.approvals.get_status(proto::GetStatusRequest::default()).await.unwrap();
     for seen in [stops(&lead).await, status.into_inner().stops] {
-        assert_eq!(Vec::from_iter(seen.iter().map(summary)), ["root: ", "tree: an agent runs wild"]);
+        assert_eq!(
+            Vec::from_iter(seen.iter().map(summary)),
+            ["root: ", "tree: an agent runs wild"]
+        );
     }
     resume(&lead, &above).await.unwrap_err();
     resume(&alice, &above).await.unwrap();

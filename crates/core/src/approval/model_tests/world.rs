@@ -102,7 +102,9 @@ impl World {
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
         let stops = self.stop.iter().flat_map(|stop| {
-            self.approvals.iter().map(move |approval| (approval.key(), vec![Arc::new(stop.clone())]))
+            self.approvals
+                .iter()
+                .map(move |approval| (approval.key(), vec![Arc::new(stop.clone())]))
         });
         let self_approvable = self.approvals.iter().filter(|one| one.request.self_approval);
         let snapshot = Snapshot {

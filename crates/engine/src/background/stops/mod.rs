@@ -174,7 +174,7 @@ impl Stops {
             let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
                 .iter()
                 .map(Arc::as_ref)
-.filter(|stop| subject.is_stopped_by(stop))
+                .filter(|stop| subject.is_stopped_by(stop))
                 .partition(|stop| stop.is_everywhere());
             if let Some(stop) = everywhere.first() {
                 return Err(Error::stopped(stop));
