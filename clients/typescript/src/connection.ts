@@ -1,6 +1,12 @@
 // The HTTP/2 connection to one server, with all its sockets and timers.
 
-import { type ClientHttp2Session, type ClientHttp2Stream, connect, type OutgoingHttpHeaders } from "node:http2";
+import {
+  type ClientHttp2Session,
+  type ClientHttp2Stream,
+  connect,
+  constants,
+  type OutgoingHttpHeaders,
+} from "node:http2";
 import { connect as connectPlain, isIP, type Socket } from "node:net";
 import { type ConnectionOptions, connect as connectSecure } from "node:tls";
 import { Code, ConnectError } from "@connectrpc/connect";
@@ -103,7 +109,8 @@ class Session {
   destroy(why: string): void {
     clearTimeout(this.#timer);
     const error = new ConnectError(why, Code.Unavailable);
-    this.#http2.destroy(error);
+    // The error is for our calls. Without this code, the server would see an internal error.
+    this.#http2.destroy(error, constants.NGHTTP2_NO_ERROR);
     this.#socket.destroy(error);
   }
 

@@ -47,6 +47,11 @@ for (const [name, start] of Object.entries(applications)) {
       return 204;
     });
     const ask = (id, headers = {}) => fetch(`${app.url}/${encodeURIComponent(id)}`, { method: "DELETE", headers });
+    const blocked = await (await ask("nobody can approve")).json();
+    assert.deepEqual(
+      [blocked.url, blocked.blocked_reason],
+      ["https://approvals.example.com/approvals/a1", "too few approvers"],
+    );
     for (const [id, code, status, reason] of [
       ["the approval is pending", 202, "pending_approval", "unused"],
       ["another user was denied the same", 403, "denied", "it holds the payroll"],

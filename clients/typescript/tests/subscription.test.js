@@ -7,8 +7,9 @@ import { Gate, SubscriptionError, WatchApprovalsRequestSchema } from "approval-c
 import { cases, run } from "./run.js";
 
 for (const { name, request, cursors, snapshot_counts: counts, ends } of cases("subscription.json").cases) {
-  test(name, { timeout: 30_000 }, async () => {
+  test(name, { timeout: 30_000 }, async (t) => {
     const gate = new Gate(run.endpoints.server);
+    t.after(() => gate.close());
     const asked = fromJson(WatchApprovalsRequestSchema, { ...request, workspace_ids: [name] });
     const before = structuredClone(asked);
     const subscription = gate.subscribe(asked);
