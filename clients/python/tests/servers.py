@@ -24,7 +24,7 @@ class Approver(Gate):
     def results(self, workspace):
         return [approval.result for approval in self.approvals(workspace)]
 
-    def decide(self, workspace, decision=proto.DECISION_APPROVE):
+    def decide_newest(self, workspace, decision=proto.DECISION_APPROVE):
         """Decides the newest approval of a workspace, which must be pending."""
         newest = self.approvals(workspace)[0]
         assert newest.state == proto.APPROVAL_STATE_PENDING

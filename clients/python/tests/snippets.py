@@ -32,7 +32,7 @@ async def main() -> None:
     await paste(gate)
     await paste(start)
     approver = Approver()
-    approver.decide("w1")
+    approver.decide_newest("w1")
     await paste(resume)
     print("\nresult", proto.OperationResult.Name(approver.results("w1")[0]), flush=True)
 

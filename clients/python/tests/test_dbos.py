@@ -45,14 +45,14 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
     assert caught == f"caught {approver.approvals(catch)[0].id}"
 
     # Killed after the operation has taken effect, before DBOS has recorded the step.
-    approver.decide(crash)
+    approver.decide_newest(crash)
     crashed = subprocess.run(command, timeout=120, **options)
     assert crashed.returncode == -signal.SIGKILL
     assert f"executed {crash}" in crashed.stdout.splitlines()
 
-    approver.decide(approved)
-    approver.decide(catch)
-    approver.decide(denied, proto.DECISION_DENY)
+    approver.decide_newest(approved)
+    approver.decide_newest(catch)
+    approver.decide_newest(denied, proto.DECISION_DENY)
     ends = {f"finished {approved}", f"finished {catch}", f"Denied {denied}", f"Closed {crash}"}
     lines = subprocess.run(command, timeout=120, check=True, **options).stdout.splitlines()
     assert sorted(lines) == sorted({caught, f"executed {approved}", f"executed {catch}"} | ends)

@@ -36,6 +36,8 @@ def test_endpoints(run):
         return "deleted"
 
     with TestClient(app) as client:
+        blocked = client.delete("/workspaces/nobody can approve").json()
+        assert blocked["url"].endswith("/a1") and blocked["blocked_reason"] == "too few approvers"
         for case, code, status in [
             ("the approval is pending", 202, "pending_approval"),
             ("another user was denied the same", 403, "denied"),

@@ -41,7 +41,7 @@ def test_approved_operation_runs_once_with_the_same_key(run, approver, package):
         application(run, package.IdempotencyMiddleware, executed), headers={"idempotency-key": "k1"}
     ) as client:
         assert [client.post(f"/{workspace}").status_code for _ in range(2)] == [202, 202]
-        approver.decide(workspace)
+        approver.decide_newest(workspace)
         assert [client.post(f"/{workspace}").json() for _ in range(2)] == ["deleted", "deleted"]
     assert executed == [workspace]
     assert approver.results(workspace) == [proto.OPERATION_RESULT_SUCCEEDED], "the replay requests no approval"

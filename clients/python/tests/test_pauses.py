@@ -41,14 +41,14 @@ def test_each_call_resumes_once_in_another_process(framework, approver, forks, t
     assert len(begun[both]) == 2 and executed() == sorted(beside)
     if framework != "mcp":  # Its client shows the page once, and then the model reads that it must wait.
         assert set(agent("go_on")[both]) == set(begun[both]), "too early, it waits again"
-    approver.decide(first)
-    approver.decide(denied, proto.DECISION_DENY)
+    approver.decide_newest(first)
+    approver.decide_newest(denied, proto.DECISION_DENY)
     approver.until_event(expired, proto.EVENT_TYPE_EXPIRED)
 
     waits = agent("go_on")
     assert executed() == sorted([*beside, first])
     assert "as discussed" in str(waits[denied])
-    approver.decide(second)
+    approver.decide_newest(second)
     for _ in range(2):
         agent("go_on")
         assert executed() == sorted([*beside, first, second]), "once"
@@ -82,6 +82,6 @@ def test_example_survives_a_restart(run, approver, forks, tmp_path):
     with start("Delete the workspace w3") as lines:
         waits = next(lines)
     assert "is waiting for an approver" in waits and waits.endswith(approver.approvals("w3")[0].id)
-    approver.decide("w3")
+    approver.decide_newest("w3")
     with start() as lines:
         assert list(lines) == ["deleted w3", "Done.", "ended 0"]

@@ -39,7 +39,7 @@ def test_readme_snippets_run(approver):
     exec(readme("FastAPI"), names)
     with TestClient(names["app"]) as client:
         assert client.delete("/workspaces/w1", headers={"x-user": "sam"}).status_code == 202
-        approver.decide("w1")
+        approver.decide_newest("w1")
         assert client.delete("/workspaces/w1", headers={"x-user": "sam"}).json() == "deleted w1"
 
     exec(readme("Tools of agents"), names)

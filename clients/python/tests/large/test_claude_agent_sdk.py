@@ -46,12 +46,12 @@ def test_parallel_calls_are_decided_separately_and_survive_restarts(approver, tm
     agent = scripted_agent(tmp_path, "mcp__workspaces__delete_workspace", inputs, results)
     session = agent()
     assert len(results) == 2 and all("is pending" in result for result in results)
-    approver.decide(second)
+    approver.decide_newest(second)
     approver.cancel(first)
     agent(session)
     assert len(results) == 2 and "is pending" in results[0] and f"deleted {second}" in results[1]
     assert approver.approvals(first)[0].id in results[0], "people are asked again"
-    approver.decide(first)
+    approver.decide_newest(first)
     agent(session)
     assert len(results) == 1 and f"deleted {first}" in results[0]
     assert approver.results(first) == [proto.OPERATION_RESULT_SUCCEEDED, proto.OPERATION_RESULT_UNSPECIFIED]

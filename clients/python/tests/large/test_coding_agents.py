@@ -65,7 +65,7 @@ class Machine:
                     assert process.poll() is None and time.monotonic() < deadline, self.agent.model.conversation
                     time.sleep(0.05)
                 if decision:
-                    self.approver.decide(self.workspace, decision)
+                    self.approver.decide_newest(self.workspace, decision)
                 assert process.wait(TIMEOUT_SECONDS) == 0
             finally:
                 process.kill()
@@ -94,7 +94,7 @@ def test_command_runs_only_with_an_approval_and_once(kind, tmp_path):
 
     read = machine.run(destroy)
     assert HELD in read and "--token-file" not in read and machine.executed() == []
-    machine.approver.decide(machine.workspace)
+    machine.approver.decide_newest(machine.workspace)
     assert (QUOTATION in machine.run(destroy)) == (kind is not Kimi)
     assert machine.executed() == ["destroy"]
     assert machine.results() == [
@@ -209,7 +209,7 @@ def test_repeated_mcp_call_uses_its_approval(kind, tmp_path):
     add_note = ("mcp__notes__add_note", {"workspace": machine.workspace})
 
     assert "is pending" in machine.run(add_note) and machine.executed() == []
-    machine.approver.decide(machine.workspace)
+    machine.approver.decide_newest(machine.workspace)
     machine.agent.continue_conversation()
     machine.run(add_note)
     assert machine.executed() == ["note"] and machine.states() == [proto.APPROVAL_STATE_CONSUMED]

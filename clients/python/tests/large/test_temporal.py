@@ -55,8 +55,8 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
             for workspace in (first, second, denied, withdrawn, cancelled):
                 await waits(approver, client, workspace)
 
-        approver.decide(second)
-        approver.decide(denied, proto.DECISION_DENY)
+        approver.decide_newest(second)
+        approver.decide_newest(denied, proto.DECISION_DENY)
         approver.cancel(cancelled)
         backend = Gate(run["authority"], run["tokens"]["backend"])
         backend.call(proto.WithdrawApprovalRequest(approval_id=approver.approvals(withdrawn)[0].id))
@@ -75,7 +75,7 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
                 assert failure.value.cause.cause.type == error
             await waits(approver, client, first)
 
-        approver.decide(first)
+        approver.decide_newest(first)
         with worker(client, tmp_path):
             assert await both.result() == [f"deleted {first}", f"deleted {second}"]
 
