@@ -35,7 +35,7 @@ const (
 	BudgetExcessCause_BUDGET_EXCESS_CAUSE_CALLS BudgetExcessCause = 2
 	// After a restore from backup, a budget counts as used up for one window.
 	BudgetExcessCause_BUDGET_EXCESS_CAUSE_RESTORE BudgetExcessCause = 3
-	// The operation was denied, revoked or stopped earlier, so only a person can
+	// The operation was denied, revoked or cancelled earlier, so only a person can
 	// allow it. For this cause and the next two, the numbers are "0".
 	BudgetExcessCause_BUDGET_EXCESS_CAUSE_BLOCKED BudgetExcessCause = 4
 	// The principal has another over-budget request for the operation.

@@ -34,7 +34,8 @@ type Stop struct {
 	// A principal, an email address or a name, as in StopRequest. Empty: everyone.
 	Requester string `protobuf:"bytes,4,opt,name=requester,proto3" json:"requester,omitempty"`
 	// The reason. Empty if the stop is for one requester in the whole namespace,
-	// and the caller cannot see the whole namespace.
+	// and the caller cannot see the whole namespace. Also empty if the caller can
+	// only see descendants of the stopped workspace.
 	Reason string `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	// The principal that created the stop.
 	StoppedBy string `protobuf:"bytes,6,opt,name=stopped_by,json=stoppedBy,proto3" json:"stopped_by,omitempty"`
