@@ -99,6 +99,7 @@ CREATE TABLE approval_authority.approvals (
     recent_denials     integer     NOT NULL,
     create_time        timestamptz NOT NULL,
     approvers_from     jsonb       NOT NULL DEFAULT '[]',
+    tags               jsonb,
     condition          text,
     series_hash        bytea,
     first_request_time timestamptz,
@@ -185,6 +186,8 @@ COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
 COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
     'Groups that each need at least one approver';
+COMMENT ON COLUMN approval_authority.approvals.tags IS
+    'The tags of its workspace and the ancestors at the request; null: none, or the request did not depend on the tree';
 COMMENT ON COLUMN approval_authority.approvals.condition IS
     'The condition of the policy that set the terms; null: they are those of the action';
 COMMENT ON COLUMN approval_authority.approvals.series_hash IS

@@ -86,7 +86,7 @@ pub(crate) fn described(
     // Only a reader knows the path. Without it, conditions that read it fail closed.
     let change = match policy_change(approval, policy, None) {
         proto::PolicyChange::Stricter | proto::PolicyChange::Refused
-            if policy.reads_path(&operation.action) =>
+            if policy.reads_placement(&operation.action) =>
         {
             proto::PolicyChange::Unspecified
         }

@@ -1,10 +1,7 @@
 //! Converts the policy and its rules to protobuf messages.
 
-use approval_api::{
-    names::{Action, WorkspaceId},
-    proto,
-};
-use approval_core::approval::{Approval, State};
+use approval_api::{names::Action, proto};
+use approval_core::approval::{Approval, State, workspace::Placement};
 use approval_policy::{Confirmation, Policy, PolicyChange, Rule, UnlistedActions, title::Title};
 
 pub fn describe_policy(policy: &Policy) -> proto::GetPolicyResponse {
@@ -57,12 +54,12 @@ pub fn presentation(rule: &Rule) -> proto::ActionPolicy {
     }
 }
 
-/// How the policy has changed for an approval whose decision still matters. `path` is as for
+/// How the policy has changed for an approval whose decision still matters. `placement` is as for
 /// [`Policy::requirement`].
 pub(crate) fn policy_change(
     approval: &Approval,
     policy: &Policy,
-    path: Option<&[WorkspaceId]>,
+    placement: Option<&Placement>,
 ) -> proto::PolicyChange {
     let matters = match approval.state() {
         State::Pending | State::Approved | State::Denied | State::Revoked => {
@@ -70,7 +67,7 @@ pub(crate) fn policy_change(
         }
         State::Consumed | State::Expired | State::Withdrawn | State::Cancelled => false,
     };
-    match matters.then(|| policy.change_since(&approval.request, path)).flatten() {
+    match matters.then(|| policy.change_since(&approval.request, placement)).flatten() {
         None => proto::PolicyChange::Unspecified,
         Some(PolicyChange::Stricter) => proto::PolicyChange::Stricter,
         Some(PolicyChange::Refused(_)) => proto::PolicyChange::Refused,

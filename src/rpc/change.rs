@@ -160,13 +160,12 @@ impl ApprovalService {
             return Ok(());
         }
         let operation = &approval.request.operation;
-        let path = if caller.policy.reads_path(&operation.action) {
-            Some(self.store.registered_path(namespace, &operation.workspace_id).await?)
+        let placement = if caller.policy.reads_placement(&operation.action) {
+            Some(self.store.placement(namespace, &operation.workspace_id).await?)
         } else {
             None
         };
-        let path = path.as_deref().filter(|path| !path.is_empty());
-        let change = caller.policy.change_since(&approval.request, path);
+        let change = caller.policy.change_since(&approval.request, placement.as_ref());
         change.and_then(PolicyChange::into_error).map_or(Ok(()), Err)
     }
 

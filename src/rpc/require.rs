@@ -324,8 +324,8 @@ impl ApprovalService {
     }
 }
 
-/// Whether and how an operation is gated for a caller. Reads the workspace's path if the caller's
-/// role or the terms depend on it.
+/// Whether and how an operation is gated for a caller. Reads the workspace's placement if the
+/// caller's role or the terms depend on it.
 ///
 /// If the call names an approval, that approval answers it, even if the policy no longer requires
 /// one. Otherwise the approval would stay unused, and permit the same operation again later.
@@ -338,16 +338,22 @@ pub(crate) async fn apply_policy(
     let Operation { workspace_id, action, .. } = operation;
     let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
     let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
-    let path = if !names_workspace || caller.policy.reads_path(action) {
-        Some(store.registered_path(namespace, workspace_id).await?)
+    let placement = if !names_workspace || caller.policy.reads_placement(action) {
+        Some(Arc::new(store.placement(namespace, workspace_id).await?))
     } else {
         None
     };
-    let registered = path.as_deref().filter(|path| !path.is_empty());
-    if !names_workspace && !registered.is_some_and(|path| scope.covers(path)) {
+    if !names_workspace
+        && !placement.as_ref().is_some_and(|placement| scope.covers(&placement.path))
+    {
         return Err(Error::RoleMissing);
     }
-    let terms = match caller.policy.requirement(operation, proxied.as_ref(), reason, registered)? {
+    let terms = match caller.policy.requirement(
+        operation,
+        proxied.as_ref(),
+        reason,
+        placement.as_deref(),
+    )? {
         Requirement::Gated(terms) => terms,
         Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
             // Every approval meets these terms, and a call that names one creates no request.
@@ -361,5 +367,5 @@ pub(crate) async fn apply_policy(
         ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
     };
     let approvers_from = groups_in(&terms.approvers_from, namespace);
-    Ok(Requirement::Gated(Terms { path, approvers_from, ..terms }))
+    Ok(Requirement::Gated(Terms { placement, approvers_from, ..terms }))
 }

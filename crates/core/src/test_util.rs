@@ -59,6 +59,7 @@ impl Approval {
                 reason: Text::parse("Unused since May").unwrap(),
                 approvals_required: 1,
                 approvers_from: [].into(),
+                tags: Default::default(),
                 condition: None,
                 approved_ttl: SignedDuration::from_hours(1),
                 deny_cooldown: SignedDuration::from_mins(15),

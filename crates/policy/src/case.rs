@@ -1,9 +1,10 @@
 //! Cases in which an action has less strict terms.
 
-use approval_api::names::{Principal, WorkspaceId};
+use approval_api::names::Principal;
 use approval_core::approval::{
     Operation, Proxied,
     budget::{Amount, Budget, Charge},
+    workspace::Placement,
 };
 use serde_json::{Map, Value};
 
@@ -66,6 +67,8 @@ pub enum CaseTerms {
         required: u32,
         /// As [`Rule::approvers_from`].
         from: Vec<Principal>,
+        /// As [`Rule::self_approval`].
+        self_approval: bool,
     },
 }
 
@@ -119,7 +122,7 @@ impl Rule {
         &self,
         operation: &Operation,
         proxied: Option<&Proxied>,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> (Vec<Charge>, Option<&Case>) {
         let mut charges = Vec::new();
         if self.cases.is_empty() {
@@ -127,7 +130,7 @@ impl Rule {
         }
         let context = context_fields(operation);
         for case in &self.cases {
-            match (self.match_case(case, operation, proxied, &context, path), &case.budget) {
+            match (self.match_case(case, operation, proxied, &context, placement), &case.budget) {
                 (CaseMatch::Yes, Some(budget)) => charges.extend(budget.charge(&context)),
                 (CaseMatch::Yes, None) => return (charges, Some(case)),
                 (CaseMatch::No | CaseMatch::Unread(_), _) => {}
@@ -142,12 +145,12 @@ impl Rule {
         &self,
         operation: &Operation,
         proxied: Option<&Proxied>,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> Vec<CaseMatch> {
         let context = context_fields(operation);
         self.cases
             .iter()
-            .map(|case| self.match_case(case, operation, proxied, &context, path))
+            .map(|case| self.match_case(case, operation, proxied, &context, placement))
             .collect()
     }
 
@@ -157,9 +160,9 @@ impl Rule {
         operation: &Operation,
         proxied: Option<&Proxied>,
         context: &Map<String, Value>,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> CaseMatch {
-        let inputs = ConditionInputs { workspace: &operation.workspace_id, path, context };
+        let inputs = ConditionInputs { workspace: &operation.workspace_id, placement, context };
         match case.when.holds(&inputs, &self.fields) {
             None => CaseMatch::Unknown,
             Some(false) => CaseMatch::No,

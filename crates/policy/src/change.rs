@@ -2,9 +2,9 @@
 //!
 //! This informs approvers, and is best effort. Only the gate sees the call itself.
 
-use approval_api::names::{Text, WorkspaceId};
+use approval_api::names::Text;
 use approval_core::{
-    approval::{Proxied, Request, Terms},
+    approval::{Proxied, Request, Terms, workspace::Placement},
     error::Error,
 };
 
@@ -35,18 +35,18 @@ impl PolicyChange {
 }
 
 impl Policy {
-    /// What has changed for a request. `path` is as for [`Policy::requirement`].
+    /// What has changed for a request. `placement` is as for [`Policy::requirement`].
     pub fn change_since(
         &self,
         request: &Request,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> Option<PolicyChange> {
         if request.policy_digest == self.digest {
             return None;
         }
         let operation = &request.operation;
         if self.has_refusals()
-            && let Some(reason) = self.refusal(operation, path)
+            && let Some(reason) = self.refusal(operation, placement)
         {
             return Some(PolicyChange::Refused(reason));
         }
@@ -59,7 +59,7 @@ impl Policy {
             let terms = Terms { approvers_from, ..terms };
             terms.are_stricter_than(request)
         };
-        match self.requirement(operation, mildest.as_ref(), &reason, path) {
+        match self.requirement(operation, mildest.as_ref(), &reason, placement) {
             Ok(Requirement::Gated(terms)) => {
                 // An ambiguous request gets the action's own terms. If it meets those, the gate may
                 // keep it, so approvers must be able to approve it.
@@ -80,10 +80,10 @@ impl Policy {
         }
     }
 
-    /// Whether [`Policy::change_since`] may forbid approving a request, whatever its path is.
+    /// Whether [`Policy::change_since`] may forbid approving a request, whatever its placement is.
     pub fn may_have_outdated(&self, request: &Request) -> bool {
         request.policy_digest != self.digest
-            && (self.reads_path(&request.operation.action)
+            && (self.reads_placement(&request.operation.action)
                 || self.change_since(request, None).and_then(PolicyChange::into_error).is_some())
     }
 }

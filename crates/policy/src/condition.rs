@@ -10,7 +10,8 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use approval_api::names::WorkspaceId;
+use approval_api::names::{Tag, WorkspaceId};
+use approval_core::approval::workspace::Placement;
 use approval_shell::{RuleSet, field::ShellLine};
 use cel::{
     Context, Env, IdedExpr, Program, Value,
@@ -87,8 +88,8 @@ pub struct Condition {
     program: Arc<Program>,
     /// The context fields that it reads.
     pub reads: BTreeSet<String>,
-    /// Whether it reads the workspace's path.
-    pub reads_path: bool,
+    /// Whether it reads `path` or `tags`.
+    pub reads_placement: bool,
     /// Set if it reads the shell rules that match.
     rules: Option<Arc<RuleSet>>,
 }
@@ -96,8 +97,8 @@ pub struct Condition {
 /// The inputs of a condition.
 pub struct ConditionInputs<'a> {
     pub workspace: &'a WorkspaceId,
-    /// The workspace and its ancestors. `None` if the workspace is not in the tree.
-    pub path: Option<&'a [WorkspaceId]>,
+    /// `None` or empty if the workspace is not in the tree.
+    pub placement: Option<&'a Placement>,
     pub context: &'a Map<String, Json>,
 }
 
@@ -126,16 +127,16 @@ impl Condition {
             rules,
             item: None,
             reads: BTreeSet::new(),
-            reads_path: false,
+            reads_placement: false,
             reads_rules: false,
         };
         match check.kind(program.expression())? {
             ExprType::Boolean => {}
             other => return Err(format!("must be a boolean, but is a {other}")),
         }
-        let TypeChecker { reads, reads_path, reads_rules, .. } = check;
+        let TypeChecker { reads, reads_placement, reads_rules, .. } = check;
         let rules = reads_rules.then(|| rules.clone());
-        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_path, rules })
+        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_placement, rules })
     }
 
     /// The parsed CEL expression.
@@ -151,7 +152,9 @@ impl Condition {
     /// Whether the condition is true. `None` if it cannot be evaluated, for example because the
     /// workspace is not in the tree.
     pub fn holds(&self, inputs: &ConditionInputs<'_>, fields: &FieldTypes) -> Option<bool> {
-        if self.reads_path && inputs.path.is_none() {
+        if self.reads_placement
+            && inputs.placement.is_none_or(|placement| placement.path.is_empty())
+        {
             return None;
         }
         let text = |text: &str| Value::String(Arc::new(text.to_owned()));
@@ -166,11 +169,15 @@ impl Condition {
             Some((name.clone(), value))
         });
         let mut context = Context::with_env(CEL.clone());
-        let path = inputs.path.unwrap_or_default().iter().map(|one| text(one.as_str()));
         let values: std::collections::HashMap<String, Value> = read.collect();
         context.add_variable_from_value("context", values);
         context.add_variable_from_value("workspace", text(inputs.workspace.as_str()));
-        context.add_variable_from_value("path", path.collect::<Vec<Value>>());
+        if let Some(Placement { path, tags }) = inputs.placement {
+            let path: Vec<Value> = path.iter().map(|id| text(id.as_str())).collect();
+            let tags: Vec<Value> = tags.iter().map(|tag| text(tag.as_str())).collect();
+            context.add_variable_from_value("path", path);
+            context.add_variable_from_value("tags", tags);
+        }
         if let Some(rules) = &self.rules {
             let rules = matching_rules(fields, inputs.context, rules)?.into_iter().map(text);
             context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
@@ -238,7 +245,7 @@ struct TypeChecker<'a> {
     /// The variable of the enclosing macro.
     item: Option<&'a str>,
     reads: BTreeSet<String>,
-    reads_path: bool,
+    reads_placement: bool,
     reads_rules: bool,
 }
 
@@ -257,8 +264,8 @@ impl<'a> TypeChecker<'a> {
             Expr::Ident(name) if self.item == Some(name) => Ok(ExprType::String),
             Expr::Ident(name) => match name.as_str() {
                 "workspace" => Ok(ExprType::String),
-                "path" => {
-                    self.reads_path = true;
+                "path" | "tags" => {
+                    self.reads_placement = true;
                     Ok(ExprType::Strings)
                 }
                 RULES_VARIABLE if shell_fields(self.fields).next().is_none() => {
@@ -269,9 +276,9 @@ impl<'a> TypeChecker<'a> {
                     self.reads_rules = true;
                     Ok(ExprType::Strings)
                 }
-                _ => {
-                    Err(format!("reads {name}; it can only read workspace, path and context.FIELD"))
-                }
+                _ => Err(format!(
+                    "reads {name}; it can only read workspace, path, tags and context.FIELD"
+                )),
             },
             Expr::Select(select) => self.field(select),
             Expr::List(list) if list.optional_indices.is_empty() => {
@@ -297,7 +304,7 @@ impl<'a> TypeChecker<'a> {
         let SelectExpr { operand, field, test } = select;
         if !matches!(&operand.expr, Expr::Ident(name) if name == "context") {
             return Err(format!(
-                "reads .{field}; it can only read workspace, path and context.FIELD"
+                "reads .{field}; it can only read workspace, path, tags and context.FIELD"
             ));
         }
         if *test {
@@ -342,7 +349,7 @@ impl<'a> TypeChecker<'a> {
             }
             (op::NEGATE, [one]) if one.is_number() => Ok(*one),
             (op::IN, [ExprType::String, ExprType::Strings]) => {
-                check_rule_id(args, self.rules).map(|()| ExprType::Boolean)
+                check_member(args, self.rules).map(|()| ExprType::Boolean)
             }
             (op::IN, [one, ExprType::Numbers]) if one.is_number() => Ok(ExprType::Boolean),
             (test, [ExprType::String, ExprType::String])
@@ -371,9 +378,9 @@ impl<'a> TypeChecker<'a> {
             return Err("has an unsupported macro: use exists or all".to_owned());
         };
         if !is_test || self.kind(iter_range)? != ExprType::Strings {
-            return Err("has an unsupported macro: use path.exists or path.all".to_owned());
+            return Err("has an unsupported macro: use exists or all on path or tags".to_owned());
         }
-        if ["workspace", "path", "context", RULES_VARIABLE].contains(&iter_var.as_str()) {
+        if ["workspace", "path", "tags", "context", RULES_VARIABLE].contains(&iter_var.as_str()) {
             return Err(format!("uses the reserved name {iter_var} as a macro variable"));
         }
         self.item = Some(iter_var);
@@ -387,13 +394,17 @@ impl<'a> TypeChecker<'a> {
     }
 }
 
-/// A misspelt id in `"ID" in rules` would never refuse anything.
-fn check_rule_id(operands: &[IdedExpr], rules: &RuleSet) -> Result<(), String> {
+/// A misspelt id in `"ID" in rules`, or an impossible tag, would never refuse anything.
+fn check_member(operands: &[IdedExpr], rules: &RuleSet) -> Result<(), String> {
     let [one, list] = operands else { return Ok(()) };
     match (&one.expr, &list.expr) {
         (Expr::Literal(LiteralValue::String(id)), Expr::Ident(list)) if list == RULES_VARIABLE => {
             let id: &str = id.inner();
             rules.get(id).map(drop).ok_or(format!("names {id:?}, which is no shell rule"))
+        }
+        (Expr::Literal(LiteralValue::String(tag)), Expr::Ident(list)) if list == "tags" => {
+            let tag: &str = tag.inner();
+            Tag::parse(tag).map(drop).map_err(|why| format!("names {tag:?}, but a tag {why}"))
         }
         _ => Ok(()),
     }
@@ -417,10 +428,14 @@ mod tests {
     fn holds(condition: &str, context: Json, path: Option<&[&str]>) -> Option<bool> {
         let condition = Condition::parse(condition, &fields()).expect(condition);
         let id = |id: &&str| WorkspaceId::parse(*id).expect("a name");
-        let path: Option<Vec<WorkspaceId>> = path.map(|path| path.iter().map(id).collect());
+        let tags = [Tag::parse("eu").expect("a tag")].into();
+        let placement = path.map(|path| Placement { path: path.iter().map(id).collect(), tags });
         let context = context.as_object().cloned().expect("an object");
-        let inputs =
-            ConditionInputs { workspace: &id(&"w1"), path: path.as_deref(), context: &context };
+        let inputs = ConditionInputs {
+            workspace: &id(&"w1"),
+            placement: placement.as_ref(),
+            context: &context,
+        };
         condition.holds(&inputs, &fields())
     }
 
@@ -453,11 +468,14 @@ mod tests {
     }
 
     #[test]
-    fn path_condition_is_unknown_for_an_unregistered_workspace() {
+    fn condition_on_path_or_tags_is_unknown_for_an_unregistered_workspace() {
         for (condition, path, expected) in [
             ("!('prod' in path)", Some(&["w1", "team"][..]), Some(true)),
             ("!('prod' in path)", Some(&["w1", "prod"]), Some(false)),
             ("!('prod' in path)", None, None),
+            ("'eu' in tags && tags.all(one, one != 'us')", Some(&["w1"]), Some(true)),
+            ("'w1' in tags", Some(&["w1"]), Some(false)),
+            ("!('us' in tags)", Some(&[]), None),
             ("true || 'prod' in path", None, None),
             ("path.exists(one, one.startsWith('te'))", Some(&["w1", "team"]), Some(true)),
             ("path.all(one, one != 'prod')", Some(&["w1", "prod"]), Some(false)),
@@ -486,6 +504,7 @@ mod tests {
             ("size(context.currency) == 3", "unsupported"),
             ("path.exists(a, path.exists(b, a == b))", "nested macro"),
             ("path.exists(context, context == 'x')", "reserved name"),
+            ("'Prod' in tags", "a tag must be"),
             ("path.exists_one(a, a == 'x')", "unsupported"),
             ("path.map(a, a) == path", "unsupported"),
             ("[1, 2].exists(a, a == 1)", "unsupported"),

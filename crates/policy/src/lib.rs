@@ -13,10 +13,12 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use approval_api::{
     money::Money,
-    names::{Action, Principal, Text, WorkspaceId},
+    names::{Action, Principal, Text},
 };
 use approval_core::{
-    approval::{Operation, Proxied, Terms, people::People, series::Membership},
+    approval::{
+        Operation, Proxied, Terms, people::People, series::Membership, workspace::Placement,
+    },
     error::Error,
 };
 use approval_shell::RuleSet;
@@ -321,8 +323,7 @@ impl Policy {
 
     /// Whether and how an operation is gated.
     ///
-    /// `path` is the workspace and its ancestors, if it is in the tree. Only some actions need it:
-    /// see [`Policy::reads_path`].
+    /// Only some actions need the `placement`: see [`Policy::reads_placement`].
     ///
     /// # Errors
     ///
@@ -334,7 +335,7 @@ impl Policy {
         operation: &Operation,
         proxied: Option<&Proxied>,
         reason: &Text,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> Result<Requirement, Error> {
         let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
             (Some(rule), _) => rule,
@@ -346,19 +347,20 @@ impl Policy {
         if !missing.is_empty() {
             return Err(Error::Invalid(missing));
         }
-        if let Some(reason) = rule.refusal(operation, proxied, path) {
+        if let Some(reason) = rule.refusal(operation, proxied, placement) {
             let terms = Terms { refusal: Some(reason), ..self.terms(rule, operation) };
             return Ok(Requirement::Gated(terms));
         }
-        let (charges, case) = rule.case(operation, proxied, path);
+        let (charges, case) = rule.case(operation, proxied, placement);
         let terms = Terms { charges, ..self.terms(rule, operation) };
         let Some(Case { when, terms: milder, .. }) = case else {
             return Ok(Requirement::Gated(terms));
         };
         Ok(match milder {
             CaseTerms::Allow => Requirement::Exempt,
-            CaseTerms::Approvals { required, from } => Requirement::Gated(Terms {
+            CaseTerms::Approvals { required, from, self_approval } => Requirement::Gated(Terms {
                 approvals_required: *required,
+                self_approval: *self_approval,
                 approvers_from: from.as_slice().into(),
                 condition: Some(when.text().clone()),
                 ..terms
@@ -366,12 +368,12 @@ impl Policy {
         })
     }
 
-    /// Whether the terms of an action depend on the workspace's path.
-    pub fn reads_path(&self, action: &Action) -> bool {
+    /// Whether the terms of an action depend on the workspace's path or tags.
+    pub fn reads_placement(&self, action: &Action) -> bool {
         let rule = self.actions.get(action);
         rule.is_some_and(|rule| {
-            rule.cases.iter().any(|case| case.when.reads_path)
-                || rule.refusals.iter().any(|refusal| refusal.when.reads_path)
+            rule.cases.iter().any(|case| case.when.reads_placement)
+                || rule.refusals.iter().any(|refusal| refusal.when.reads_placement)
         })
     }
 
@@ -393,7 +395,7 @@ impl Policy {
             listed_actions: (!self.actions.contains_key(&operation.action))
                 .then(|| self.action_names.clone()),
             refusal: None,
-            path: None,
+            placement: None,
             self_approval: rule.self_approval,
             charges: Vec::new(),
             series: rule.series_hash(operation).map(|series| {

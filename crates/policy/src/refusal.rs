@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
-use approval_api::names::{Action, Text, WorkspaceId};
-use approval_core::approval::{Operation, Proxied};
+use approval_api::names::{Action, Text};
+use approval_core::approval::{Operation, Proxied, workspace::Placement};
 use approval_shell::RuleSet;
 use serde::Deserialize;
 use toml::Spanned;
@@ -64,7 +64,7 @@ impl Rule {
         &self,
         operation: &Operation,
         proxied: Option<&Proxied>,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> Option<String> {
         if self.refusals.is_empty() {
             return None;
@@ -76,7 +76,10 @@ impl Rule {
         let is_ambiguous = proxied.is_some_and(|proxied| proxied.is_ambiguous);
         self.refusals.iter().find_map(|ActionRefusal { when, reason }| {
             let mut results = operation.workspaces(proxied).map(|workspace| {
-                when.holds(&ConditionInputs { workspace, path, context: &context }, &self.fields)
+                when.holds(
+                    &ConditionInputs { workspace, placement, context: &context },
+                    &self.fields,
+                )
             });
             let is_unreliable = is_ambiguous && !is_graphql && !when.reads.is_empty();
             match results.find(|result| *result != Some(false)) {
@@ -109,10 +112,10 @@ impl Policy {
             || backends.iter().any(|backend| refuses(&backend.routes))
     }
 
-    /// Why this policy refuses a recorded operation, which may predate it. `path` is as for
+    /// Why this policy refuses a recorded operation, which may predate it. `placement` is as for
     /// [`Policy::requirement`].
-    pub fn refusal(&self, operation: &Operation, path: Option<&[WorkspaceId]>) -> Option<String> {
-        let of_action = self.rule(&operation.action).refusal(operation, None, path);
+    pub fn refusal(&self, operation: &Operation, placement: Option<&Placement>) -> Option<String> {
+        let of_action = self.rule(&operation.action).refusal(operation, None, placement);
         of_action.or_else(|| self.route_refusal(operation))
     }
 
@@ -143,7 +146,7 @@ impl Policy {
 mod tests {
     use approval_api::{
         digest::Context,
-        names::{Action, Principal},
+        names::{Action, Principal, WorkspaceId},
     };
 
     use super::*;
@@ -171,24 +174,28 @@ reason = "below prod"
         WorkspaceId::parse(name).unwrap()
     }
 
+    fn below(parent: &str) -> Placement {
+        Placement { path: vec![id("w1"), id(parent)], ..Placement::default() }
+    }
+
     fn operation(workspace: &str, action: &str, amount: i32) -> Operation {
         let context = Context::from_canonical(&format!(r#"{{"amount":{amount}}}"#));
         let requester = Principal::parse("tokens:agent").unwrap();
         Operation::new(id(workspace), Action::parse(action).unwrap(), context, requester, None)
     }
 
-    fn outcome(operation: &Operation, path: Option<&[WorkspaceId]>) -> String {
-        proxied_outcome(operation, None, path)
+    fn outcome(operation: &Operation, placement: Option<&Placement>) -> String {
+        proxied_outcome(operation, None, placement)
     }
 
     fn proxied_outcome(
         operation: &Operation,
         proxied: Option<&Proxied>,
-        path: Option<&[WorkspaceId]>,
+        placement: Option<&Placement>,
     ) -> String {
         match file::parse(POLICY)
             .unwrap()
-            .requirement(operation, proxied, &Text::empty(), path)
+            .requirement(operation, proxied, &Text::empty(), placement)
             .unwrap()
         {
             Requirement::Gated(terms) => terms.refusal.unwrap_or("held".to_owned()),
@@ -212,9 +219,9 @@ reason = "below prod"
     #[test]
     fn condition_that_cannot_be_evaluated_refuses() {
         let drop = operation("w1", "drop", 0);
-        assert!(file::parse(POLICY).unwrap().reads_path(&drop.action));
-        assert_eq!(outcome(&drop, Some(&[id("w1"), id("test")])), "held");
-        assert_eq!(outcome(&drop, Some(&[id("w1"), id("prod")])), "below prod");
+        assert!(file::parse(POLICY).unwrap().reads_placement(&drop.action));
+        assert_eq!(outcome(&drop, Some(&below("test"))), "held");
+        assert_eq!(outcome(&drop, Some(&below("prod"))), "below prod");
         assert!(outcome(&drop, None).starts_with("below prod (the condition cannot be evaluated"));
     }
 

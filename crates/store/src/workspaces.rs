@@ -3,7 +3,7 @@
 use std::{collections::HashMap, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::approval::workspace::{MAX_DEPTH, Tags};
+use approval_core::approval::workspace::{MAX_DEPTH, Placement, Tags};
 use tokio_postgres::{Row, types::ToSql};
 
 use super::{
@@ -36,17 +36,17 @@ pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool 
 
 /// It reads one level more than a tree may have, so that a longer path or a cycle is noticed.
 const PATHS: &str = "-- paths(): each registered workspace with its ancestors, nearest first
-WITH RECURSIVE path (ordinal, namespace, id, parent_id, length) AS (
-    SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", q.id COLLATE \"C\", 0
+WITH RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
+    SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", q.id COLLATE \"C\", NULL::jsonb, 0
     FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (namespace, id, ordinal)
     UNION ALL
-    SELECT p.ordinal, p.namespace, w.id, w.parent_id, p.length + 1 FROM path AS p
+    SELECT p.ordinal, p.namespace, w.id, w.parent_id, w.tags, p.length + 1 FROM path AS p
     CROSS JOIN LATERAL (
-        SELECT w.id, w.parent_id FROM approval_authority.workspaces AS w
+        SELECT w.id, w.parent_id, w.tags FROM approval_authority.workspaces AS w
         WHERE w.namespace = p.namespace AND w.id = p.parent_id OFFSET 0
     ) AS w
     WHERE p.length <= $3::bigint)
-SELECT p.ordinal, p.id FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
+SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
 const SUBTREES: &str = "-- subtrees(): some workspaces and all below them
@@ -161,49 +161,65 @@ impl Store {
         Ok(paths.remove(workspace).unwrap_or_default())
     }
 
-    /// Like `path`, but empty if the workspace is not in the tree.
-    pub async fn registered_path(
+    /// A workspace's path and tags. The path is empty if the workspace is not in the tree.
+    pub async fn placement(
         &self,
         namespace: &Namespace,
         workspace: &WorkspaceId,
-    ) -> Result<Arc<[WorkspaceId]>, StoreError> {
+    ) -> Result<Placement, StoreError> {
         let lease = self.lookup_connection().await?;
-        let mut paths = registered_paths(&lease, &[(namespace, workspace)]).await?;
-        Ok(paths.pop().unwrap_or_default().into())
+        Ok(placements(&lease, &[(namespace, workspace)]).await?.pop().unwrap_or_default())
+    }
+
+    /// The [placement](Self::placement) of each of some workspaces.
+    pub async fn placements(
+        &self,
+        namespace: &Namespace,
+        workspaces: &[WorkspaceId],
+    ) -> Result<HashMap<WorkspaceId, Placement>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let found = placements(&lease, &column(workspaces, |id| (namespace, id))).await?;
+        Ok(workspaces.iter().cloned().zip(found).collect())
     }
 }
 
-/// The path of each workspace, in the same order. It is empty if the workspace is not in the tree.
-/// A path of more than [`MAX_DEPTH`] levels is an error, because a part of it could miss a stop.
-pub(crate) async fn registered_paths(
+/// The placement of each workspace, in the same order. A path of more than [`MAX_DEPTH`] levels is
+/// an error, because a part of it could miss a stop.
+pub(crate) async fn placements(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
-) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
-    let mut paths = vec![Vec::new(); workspaces.len()];
+) -> Result<Vec<Placement>, StoreError> {
+    let mut found = vec![Placement::default(); workspaces.len()];
     if workspaces.is_empty() {
-        return Ok(paths);
+        return Ok(found);
     }
     let namespaces = column(workspaces, |(namespace, _)| namespace.as_str());
     let ids = column(workspaces, |(_, id)| id.as_str());
     for row in &on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await? {
         let columns = Columns::of(row);
-        let path = &mut paths[ordinal_to_index(columns.get("ordinal")?, workspaces.len())?];
+        let Placement { path, tags } =
+            &mut found[ordinal_to_index(columns.get("ordinal")?, workspaces.len())?];
         if path.len() == MAX_DEPTH {
             return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
         }
         path.push(columns.parse("id", WorkspaceId::parse)?);
+        tags.extend(columns.optional_json::<Tags>("tags")?.unwrap_or_default());
     }
-    Ok(paths)
+    Ok(found)
 }
 
-/// Like [`registered_paths`], but a workspace that is not in the tree is a root.
+/// The path of each workspace, in the same order. A workspace that is not in the tree is a root.
 pub(crate) async fn paths_in_order(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
-    let paths = registered_paths(on, workspaces).await?.into_iter().zip(workspaces);
+    let paths = placements(on, workspaces).await?.into_iter().zip(workspaces);
     Ok(paths
-        .map(|(path, &(_, id))| if path.is_empty() { vec![id.clone()] } else { path })
+        .map(
+            |(Placement { path, .. }, &(_, id))| {
+                if path.is_empty() { vec![id.clone()] } else { path }
+            },
+        )
         .collect())
 }
 

@@ -8,7 +8,7 @@ use approval_api::{
     proto::{self, NoticeKind},
 };
 use approval_core::{
-    approval::{Approval, ApprovalView, State},
+    approval::{Approval, ApprovalView, State, workspace::Placement},
     error::Error,
 };
 use approval_display::{self as display, notices::Notice};
@@ -17,7 +17,7 @@ use approval_policy::{
     title::{Description, Style},
     unshown::Unshown,
 };
-use approval_store::{approvals::runs::EarlierRuns, workspaces::Paths};
+use approval_store::approvals::runs::EarlierRuns;
 use jiff::Timestamp;
 
 use super::ApprovalService;
@@ -32,8 +32,7 @@ pub(crate) struct Reader<'a> {
     pub(crate) now: Timestamp,
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
-    paths: Paths,
-    /// Has an entry for each workspace that is in the tree.
+    placements: HashMap<WorkspaceId, Placement>,
     names: HashMap<WorkspaceId, String>,
     runs: HashMap<RequestHash, EarlierRuns>,
 }
@@ -56,7 +55,7 @@ impl ApprovalService {
             caller,
             now,
             scope: caller.calling(Rpc::ListApprovals).scope(namespace),
-            paths: store.paths(namespace, &workspaces).await?,
+            placements: store.placements(namespace, &workspaces).await?,
             names: store.registered_names(namespace, &workspaces).await?,
             runs: store.earlier_runs(namespace, &pending).await?,
         };
@@ -68,7 +67,12 @@ impl ApprovalService {
 impl Reader<'_> {
     /// An approval's workspace and its ancestors.
     pub(crate) fn path(&self, approval: &Approval) -> &[WorkspaceId] {
-        self.paths.get(&approval.request.operation.workspace_id).map_or(&[], |path| path)
+        match self.placements.get_key_value(&approval.request.operation.workspace_id) {
+            // An unregistered workspace is a root.
+            Some((id, placement)) if placement.path.is_empty() => std::slice::from_ref(id),
+            Some((_, placement)) => &placement.path,
+            None => &[],
+        }
     }
 
     /// False for a requester that sees only its own approvals there.
@@ -105,10 +109,9 @@ impl Reader<'_> {
         }
         let runs = self.runs.get(&operation.request_hash);
         let runs = runs.filter(|_| approval.state() == State::Pending && self.may_list(approval));
-        if policy.reads_path(&operation.action) {
-            let path =
-                self.names.contains_key(&operation.workspace_id).then(|| self.path(approval));
-            let change = policy_change(approval, policy, path);
+        if policy.reads_placement(&operation.action) {
+            let placement = self.placements.get(&operation.workspace_id);
+            let change = policy_change(approval, policy, placement);
             summary.display.get_or_insert_default().set_policy_change(change);
         }
         summary.reader_view = Some(proto::ReaderView {

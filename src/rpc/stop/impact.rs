@@ -96,7 +96,7 @@ impl ApprovalService {
                 return Ok(false);
             }
         }
-        if stop.is_everywhere() || !store.registered_path(namespace, workspace).await?.is_empty() {
+        if stop.is_everywhere() || !store.placement(namespace, workspace).await?.path.is_empty() {
             return Ok(true);
         }
         let workspaces = Selection::These(vec![workspace.clone()]);

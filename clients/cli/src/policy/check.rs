@@ -90,7 +90,9 @@ fn describe(policy: &Policy) -> String {
                 let others: Vec<String> = case.extra_fields.iter().map(name).collect();
                 format!("(allow), extra_fields: {}", others.join(" "))
             }
-            CaseTerms::Approvals { required, from } => approvals(*required, from),
+            CaseTerms::Approvals { required, from, self_approval } => {
+                approvals(*required, from) + if *self_approval { ", self_approval" } else { "" }
+            }
         };
         let approvals = match &case.budget {
             Some(budget) => format!("{approvals}, {budget}"),

@@ -4,11 +4,15 @@ use std::{fmt::Write, path::PathBuf, time::SystemTime};
 
 use approval_api::{
     escape::Sentence,
-    names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+    names::{Action, Namespace, OnBehalfOf, Principal, Tag, Text, WorkspaceId},
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
 use approval_command::files;
-use approval_core::approval::{Operation, Terms, budget::Usage};
+use approval_core::approval::{
+    Operation, Terms,
+    budget::Usage,
+    tree::{Node, Tree},
+};
 use approval_display::{record::HistoryRecord, short_id};
 use approval_policy::{Case, CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
 use clap::Args;
@@ -42,6 +46,9 @@ impl Compare {
             files::read(&self.file, |text| file::parse_with(text, &files::named_by(&self.file)))
                 .map_err(|why| CommandFailure::new(Exit::Usage, why))?;
         let authority = self.connection.open().await?;
+        let reads_tree = policy.actions().keys().any(|action| policy.reads_placement(action));
+        let workspaces = if reads_tree { authority.workspaces().await? } else { Vec::new() };
+        let tree = Tree(workspaces.iter().filter_map(node).collect());
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {
             start_time: Some(SystemTime::from(oldest.max(Timestamp::UNIX_EPOCH)).into()),
@@ -59,7 +66,7 @@ impl Compare {
                     continue;
                 }
                 compared += 1;
-                let now = recorded.under(&policy);
+                let now = recorded.under(&policy, &tree);
                 if recorded.treatment != now {
                     different += 1;
                     let id = short_id(record.id());
@@ -81,10 +88,10 @@ impl Compare {
         text.push_str(
             "Operations that needed no approval and no budget are not recorded, so they are missing here.\n",
         );
-        if policy.actions().keys().any(|action| policy.reads_path(action)) {
+        if reads_tree {
             text.push_str(
-                "Cases that read path were treated as not matching, and such refusals as matching, \
-                 because the path is not recorded.\n",
+                "Conditions read today's path and tags. If a workspace is deleted, or you cannot \
+                 see all its ancestors, such cases did not match and such refusals did.\n",
             );
         }
         if policy.actions().values().flat_map(|rule| &rule.cases).any(|case| case.budget.is_some())
@@ -107,6 +114,12 @@ impl Compare {
 }
 
 const PAGE_SIZE: usize = 500;
+
+fn node(workspace: &proto::Workspace) -> Option<(WorkspaceId, Node)> {
+    let tags = workspace.tags.iter().flat_map(|tags| &tags.names).flat_map(Tag::parse).collect();
+    let parent_id = WorkspaceId::parse(&workspace.parent_id).ok();
+    Some((WorkspaceId::parse(&workspace.id).ok()?, Node { parent_id, tags, ..Node::default() }))
+}
 
 /// The quorum and the groups of a request, and whether its user can approve it.
 fn approvals(required: u32, from: &[String], self_approval: bool) -> String {
@@ -180,13 +193,16 @@ impl<'a> Recorded<'a> {
     }
 
     /// The treatment of the same request under another policy.
-    fn under(&self, policy: &Policy) -> String {
+    fn under(&self, policy: &Policy, tree: &Tree) -> String {
         let required = self.operation().and_then(|operation| {
             if let Some(why) = policy.route_refusal(&operation) {
                 return Err(why);
             }
             let reason = Text::parse(self.reason).map_err(|error| error.to_string())?;
-            policy.requirement(&operation, None, &reason, None).map_err(|error| error.to_string())
+            let placement = tree.placement(&operation.workspace_id);
+            policy
+                .requirement(&operation, None, &reason, Some(&placement))
+                .map_err(|error| error.to_string())
         });
         match required {
             Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) | Err(why) => {

@@ -201,7 +201,7 @@ impl Delete {
 
 impl Authority {
     /// All workspaces that the caller can see, in order of id.
-    async fn workspaces(&self) -> Result<Vec<Workspace>, CommandFailure> {
+    pub(crate) async fn workspaces(&self) -> Result<Vec<Workspace>, CommandFailure> {
         let mut workspaces = Vec::new();
         let mut page_token = String::new();
         loop {

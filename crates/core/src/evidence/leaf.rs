@@ -129,6 +129,8 @@ pub struct LeafTerms<'a> {
     pub approvers_from: Vec<Cow<'a, str>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub condition: Option<Cow<'a, str>>,
+    #[serde(default, skip_serializing_if = "Tags::is_empty")]
+    pub tags: Tags,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_request_time: Option<i64>,
 }
@@ -442,6 +444,7 @@ impl<'a> From<&'a Request> for LeafTerms<'a> {
             create_time: request.create_time.as_microsecond(),
             approvers_from: request.approvers_from.iter().map(|one| one.as_str().into()).collect(),
             condition: request.condition.as_deref().map(Cow::Borrowed),
+            tags: request.tags.clone(),
             first_request_time: request.first_request_time.map(Timestamp::as_microsecond),
         }
     }

@@ -237,6 +237,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         recent_denials,
         approvers_from,
         condition,
+        tags,
         first_request_time,
         // In the sentence.
         workspace_id: _,
@@ -246,6 +247,7 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
     let ttl = duration(*approved_ttl_ms);
     let cooldown = duration(*deny_cooldown_ms);
     let steps: Vec<String> = escalate_after_ms.iter().copied().map(duration).collect();
+    let tags: Vec<&str> = tags.iter().map(|tag| tag.as_str()).collect();
     let groups = names(approvers_from.iter(), ", ");
     let lines = [
         first_request_time.map(|first| format!("first requested at {}", time(first))),
@@ -256,6 +258,8 @@ fn terms_details(terms: &LeafTerms<'_>) -> impl Iterator<Item = String> + use<> 
         (!groups.is_empty()).then(|| format!("at least one from each of: {groups}")),
         self_approval.then(|| "self-approval is allowed".to_owned()),
         condition.as_ref().map(|condition| format!("under the case {}", Sentence(condition))),
+        (!tags.is_empty())
+            .then(|| format!("tags of the workspace and its ancestors: {}", tags.join(", "))),
         Some(format!("an approval lasts {ttl}, a denial {cooldown}")),
         (!steps.is_empty()).then(|| format!("escalates after {}", steps.join(", "))),
         Some(format!("policy digest: {}", Visible(policy_digest))),
@@ -313,7 +317,7 @@ mod tests {
             "workspace_id": "w1", "action": "refund", "approvals_required": 2, "self_approval": true,
             "approved_ttl_ms": 900_000, "deny_cooldown_ms": 3_600_000, "escalate_after_ms": [60_000],
             "policy_digest": "00ff", "recent_denials": 3, "create_time": 0, "approvers_from": ["corp:finance"],
-            "condition": "context.amount > 20", "first_request_time": 3 * HOUR}});
+            "condition": "context.amount > 20", "tags": ["eu", "sandbox"], "first_request_time": 3 * HOUR}});
         let private = json!({"salt": null, "actor": "corp:7", "request": {
             "requested_by": "corp:7", "requester_alias": "bot", "on_behalf_of": "sam", "reason": "late",
             "context": "{}", "request_hash": "aa".repeat(32), "denial_hash": "bb".repeat(32), "series_hash": "cc".repeat(32),
@@ -335,6 +339,7 @@ approvers needed: 2
 at least one from each of: corp:finance
 self-approval is allowed
 under the case context.amount > 20
+tags of the workspace and its ancestors: eu, sandbox
 an approval lasts 15m, a denial 1h
 escalates after 1m
 policy digest: 00ff

@@ -66,6 +66,7 @@ fn events() -> Vec<Event> {
         reason: text("nobody has used it since May\n\u{1b}[2J"),
         approvals_required: 1,
         approvers_from: [].into(),
+        tags: Default::default(),
         condition: None,
         approved_ttl: SignedDuration::from_mins(15),
         deny_cooldown: SignedDuration::from_hours(1),

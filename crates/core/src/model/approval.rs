@@ -17,6 +17,7 @@ use super::{
     series::Membership,
     signature::Signature,
     state::{Decision, OperationResult, State},
+    workspace::{Placement, Tags},
 };
 
 /// The terms of a request, which the policy sets when it is created.
@@ -43,9 +44,9 @@ pub struct Terms {
     pub listed_actions: Option<Arc<[Action]>>,
     /// Why the policy refuses the operation. If set, no call requests or uses an approval.
     pub refusal: Option<String>,
-    /// The workspace and its ancestors, if they chose these terms or gave the caller its role.
-    /// Empty if the workspace is not in the tree. The gate checks that this is still its path.
-    pub path: Option<Arc<[WorkspaceId]>>,
+    /// Set if it chose these terms or gave the caller its role. The gate checks that it is still
+    /// the workspace's placement.
+    pub placement: Option<Arc<Placement>>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,
     /// The budgets that can allow the operation without a request, in the order of their cases.
@@ -82,6 +83,8 @@ pub struct Request {
     pub approvals_required: u32,
     /// Groups that must each provide at least one approval.
     pub approvers_from: Arc<[Principal]>,
+    /// The tags of [`Terms::placement`], for receipts. Empty if the request did not depend on it.
+    pub tags: Tags,
     /// The policy condition that set the terms, or `None` for the action's own terms.
     pub condition: Option<Arc<str>>,
     /// How long the approval may stay unused.

@@ -16,6 +16,15 @@ pub const MAX_TAGS: usize = 16;
 
 pub type Tags = BTreeSet<Tag>;
 
+/// What roles and conditions read about a workspace's place in the tree.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Placement {
+    /// The workspace and its ancestors, nearest first. Empty if it is not in the tree.
+    pub path: Vec<WorkspaceId>,
+    /// The tags of all of these.
+    pub tags: Tags,
+}
+
 /// A workspace and its ancestors, nearest first, before and after an event. They only decide
 /// who gets the event: no subscriber sees them, and no proof covers them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,6 +23,7 @@ pub(super) struct CaseTable {
     extra_fields: Vec<String>,
     approvals_required: Option<u32>,
     approvers_from: Option<Vec<Principal>>,
+    self_approval: Option<bool>,
     severity: Option<Severity>,
     budget: Option<Spanned<super::budgets::BudgetTable>>,
 }
@@ -31,7 +32,7 @@ pub(super) struct CaseTable {
 pub(super) fn cases(
     tables: &[CaseTable],
     fields: &FieldTypes,
-    (strictest, groups, severest): (u32, &[Principal], Severity),
+    (strictest, groups, severest, action_self_approval): (u32, &[Principal], Severity, bool),
     errors: &mut FileErrors,
 ) -> Vec<Case> {
     let mut cases: Vec<Case> = Vec::new();
@@ -42,24 +43,30 @@ pub(super) fn cases(
             extra_fields,
             approvals_required,
             approvers_from,
+            self_approval,
             severity,
             budget,
         } = table;
         let span = when.span();
-        let sets_terms =
-            approvals_required.is_some() || approvers_from.is_some() || severity.is_some();
+        let sets_terms = approvals_required.is_some()
+            || approvers_from.is_some()
+            || self_approval.is_some()
+            || severity.is_some();
         if *allow == sets_terms {
             errors.add(
                 &span,
-                "a case sets either allow = true, or approvals_required, approvers_from or severity",
+                "a case sets either allow = true, or approvals_required, approvers_from, \
+                 self_approval or severity",
             );
         }
         let required = approvals_required.unwrap_or(strictest);
         let from = approvers_from.clone().unwrap_or_else(|| groups.to_vec());
+        let self_approval = self_approval.unwrap_or(action_self_approval);
         let severity = severity.unwrap_or(severest);
         if !(1..=strictest).contains(&required)
             || from.iter().any(|one| !groups.contains(one))
             || severity > severest
+            || action_self_approval && !self_approval
         {
             errors.add(
                 &span,
@@ -82,9 +89,9 @@ pub(super) fn cases(
             budget.as_ref().map(|table| table.get_ref().budget(fields, &table.span(), errors));
         // A sum limits nothing if the context can contain a second amount.
         when.reads.extend(budget.as_ref().and_then(|budget| budget.sum.clone()));
-        if *allow && (when.reads_path || cases.iter().any(|case| case.when.reads_path)) {
-            let message = "a case with allow must not read path, or follow a case that does, because an \
-                 admin can move a workspace";
+        if *allow && (when.reads_placement || cases.iter().any(|case| case.when.reads_placement)) {
+            let message = "a case with allow must not read path or tags, or follow a case that \
+                 does, because an admin can move a workspace or change its tags";
             errors.add(&span, message);
         }
         if !extra_fields.is_empty() && (!*allow || when.reads.is_empty()) {
@@ -92,17 +99,21 @@ pub(super) fn cases(
                  cases already match regardless of extra fields";
             errors.add(&span, message);
         }
-        let terms = if *allow { CaseTerms::Allow } else { CaseTerms::Approvals { required, from } };
+        let terms = if *allow {
+            CaseTerms::Allow
+        } else {
+            CaseTerms::Approvals { required, from, self_approval }
+        };
         cases.push(Case { when, extra_fields: extra_fields.clone(), terms, budget, severity });
     }
     cases
 }
 
-/// For an action with a refusal that reads the path.
+/// For an action with a refusal that reads the path or the tags.
 pub(super) fn check_none_allows(tables: &[CaseTable], errors: &mut FileErrors) {
     for table in tables.iter().filter(|table| table.allow) {
-        let message = "a case with allow must not follow a refusal that reads path, because an \
-             admin can move a workspace";
+        let message = "a case with allow must not follow a refusal that reads path or tags, \
+             because an admin can move a workspace or change its tags";
         errors.add(&table.when.span(), message);
     }
 }

@@ -291,14 +291,15 @@ impl RuleTable {
             span.or(self.approvals_required.as_ref().map(Spanned::span)).unwrap_or(WHOLE_FILE);
         cases::check_groups(&approvers_from, approvals_required, &span, errors);
         let severity = self.severity.unwrap_or(base.severity);
-        let strictest = (approvals_required, &*approvers_from, severity);
+        let self_approval = self.self_approval.unwrap_or(base.self_approval);
+        let strictest = (approvals_required, &*approvers_from, severity, self_approval);
         let cases = cases::cases(&self.cases, &self.fields, strictest, errors);
         let refusals = self
             .refuse
             .iter()
             .filter_map(|table| table.compile(&self.fields, &base.shell_rules, errors));
         let refusals: Vec<_> = refusals.collect();
-        if refusals.iter().any(|refusal| refusal.when.reads_path) {
+        if refusals.iter().any(|refusal| refusal.when.reads_placement) {
             cases::check_none_allows(&self.cases, errors);
         }
         let mut duration = |key, written: &Option<Spanned<HumanDuration>>, seconds, base| {
@@ -345,7 +346,7 @@ impl RuleTable {
             series: self.series.clone(),
             require_reason: self.require_reason.unwrap_or(base.require_reason),
             require_known_person: self.require_known_person.unwrap_or(base.require_known_person),
-            self_approval: self.self_approval.unwrap_or(base.self_approval),
+            self_approval,
             confirm: self.confirm.or(base.confirm),
             diff: self.diff.as_ref().and_then(|paths| presentation::diff(paths, errors)),
             highlight: match &self.highlight {

@@ -64,6 +64,7 @@ impl<'a> Linter<'a> {
                 self.missing_lower_bounds(index, case),
                 self.loose_string_tests(index, case),
                 self.deleted(index, case).into_iter().collect(),
+                self.missing_tag(index, case).into_iter().collect(),
             ]
             .concat(),
         };
@@ -190,19 +191,31 @@ impl<'a> Linter<'a> {
 
     /// `!('prod' in path)` is true below `prod` after somebody has deleted `prod`.
     fn deleted(&self, index: usize, case: &Case) -> Option<String> {
+        let name = self.excluded_name(index, case, &Variable::Above)?;
+        Some(format!(
+            "if the workspace {name} is deleted, the case matches all its former \
+             descendants: list the workspaces that the case is for, as in 'test' in path"
+        ))
+    }
+
+    /// `!('prod' in tags)` is true wherever somebody forgets that tag.
+    fn missing_tag(&self, index: usize, case: &Case) -> Option<String> {
+        let name = self.excluded_name(index, case, &Variable::Tags)?;
+        Some(format!(
+            "the case matches wherever the tag {name} is forgotten: tag the workspaces that the \
+             case is for, as in 'sandbox' in tags"
+        ))
+    }
+
+    /// A name whose removal from a list makes the case match.
+    fn excluded_name(&self, index: usize, case: &Case, list: &Variable) -> Option<&str> {
         let others = self.trials.iter().filter(|(_, matching)| !matching.contains(&index));
-        others.filter(|_| case.when.reads_path).find_map(|(trial, _)| {
-            let above = trial.above();
-            let deleted = above.iter().enumerate().find(|(position, _)| {
-                let mut left = above.clone();
-                left.remove(*position);
-                trial.with(&Variable::Above, left).matches(self.rule, case)
-            });
-            let (_, name) = deleted?;
-            Some(format!(
-                "if the workspace {name} is deleted, the case matches all its former \
-                 descendants: list the workspaces that the case is for, as in 'test' in path"
-            ))
+        others.filter(|_| case.when.reads_placement).find_map(|(trial, _)| {
+            trial.list(list).into_iter().find(|removed| {
+                let mut left = trial.list(list);
+                left.retain(|name| name != removed);
+                trial.with(list, left).matches(self.rule, case)
+            })
         })
     }
 }

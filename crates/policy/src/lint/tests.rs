@@ -99,3 +99,12 @@ fn a_case_that_can_allow_nothing_is_found() {
         "{found:?}"
     );
 }
+
+#[test]
+fn only_a_case_that_excludes_a_tag_gets_a_warning() {
+    for when in ["!('prod' in tags)", "tags.all(tag, tag != 'prod')"] {
+        let found = lint_cases(&[(when, 1)]);
+        assert!(found.len() == 1 && found[0].1.contains("the tag prod is forgotten"), "{found:?}");
+    }
+    assert_eq!(lint_cases(&[("'single-user' in tags", 1), ("'sandbox' in tags", 2)]), []);
+}

@@ -2,7 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use approval_api::{digest::canonical, escape::quoted, names::WorkspaceId};
+use approval_api::{
+    digest::canonical,
+    escape::quoted,
+    names::{Tag, WorkspaceId},
+};
+use approval_core::approval::workspace::Placement;
 use cel::{
     IdedExpr,
     common::ast::{CallExpr, Expr, LiteralValue, operators as op},
@@ -31,6 +36,7 @@ pub(super) enum Variable {
     Workspace,
     /// The workspace's ancestors.
     Above,
+    Tags,
 }
 
 /// The constants with which conditions compare a variable.
@@ -56,10 +62,20 @@ pub(super) fn variables(condition: &IdedExpr, found: &mut Variables) {
             args.iter().for_each(|part| variables(part, found));
         }
         Expr::Comprehension(macro_) => {
-            found.entry(Variable::Above).or_default();
+            let is_over_tags =
+                matches!(&macro_.iter_range.expr, Expr::Ident(name) if name == "tags");
+            let mut inner = Variables::from([(Variable::Above, Constants::default())]);
             if let Expr::Call(CallExpr { args, .. }) = &macro_.loop_step.expr {
                 // The first operand is the accumulator.
-                args.iter().skip(1).for_each(|part| variables(part, found));
+                args.iter().skip(1).for_each(|part| variables(part, &mut inner));
+            }
+            for (name, constants) in inner {
+                // `parts` takes the macro's variable for an ancestor.
+                let name =
+                    if is_over_tags && name == Variable::Above { Variable::Tags } else { name };
+                let known = found.entry(name).or_default();
+                known.numbers.extend(constants.numbers);
+                known.texts.extend(constants.texts);
             }
         }
         _ => {
@@ -85,6 +101,7 @@ fn parts(expression: &IdedExpr, names: &mut Vec<Variable>, constants: &mut Const
         }
         Expr::Select(select) => names.push(Variable::Field(select.field.clone())),
         Expr::Ident(name) if name == "workspace" => names.push(Variable::Workspace),
+        Expr::Ident(name) if name == "tags" => names.push(Variable::Tags),
         // `path`, or the variable of a macro over it.
         Expr::Ident(_) => names.push(Variable::Above),
         Expr::List(list) => list.elements.iter().for_each(|part| parts(part, names, constants)),
@@ -133,7 +150,7 @@ pub(super) fn unlisted(constants: &Constants) -> Vec<String> {
 fn values(variable: &Variable, constants: &Constants, fields: &FieldTypes) -> Vec<Value> {
     let texts = || constants.texts.iter().cloned().map(Value::from);
     match variable {
-        Variable::Above => {
+        Variable::Above | Variable::Tags => {
             let all: Vec<Value> = texts().collect();
             let one = all.iter().map(|text| json!([text]));
             one.chain([json!([]), json!(all)]).collect()
@@ -201,26 +218,31 @@ impl Trial {
         self.0.get(variable).unwrap_or(&Value::Null)
     }
 
-    /// The ancestors of the operation's workspace.
-    pub(super) fn above(&self) -> Vec<&str> {
-        let above = self.value(&Variable::Above).as_array();
-        above.into_iter().flatten().filter_map(Value::as_str).collect()
+    /// The ancestors or the tags of the operation's workspace.
+    pub(super) fn list(&self, variable: &Variable) -> Vec<&str> {
+        self.value(variable).as_array().into_iter().flatten().filter_map(Value::as_str).collect()
     }
 
     /// Whether the condition of a case is true.
     pub(super) fn matches(&self, rule: &Rule, case: &Case) -> bool {
         let workspace = self.value(&Variable::Workspace).as_str().unwrap_or_default();
-        let path = [workspace].into_iter().chain(self.above()).map(WorkspaceId::parse);
+        let path =
+            [workspace].into_iter().chain(self.list(&Variable::Above)).map(WorkspaceId::parse);
         let Ok(path) = path.collect::<Result<Vec<_>, _>>() else { return false };
-        let inputs =
-            ConditionInputs { workspace: &path[0], path: Some(&path), context: &self.context() };
+        let tags = self.list(&Variable::Tags).into_iter().flat_map(Tag::parse).collect();
+        let placement = Placement { path, tags };
+        let inputs = ConditionInputs {
+            workspace: &placement.path[0],
+            placement: Some(&placement),
+            context: &self.context(),
+        };
         case.when.holds(&inputs, &rule.fields) == Some(true)
     }
 
     fn context(&self) -> Map<String, Value> {
         let fields = self.0.iter().filter_map(|(variable, value)| match variable {
             Variable::Field(name) => Some((name.clone(), value.clone())),
-            Variable::Workspace | Variable::Above => None,
+            Variable::Workspace | Variable::Above | Variable::Tags => None,
         });
         fields.collect()
     }
@@ -234,10 +256,13 @@ impl Trial {
         let workspace = read
             .contains_key(&Variable::Workspace)
             .then(|| format!("in the workspace {}", quoted(workspace)));
-        let above: Vec<String> = self.above().into_iter().map(quoted).collect();
+        let above: Vec<String> = self.list(&Variable::Above).into_iter().map(quoted).collect();
         let above = (read.contains_key(&Variable::Above) && !above.is_empty())
             .then(|| format!("below {}", above.join(" and ")));
-        let parts: Vec<String> = [context, workspace, above].into_iter().flatten().collect();
+        let tags: Vec<String> = self.list(&Variable::Tags).into_iter().map(quoted).collect();
+        let tags = (read.contains_key(&Variable::Tags) && !tags.is_empty())
+            .then(|| format!("tagged {}", tags.join(" and ")));
+        let parts: Vec<String> = [context, workspace, above, tags].into_iter().flatten().collect();
         if parts.is_empty() { "any operation".to_owned() } else { parts.join(" ") }
     }
 }

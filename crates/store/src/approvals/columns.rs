@@ -64,6 +64,9 @@ static COLUMNS: &[Column] = &[
     }),
     request("create_time", "timestamptz", |all| array(all, |a| a.request.create_time)),
     request("approvers_from", "jsonb", |all| array(all, |a| Json(&*a.request.approvers_from))),
+    request("tags", "jsonb", |all| {
+        array(all, |a| (!a.request.tags.is_empty()).then_some(Json(&a.request.tags)))
+    }),
     request("condition", "text", |all| array(all, |a| a.request.condition.as_deref())),
     request("series_hash", "bytea", |all| array(all, |a| a.request.series.as_ref().map(bytes))),
     request("budget_excess", "jsonb", |all| array(all, |a| a.request.excess.as_ref().map(Json))),
@@ -362,7 +365,7 @@ mod tests {
     fn each_column_is_erased_or_kept_on_purpose() {
         let kept = "id namespace workspace_id action approvals_required self_approval policy_digest \
             recent_denials approvers_from condition state version verdicts cooldown_end result escalated_to \
-            cancellation display_digest";
+            cancellation display_digest tags";
         for column in super::COLUMNS.iter().map(|column| column.name) {
             let is_time = column.ends_with("_time") || column.ends_with("_ms");
             let is_kept = is_time || kept.split(' ').any(|kept| kept == column);

@@ -36,6 +36,7 @@ fn read_request(columns: &Columns<'_>) -> Result<Request, StoreError> {
         recent_denials: columns.count("recent_denials")?,
         create_time: columns.get("create_time")?,
         approvers_from: columns.get::<Json<Vec<Principal>>>("approvers_from")?.0.into(),
+        tags: columns.optional_json("tags")?.unwrap_or_default(),
         condition: columns.get::<Option<&str>>("condition")?.map(Arc::from),
         series: columns.get::<Option<&[u8]>>("series_hash")?.map(hash).transpose()?,
         excess: columns.optional_json("budget_excess")?,

@@ -202,7 +202,7 @@ impl Store {
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;
             snapshot.removed_passkeys =
                 removed_passkeys::among(&tx, subjects.passkeys(&snapshot.approvals)).await?;
-            add_paths(&tx, &subjects.calls, inputs).await?;
+            add_placements(&tx, &subjects.calls, inputs).await?;
             budgets::add_inputs(&tx, &subjects.calls, inputs, snapshot.now).await?;
             lookup::add_path_variants(&tx, &subjects.calls, inputs).await?;
             lookup::add_denials_of_named(&tx, inputs).await?;
@@ -271,18 +271,18 @@ impl Store {
     }
 }
 
-/// Reads the paths again that the calls' terms were chosen for.
-async fn add_paths(
+/// Reads the placements again that the calls' terms were chosen for.
+async fn add_placements(
     tx: &Lease,
     calls: &[&Require],
     inputs: &mut [RequireInputs],
 ) -> Result<(), StoreError> {
-    let with_path = calls.iter().zip(inputs).filter(|(call, _)| call.terms.path.is_some());
-    let (keys, inputs): (Vec<_>, Vec<_>) = with_path
+    let dependent = calls.iter().zip(inputs).filter(|(call, _)| call.terms.placement.is_some());
+    let (keys, inputs): (Vec<_>, Vec<_>) = dependent
         .map(|(call, inputs)| ((&call.namespace, &call.operation.workspace_id), inputs))
         .unzip();
-    for (inputs, path) in inputs.into_iter().zip(workspaces::registered_paths(tx, &keys).await?) {
-        inputs.path = path;
+    for (inputs, placement) in inputs.into_iter().zip(workspaces::placements(tx, &keys).await?) {
+        inputs.placement = placement;
     }
     Ok(())
 }

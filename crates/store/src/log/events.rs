@@ -111,7 +111,7 @@ static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     format!(
         "-- events_after(): a page of each of some logs
 SELECT q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags, {approval_after_event}
+    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, {approval_after_event}
 FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
 CROSS JOIN LATERAL (
     SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
@@ -326,7 +326,7 @@ fn logged_event(
                     parent_id,
                     moved_from,
                     paths: move_paths.map(|Json(paths)| paths),
-                    tags: columns.optional_json("tags")?.unwrap_or_default(),
+                    tags: columns.optional_json("workspace_tags")?.unwrap_or_default(),
                     actor,
                     time,
                 })

@@ -92,8 +92,9 @@ async fn ancestors(
             named.insert((log.namespace, parent));
         }
     }
-    let paths = workspaces::registered_paths(&log.tx, &Vec::from_iter(named)).await?;
-    Ok(Vec::from_iter(BTreeSet::from_iter(paths.concat())))
+    let placements = workspaces::placements(&log.tx, &Vec::from_iter(named)).await?;
+    let ids: BTreeSet<_> = placements.into_iter().flat_map(|placement| placement.path).collect();
+    Ok(Vec::from_iter(ids))
 }
 
 async fn add_nodes(

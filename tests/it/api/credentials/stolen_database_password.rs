@@ -107,7 +107,7 @@ const GRANTED: &str = "
     approvals.request_hash INSERT; approvals.requested_by INSERT;
     approvals.requester_alias INSERT; approvals.result UPDATE; approvals.self_approval INSERT; approvals.series_hash INSERT;
     approvals.stale_time INSERT; approvals.stale_time UPDATE;
-    approvals.state INSERT; approvals.state UPDATE; approvals.verdicts UPDATE;
+    approvals.state INSERT; approvals.state UPDATE; approvals.tags INSERT; approvals.verdicts UPDATE;
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
     budget_blocks DELETE; budget_blocks INSERT; budget_blocks SELECT; budget_blocks.start_time UPDATE; budget_uses SELECT;
     challenge_key SELECT; clock() EXECUTE;

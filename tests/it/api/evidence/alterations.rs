@@ -343,3 +343,30 @@ async fn audit_covers_budgets_and_stale_requests() {
         assert!(matches!(found, Err(VerifyError::Altered(_))), "{alter}: {found:?}");
     }
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_audit_compares_the_tags_of_workspaces_with_their_events() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let admin = server.caller("admin").await;
+    for (workspace, tags) in [("plain", &[][..]), ("w1", &["a"]), ("w1", &["b"]), ("gone", &["a"])]
+    {
+        admin.put_tagged(workspace, "", tags).await.expect("put");
+    }
+    admin.delete_workspace("gone", false).await.expect("deleted");
+    let tree = site.until_signed().await;
+    drop(server);
+    site.audit(&site.database.store(), &tree).await.expect("nothing is altered yet");
+    for alter in [
+        r#"UPDATE approval_authority.workspaces SET tags = '["a"]' WHERE id = 'plain'"#,
+        r#"UPDATE approval_authority.workspaces SET tags = '["a"]', revision = 1 WHERE id = 'w1'"#,
+        "UPDATE approval_authority.workspaces SET tags = '[]' WHERE id = 'w1'",
+        "DELETE FROM approval_authority.workspaces WHERE id = 'w1'",
+    ] {
+        match site.audit_altered(&tree, alter).await {
+            Err(VerifyError::Altered(why)) => assert!(why.contains("workspace"), "{alter}: {why}"),
+            other => panic!("{alter}: {other:?}"),
+        }
+    }
+}

@@ -26,13 +26,15 @@ const SKIPPED_EXIT_CODE: i32 = 77;
 /// The name in the certificate of the server with TLS.
 const SERVER_NAME: &str = "approvals.test";
 
-/// An action whose requests expire after a second, the actions of the hook, and an MCP tool.
+/// An action whose requests expire after a second, the actions of the hook and of the guides, and
+/// an MCP tool.
 const ACTIONS: &str = r#"
 [actions.brief]
 pending_ttl = "1s"
 [actions.run_command]
 [actions.use_tool]
 [actions.add_note]
+[actions.change_tags]
 [[backends.api.tools]]
 tool = "add_note"
 action = "add_note"

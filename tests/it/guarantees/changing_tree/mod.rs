@@ -23,13 +23,25 @@ const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR U
 
 const DELETE: &str = "delete_workspace";
 
-/// A deployment needs one approver below `tree`, and two elsewhere. Refunds have a budget.
+/// A deployment needs one approver below `tree`, and two elsewhere. Refunds have a budget. The
+/// other actions depend on tags.
 const ACTIONS: &str = r#"
 [actions.deploy]
 approvals_required = 2
 [[actions.deploy.cases]]
 when = "'tree' in path"
 approvals_required = 1
+
+[[actions.archive.refuse]]
+when = "'frozen' in tags"
+reason = "it is frozen"
+
+[actions.transfer]
+approvals_required = 2
+[[actions.transfer.cases]]
+when = "'single-user' in tags"
+approvals_required = 1
+self_approval = true
 
 [[actions.refund.cases]]
 when = "true"

@@ -78,3 +78,81 @@ async fn each_change_of_tags_is_an_event_with_its_actor() {
         assert_eq!(workspace.tags.unwrap().names.concat(), tags);
     }
 }
+
+async fn transfer_for_alice(scene: &Scene, workspace: &str) -> proto::Approval {
+    let call =
+        RequireApprovalRequest { on_behalf_of: "alice".into(), ..request(workspace, "transfer") };
+    scene.backend.ask(call).await.unwrap().approval.unwrap()
+}
+
+#[tokio::test]
+async fn single_user_confirms_their_own_request_until_the_tag_is_removed() {
+    let scene = Scene::new().await;
+    let Scene { admin, alice, database, .. } = &scene;
+    admin.put_tagged("root", "", &["single-user"]).await.unwrap();
+    admin.put_tagged("w1", "tree", &["eu"]).await.unwrap();
+    let own = transfer_for_alice(&scene, "w1").await;
+    let view = alice.get(&own.id).await.unwrap().reader_view.unwrap();
+    assert_eq!(view.approve(), proto::Eligibility::Allowed);
+    alice.approve(&own.id).await;
+    assert_eq!(transfer_for_alice(&scene, "w1").await.state(), proto::ApprovalState::Consumed);
+    let recorded =
+        r#"SELECT count(*) FROM approval_authority.approvals WHERE tags = '["eu", "single-user"]'"#;
+    assert_eq!(database.count(recorded).await, 1);
+
+    let unregistered = transfer_for_alice(&scene, "new").await;
+    alice.approve(&transfer_for_alice(&scene, "w1").await.id).await;
+    admin.put_tagged("root", "", &[]).await.unwrap();
+    for strict in [unregistered, transfer_for_alice(&scene, "w1").await] {
+        assert_eq!((strict.approvals_required, strict.self_approval), (2, false));
+        alice.decide(&strict.id, proto::Decision::Approve).await.unwrap_err();
+    }
+}
+
+#[tokio::test]
+async fn refusal_reads_inherited_tags() {
+    let scene = Scene::new().await;
+    scene.admin.put_tagged("tree", "root", &["frozen"]).await.unwrap();
+    for workspace in ["w1", "new"] {
+        assert_reason(scene.backend.ask(request(workspace, "archive")).await, "REFUSED_BY_POLICY");
+    }
+    assert_eq!(scene.backend.require("other", "archive").await.outcome(), Outcome::Pending);
+}
+
+#[tokio::test]
+async fn request_during_a_change_of_tags_gets_the_new_terms() {
+    let scene = Scene::new().await;
+    scene.admin.put_tagged("root", "", &["single-user"]).await.unwrap();
+    let owner = scene.database.connect().await;
+    let untag = "UPDATE approval_authority.workspaces SET tags = '[]' WHERE id = 'root'";
+    owner.batch_execute(&format!("BEGIN; {LOCK_LOG}; {untag}")).await.unwrap();
+    let commit = async {
+        scene.database.until_a_lock_is_waited_for().await;
+        owner.batch_execute("COMMIT").await.unwrap();
+    };
+    let (held, ()) = tokio::join!(transfer_for_alice(&scene, "w1"), commit);
+    assert_eq!((held.approvals_required, held.self_approval), (2, false));
+}
+
+#[tokio::test]
+async fn policy_compare_and_explain_read_tags() {
+    let scene = Scene::new().await;
+    scene.admin.put_tagged("tree", "root", &["solo"]).await.unwrap();
+    for workspace in ["w1", "other"] {
+        transfer_for_alice(&scene, workspace).await;
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, policy_text() + &ACTIONS.replace("single-user", "solo")).unwrap();
+    let policy = file.path().to_str().unwrap();
+    let alice = crate::cli::Person::of("alice", scene.server.address);
+    let compared = alice.runs(&["policy", "compare", policy]).await;
+    assert!(compared.out.contains("1 approval, self-approval allowed"), "{compared:?}");
+    assert!(compared.out.contains("1 of 2 recorded requests"), "{compared:?}");
+
+    for (tags, expected) in [("eu,solo", "may approve it too"), ("eu", "2 people")] {
+        let mut explain = crate::cli::bare(&["policy", "explain", "--policy", policy]);
+        explain.args(["--action", "transfer", "--workspace", "w1", "--tags", tags]);
+        let explained = crate::cli::run(explain).await;
+        assert!(explained.out.contains(expected), "{explained:?}");
+    }
+}

@@ -3,9 +3,12 @@
 use std::{collections::HashMap, fmt::Write, path::PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_api::{escape::Sentence, names::Principal};
+use approval_api::{
+    escape::Sentence,
+    names::{Principal, Tag},
+};
 use approval_command::files;
-use approval_core::approval::Terms;
+use approval_core::approval::{Terms, workspace::Placement};
 use approval_policy::{
     Policy, Requirement, file,
     routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
@@ -46,6 +49,9 @@ pub(crate) struct ExplainArgs {
     /// approval-authority.toml or dev.toml in this directory]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// The tags of the workspace and its ancestors, separated by commas.
+    #[arg(long, value_name = "TAGS", value_delimiter = ',', value_parser = |tag: &str| Tag::parse(tag))]
+    tags: Vec<Tag>,
     #[command(flatten)]
     operation: operation::OperationArgs,
 }
@@ -71,7 +77,7 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
     let file = arguments.policy.or(config.policy);
     let file = file.context("the configuration does not set policy.file: pass --policy")?;
     let policy = files::read(&file, |text| file::parse_with(text, &files::named_by(&file)))?;
-    if let Some(explanation) = arguments.operation.explanation(&policy)? {
+    if let Some(explanation) = arguments.operation.explanation(&policy, &arguments.tags)? {
         return Ok(explanation);
     }
     let method = arguments.method.unwrap_or_default();
@@ -115,7 +121,7 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
     let has_key = config.proxy.redaction_key_file.is_some() || !has_config;
     let redaction_key = has_key.then(|| hmac::Key::new(hmac::HMAC_SHA256, &[]));
     let decision = backend.decide(&request, &config.proxy.settings(redaction_key));
-    let mut text = describe(&policy, &decision.treatment)?;
+    let mut text = describe(&policy, &decision.treatment, &arguments.tags)?;
     if decision.is_waived {
         text.insert_str(0, "pass: the backend is only observed. If it were enforced:\n");
     }
@@ -126,10 +132,10 @@ fn explain(arguments: ExplainArgs) -> Result<String> {
     Ok(text)
 }
 
-fn describe(policy: &Policy, gating: &Treatment) -> Result<String> {
+fn describe(policy: &Policy, gating: &Treatment, tags: &[Tag]) -> Result<String> {
     Ok(match gating {
         Treatment::Ungated => "allow: the request needs no approval".to_owned(),
-        Treatment::Gated(gated) => describe_gated(policy, gated)?,
+        Treatment::Gated(gated) => describe_gated(policy, gated, tags)?,
         Treatment::Refused(refusal) => {
             let (code, why) = match refusal {
                 Refusal::Invalid(why) => (400, why),
@@ -141,27 +147,32 @@ fn describe(policy: &Policy, gating: &Treatment) -> Result<String> {
     })
 }
 
-fn describe_gated(policy: &Policy, gated: &GatedRequest) -> Result<String> {
+fn describe_gated(policy: &Policy, gated: &GatedRequest, tags: &[Tag]) -> Result<String> {
     let GatedRequest { namespace, workspace_id, action, context, idempotent, .. } = gated;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
     let operation = gated.operation(nobody, operation::example_person(policy));
-    let path = [workspace_id.clone()];
+    let placement =
+        Placement { path: vec![workspace_id.clone()], tags: tags.iter().cloned().collect() };
     let case_explanation = operation::amounts(policy, &operation)
-        + &operation::case_explanation(policy, &operation, &path, Some(gated));
-    let mut text =
-        match policy.requirement(&operation, Some(&gated.proxied()), &gated.reason, Some(&path)) {
-            Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
-                return Ok(format!("refuse: 403, {}", Sentence(&why)));
-            }
-            Ok(Requirement::Gated(terms)) => {
-                budgets::explain(policy, &operation, &terms.charges, &what, "until it is approved")
-            }
-            Ok(Requirement::Exempt | Requirement::Unlisted) => {
-                return Ok(format!("allow: {what} needs no approval{case_explanation}"));
-            }
-            Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
-        };
+        + &operation::case_explanation(policy, &operation, &placement, Some(gated));
+    let mut text = match policy.requirement(
+        &operation,
+        Some(&gated.proxied()),
+        &gated.reason,
+        Some(&placement),
+    ) {
+        Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
+            return Ok(format!("refuse: 403, {}", Sentence(&why)));
+        }
+        Ok(Requirement::Gated(terms)) => {
+            budgets::explain(policy, &operation, &terms.charges, &what, "until it is approved")
+        }
+        Ok(Requirement::Exempt | Requirement::Unlisted) => {
+            return Ok(format!("allow: {what} needs no approval{case_explanation}"));
+        }
+        Err(error) => return Ok(format!("refuse: 400, {}", Sentence(&error.to_string()))),
+    };
     let context: Value = serde_json::from_str(context.as_str()).unwrap_or_default();
     // Writing to a string cannot fail.
     let _ = write!(text, "\nnamespace: {namespace}\ncontext: {}", Sentence(&context.to_string()));

@@ -7,10 +7,10 @@ use approval_api::{
     digest::Context,
     escape::Sentence,
     json,
-    names::{Action, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
+    names::{Action, Namespace, OnBehalfOf, Principal, Tag, Text, WorkspaceId},
 };
 use approval_core::{
-    approval::{Operation, Terms},
+    approval::{Operation, Terms, workspace::Placement},
     error::Error,
 };
 use approval_policy::{
@@ -44,7 +44,7 @@ pub(super) struct OperationArgs {
 
 impl OperationArgs {
     /// The explanation, if the command line names an operation.
-    pub(super) fn explanation(self, policy: &Policy) -> Result<Option<String>> {
+    pub(super) fn explanation(self, policy: &Policy, tags: &[Tag]) -> Result<Option<String>> {
         let (Some(action), Some(workspace_id)) = (self.action, self.workspace) else {
             return Ok(None);
         };
@@ -56,7 +56,8 @@ impl OperationArgs {
         let operation =
             Operation::new(workspace_id.clone(), action, context, nobody, example_person(policy));
         let path = [vec![workspace_id], self.above].concat();
-        Ok(Some(explain(policy, &self.namespace, &operation, &path)))
+        let placement = Placement { path, tags: tags.iter().cloned().collect() };
+        Ok(Some(explain(policy, &self.namespace, &operation, &placement)))
     }
 }
 
@@ -64,13 +65,14 @@ fn explain(
     policy: &Policy,
     namespace: &Namespace,
     operation: &Operation,
-    path: &[WorkspaceId],
+    placement: &Placement,
 ) -> String {
     let Operation { action, workspace_id, .. } = operation;
+    let path = &placement.path;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     // Whether there is a reason does not matter here.
     let reason = Text::parse("any").unwrap_or_else(|_| Text::empty());
-    let mut text = match policy.requirement(operation, None, &reason, Some(path)) {
+    let mut text = match policy.requirement(operation, None, &reason, Some(placement)) {
         Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
             return format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
         }
@@ -88,10 +90,10 @@ fn explain(
         }
         Err(error) => return format!("refuse: {what}. {}", Sentence(&error.to_string())),
     };
-    if path.len() == 1 && policy.reads_path(action) {
-        text.push_str("\nassuming the workspace has no ancestors: list them with --below");
+    if path.len() == 1 && placement.tags.is_empty() && policy.reads_placement(action) {
+        text.push_str("\nassuming the workspace has no ancestors or tags: see --below and --tags");
     }
-    text + &amounts(policy, operation) + &case_explanation(policy, operation, path, None)
+    text + &amounts(policy, operation) + &case_explanation(policy, operation, placement, None)
 }
 
 /// A line for each amount of money, so that the policy's author can check its scale.
@@ -105,7 +107,7 @@ pub(super) fn amounts(policy: &Policy, operation: &Operation) -> String {
 pub(super) fn case_explanation(
     policy: &Policy,
     operation: &Operation,
-    path: &[WorkspaceId],
+    placement: &Placement,
     gated: Option<&GatedRequest>,
 ) -> String {
     let Some(rule) = policy.actions().get(&operation.action).filter(|rule| !rule.cases.is_empty())
@@ -115,8 +117,11 @@ pub(super) fn case_explanation(
     let mut text = String::new();
     let mut has_budget = false;
     let proxied = gated.map(GatedRequest::proxied);
-    for (number, (case, fit)) in
-        rule.cases.iter().zip(rule.match_cases(operation, proxied.as_ref(), Some(path))).enumerate()
+    for (number, (case, fit)) in rule
+        .cases
+        .iter()
+        .zip(rule.match_cases(operation, proxied.as_ref(), Some(placement)))
+        .enumerate()
     {
         let number = number + 1;
         let when = case.when.text();
@@ -152,7 +157,10 @@ pub(super) fn case_explanation(
             (CaseMatch::Yes, CaseTerms::Allow) => {
                 return format!("{text}\nbecause case {number} allows it: {when}");
             }
-            (CaseMatch::Yes, CaseTerms::Approvals { .. }) => {
+            (CaseMatch::Yes, CaseTerms::Approvals { self_approval, .. }) => {
+                if *self_approval {
+                    text += "\nthe person in on_behalf_of may approve it too";
+                }
                 return format!("{text}\nbecause case {number} applies: {when}");
             }
             (CaseMatch::Unknown, _) => break,

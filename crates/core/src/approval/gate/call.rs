@@ -16,6 +16,7 @@ use crate::approval::{
     series::Continuation,
     stop::Stop,
     transition::after,
+    workspace::Placement,
 };
 
 /// The approval that a call may consume.
@@ -133,8 +134,8 @@ pub struct RequireInputs {
     pub named: Option<Approval>,
     /// The denial that cancelled `named`.
     pub denial_of_named: Option<Approval>,
-    /// The current value of [`Terms::path`]. It is read only if the call has one.
-    pub path: Vec<WorkspaceId>,
+    /// The current value of [`Terms::placement`]. It is read only if the call has one.
+    pub placement: Placement,
     pub is_workspace_deleted: bool,
     /// Attempts that were allowed until then cannot be replayed. It is the workspace's last
     /// revival, or the start of a stop from whose subtree it has moved away.

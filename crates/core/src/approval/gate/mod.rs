@@ -53,7 +53,7 @@ pub fn evaluate(
     new_id: Uuid,
     now: Timestamp,
 ) -> Transition<GateOutcome> {
-    if call.terms.path.as_deref().is_some_and(|path| path != inputs.path) {
+    if call.terms.placement.as_deref().is_some_and(|placement| *placement != inputs.placement) {
         return Transition::unchanged(Err(Error::PermissionsChanged));
     }
     let alias = call.requester_alias.as_ref();
@@ -383,6 +383,7 @@ fn create_request(
         reason: call.reason.clone(),
         approvals_required: terms.approvals_required,
         approvers_from: terms.approvers_from.clone(),
+        tags: terms.placement.iter().flat_map(|placement| &placement.tags).cloned().collect(),
         condition: terms.condition.clone(),
         approved_ttl: terms.approved_ttl,
         deny_cooldown: terms.deny_cooldown,

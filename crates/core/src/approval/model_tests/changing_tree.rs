@@ -1,13 +1,16 @@
-//! Two requesters ask for the same operation in root > team > leaf, while an admin moves, deletes
-//! and revives these workspaces. Each call chooses its terms in one step, and reaches the gate in
-//! another.
+//! Two requesters ask for the same operation in root > team > leaf, while an admin moves, tags,
+//! deletes and revives these workspaces. Each call chooses its terms in one step, and reaches the
+//! gate in another.
 
 use std::sync::Arc;
+
+use approval_api::names::Tag;
 
 use super::*;
 use crate::approval::{
     CancelCause,
     tree::{Change, ChangeKind},
+    workspace::Placement,
 };
 
 const REQUESTERS: [&str; 2] = ["sam", "kim"];
@@ -19,24 +22,29 @@ struct ChangingTree {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct TreeState {
     world: World,
-    /// The path for which the calls have chosen their terms.
-    known_path: Arc<[WorkspaceId]>,
+    /// The placement for which the calls have chosen their terms.
+    known_placement: Arc<Placement>,
     /// How many approvals existed when the leaf's place last changed, and when it was last revived.
     before_change: usize,
     before_revival: usize,
     /// Whether a call has changed anything on outdated terms, or in a deleted workspace.
     has_acted_wrongly: bool,
+    /// How many approvals existed when a stop of the leaf began.
+    before_stop: usize,
+    has_left_active_stop: bool,
     left: StepsLeft,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum TreeStep {
-    ReadPath,
+    ReadPlacement,
     Ask(&'static str),
     Decide(usize, Decision),
     Put(&'static str, &'static str),
     Delete(&'static str),
-    Stop,
+    TagRoot,
+    StopTeam,
+    Resume,
     EndCooldown,
 }
 
@@ -45,19 +53,24 @@ fn id(name: &str) -> WorkspaceId {
 }
 
 impl TreeState {
-    fn path(&self) -> Vec<WorkspaceId> {
-        self.world.tree.path(&id("leaf"))
+    fn placement(&self) -> Placement {
+        self.world.tree.placement(&id("leaf"))
     }
 
     fn is_deleted(&self) -> bool {
         self.world.tree.0[&id("leaf")].is_deleted
     }
 
+    fn is_stopped(&self) -> bool {
+        let path = self.placement().path;
+        self.world.stop.iter().any(|stop| !stop.is_resumed && stop.is_on_path(&path, false))
+    }
+
     fn call(&self, requester: &str) -> Require {
         let mut call = call(1, requester, Some("attempt"));
         call.operation.workspace_id = id("leaf");
         call.terms.max_pending = 2;
-        call.terms.path = Some(self.known_path.clone());
+        call.terms.placement = Some(self.known_placement.clone());
         call
     }
 
@@ -66,22 +79,24 @@ impl TreeState {
         let mut call = self.call(approval.request.operation.requested_by.subject());
         call.consumes = Consumes::Only(approval.id());
         call.key = call.key.filter(|_| with_key);
-        call.terms.path = None;
+        call.terms.placement = None;
         self.world.clone().require(&call).answer
     }
 
     fn change(&mut self, name: &str, kind: ChangeKind) -> Option<()> {
-        let old_path = self.path();
+        let old_placement = self.placement();
         let was_deleted = self.is_deleted();
+        let was_stopped = self.is_stopped();
         self.world
             .change_tree(&Change { id: id(name), kind, actor: example_principal("admin") })
             .ok()?;
-        if self.path() != old_path || self.is_deleted() != was_deleted {
+        if self.placement() != old_placement || self.is_deleted() != was_deleted {
             self.before_change = self.world.approvals.len();
         }
         if was_deleted && !self.is_deleted() {
             self.before_revival = self.world.approvals.len();
         }
+        self.has_left_active_stop |= was_stopped && !self.is_stopped();
         Some(())
     }
 
@@ -96,13 +111,15 @@ impl Model for ChangingTree {
 
     fn init_states(&self) -> Vec<TreeState> {
         let world = World::new();
-        let known_path = world.tree.path(&id("leaf")).into();
+        let known_placement = world.tree.placement(&id("leaf")).into();
         vec![TreeState {
             world,
-            known_path,
+            known_placement,
             before_change: 0,
             before_revival: 0,
             has_acted_wrongly: false,
+            before_stop: 0,
+            has_left_active_stop: false,
             left: StepsLeft(self.max_steps),
         }]
     }
@@ -111,11 +128,12 @@ impl Model for ChangingTree {
         if state.left.0 == 0 {
             return;
         }
-        steps.extend([TreeStep::ReadPath, TreeStep::Delete("leaf"), TreeStep::Delete("team")]);
+        steps.extend([TreeStep::ReadPlacement, TreeStep::Delete("leaf"), TreeStep::Delete("team")]);
         let places = [("leaf", "team"), ("leaf", "root"), ("team", "root"), ("team", "")];
         steps.extend(places.map(|(name, parent)| TreeStep::Put(name, parent)));
         steps.extend(REQUESTERS.map(TreeStep::Ask));
-        steps.extend(state.world.stop.is_none().then_some(TreeStep::Stop));
+        steps.push(TreeStep::TagRoot);
+        steps.push(if state.world.stop.is_none() { TreeStep::StopTeam } else { TreeStep::Resume });
         for (index, approval) in state.world.approvals.iter().enumerate() {
             steps.extend(Decision::ALL.iter().map(|&decision| TreeStep::Decide(index, decision)));
             if approval.status.cooldown_end > Some(state.world.now) {
@@ -127,10 +145,11 @@ impl Model for ChangingTree {
     fn next_state(&self, before: &TreeState, step: TreeStep) -> Option<TreeState> {
         let mut after = TreeState { left: StepsLeft(before.left.0 - 1), ..before.clone() };
         match step {
-            TreeStep::ReadPath => after.known_path = before.path().into(),
+            TreeStep::ReadPlacement => after.known_placement = before.placement().into(),
             TreeStep::Ask(requester) => {
                 let events = after.world.require(&before.call(requester)).events;
-                let must_not_act = before.is_deleted() || *before.known_path != before.path();
+                let must_not_act =
+                    before.is_deleted() || *before.known_placement != before.placement();
                 after.has_acted_wrongly |= must_not_act && !events.is_empty();
             }
             TreeStep::Decide(index, decision) => {
@@ -155,7 +174,21 @@ impl Model for ChangingTree {
                 )?;
             }
             TreeStep::Delete(name) => after.change(name, ChangeKind::Delete { force: true })?,
-            TreeStep::Stop => after.world.stop = Some(stop_of_everything(before.world.now)),
+            TreeStep::TagRoot => {
+                let tags = Some([Tag::parse("sandbox").unwrap()].into());
+                after.change(
+                    "root",
+                    ChangeKind::Put { parent_id: None, display_name: String::new(), tags },
+                )?;
+            }
+            TreeStep::StopTeam => {
+                after.world.stop =
+                    Some(Stop { workspace_id: id("team"), ..stop_of_everything(before.world.now) });
+                if after.is_stopped() {
+                    after.before_stop = before.world.approvals.len();
+                }
+            }
+            TreeStep::Resume => after.world.stop.as_mut()?.is_resumed = true,
             TreeStep::EndCooldown => after.world.now += COOLDOWN,
         }
         (after != *before).then_some(after)
@@ -165,7 +198,7 @@ impl Model for ChangingTree {
         let always = Property::<Self>::always;
         let sometimes = Property::<Self>::sometimes;
         vec![
-            always("no approval outlives a change of its path", |_, state| {
+            always("no approval outlives a change of its path or tags", |_, state| {
                 state.world.approvals[..state.before_change]
                     .iter()
                     .all(|old| !old.state().is_open())
@@ -173,22 +206,29 @@ impl Model for ChangingTree {
             always("calls act only on current terms, in a live workspace", |_, state| {
                 !state.has_acted_wrongly
             }),
-            always("a key replays after a deletion, but not after a revival", |_, state| {
-                let approvals = &state.world.approvals;
-                let replays = |approval| {
-                    matches!(state.answer_for(approval, true), Ok(GateOutcome::Approved { .. }))
-                };
-                let must_replay = |approval: &&Approval| {
-                    approval
-                        .status
-                        .consumption
-                        .as_ref()
-                        .is_some_and(|used| used.time == state.world.now)
-                        && state.world.stop.is_none()
-                        && state.world.tree.0[&id("leaf")].replay_cutoff.is_none()
-                };
-                !approvals[..state.before_revival].iter().any(replays)
-                    && approvals.iter().filter(must_replay).all(replays)
+            always(
+                "a key replays after a deletion, but not after a revival or a stop",
+                |_, state| {
+                    let approvals = &state.world.approvals;
+                    let replays = |approval| {
+                        matches!(state.answer_for(approval, true), Ok(GateOutcome::Approved { .. }))
+                    };
+                    let must_replay = |approval: &&Approval| {
+                        approval
+                            .status
+                            .consumption
+                            .as_ref()
+                            .is_some_and(|used| used.time == state.world.now)
+                            && state.world.stop.is_none()
+                            && state.world.tree.0[&id("leaf")].replay_cutoff.is_none()
+                    };
+                    !approvals[..state.before_revival.max(state.before_stop)].iter().any(replays)
+                        && approvals.iter().filter(must_replay).all(replays)
+                },
+            ),
+            always("no change leaves an active stop", |_, state| !state.has_left_active_stop),
+            always("a deletion is never refused", |_, state| {
+                state.clone().change("leaf", ChangeKind::Delete { force: false }).is_some()
             }),
             always("a deleted workspace has no live child", |_, state| {
                 let nodes = &state.world.tree.0;
@@ -214,6 +254,14 @@ impl Model for ChangingTree {
             sometimes("a move cancels", |_, state| {
                 state.causes().any(|cause| cause == CancelCause::WorkspaceMoved)
             }),
+            sometimes("a tag cancels", |_, state| {
+                state.causes().any(|cause| cause == CancelCause::WorkspaceTagsChanged)
+            }),
+            sometimes("a workspace leaves a resumed stop after a run", |_, state| {
+                let older = &state.world.approvals[..state.before_stop];
+                older.iter().any(|old| old.state() == State::Consumed)
+                    && !state.placement().path.contains(&id("team"))
+            }),
             sometimes("a denial cancels", |_, state| {
                 state.causes().any(|cause| cause.denial_id().is_some())
             }),
@@ -236,8 +284,8 @@ fn explore(max_steps: usize) {
 }
 
 #[test]
-fn invariants_hold_for_five_steps() {
-    explore(5);
+fn invariants_hold_for_six_steps() {
+    explore(6);
 }
 
 #[test]

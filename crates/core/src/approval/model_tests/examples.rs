@@ -24,7 +24,7 @@ pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require
             max_pending: 1,
             listed_actions: None,
             refusal: None,
-            path: None,
+            placement: None,
             self_approval: false,
             charges: Vec::new(),
             series: None,

@@ -101,10 +101,8 @@ impl World {
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
-        let stops = self.stop.iter().flat_map(|stop| {
-            self.approvals
-                .iter()
-                .map(move |approval| (approval.key(), vec![Arc::new(stop.clone())]))
+        let stops = self.approvals.iter().map(|approval| {
+            (approval.key(), self.stops_of(&approval.request.operation.workspace_id))
         });
         let self_approvable = self.approvals.iter().filter(|one| one.request.self_approval);
         let snapshot = Snapshot {
@@ -251,9 +249,9 @@ impl World {
                 .cloned(),
             named: named.cloned(),
             denial_of_named: by_id(cause.and_then(CancelCause::denial_id)).cloned(),
-            stops: self.stop.iter().cloned().map(Arc::new).collect(),
+            stops: self.stops_of(&operation.workspace_id),
             parent: node.and_then(|node| node.parent_id.clone()),
-            path: node.map(|_| self.tree.path(&operation.workspace_id)).unwrap_or_default(),
+            placement: self.tree.placement(&operation.workspace_id),
             is_workspace_deleted: node.is_some_and(|node| node.is_deleted),
             replay_cutoff: node.and_then(|node| node.replay_cutoff),
             pending: self.pending_with(call),
@@ -269,6 +267,13 @@ impl World {
         let hash = approval.request.operation.denial_hash;
         let same = self.approvals.iter().filter(|one| one.request.operation.denial_hash == hash);
         same.filter_map(|denied| self.lifted_denials.get(&denied.key())).cloned().collect()
+    }
+
+    fn stops_of(&self, workspace: &WorkspaceId) -> Vec<Arc<Stop>> {
+        let covers = |stop: &&Stop| {
+            stop.is_everywhere() || stop.is_on_path(&self.tree.path(workspace), false)
+        };
+        self.stop.iter().filter(covers).cloned().map(Arc::new).collect()
     }
 
     /// Pending approvals that count towards a call's limit.

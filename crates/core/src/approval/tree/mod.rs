@@ -16,7 +16,7 @@ use super::{
     CancelCause,
     stop::Stop,
     transition::Command,
-    workspace::{MAX_DEPTH, MovePaths, Tags, WorkspaceEvent, WorkspaceEventKind},
+    workspace::{MAX_DEPTH, MovePaths, Placement, Tags, WorkspaceEvent, WorkspaceEventKind},
 };
 use crate::error::Error;
 
@@ -85,6 +85,15 @@ impl Tree {
     /// A copy of a workspace's node. An unregistered workspace is a root without a name.
     pub fn node(&self, id: &WorkspaceId) -> Node {
         self.0.get(id).cloned().unwrap_or_default()
+    }
+
+    /// Empty unless the tree has the workspace and all its ancestors.
+    pub fn placement(&self, id: &WorkspaceId) -> Placement {
+        let path = self.path(id);
+        if !path.iter().all(|id| self.0.contains_key(id)) {
+            return Placement::default();
+        }
+        Placement { tags: self.tags_along(&path), path }
     }
 
     fn tags_along(&self, path: &[WorkspaceId]) -> Tags {

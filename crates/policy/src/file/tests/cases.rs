@@ -193,3 +193,24 @@ fn required_fields_can_be_paths() {
         assert!(lacks(context.clone()), "{context}");
     }
 }
+
+#[test]
+fn tags_and_self_approval_only_relax_a_case() {
+    for (action, why) in [
+        (r#"cases = [{ when = "'a' in tags", allow = true }]"#, "must not read path or tags"),
+        (
+            r#"cases = [{ when = "'a' in tags", self_approval = true }, { when = "true", allow = true }]"#,
+            "or follow a case that does",
+        ),
+        (
+            r#"refuse = [{ when = "'a' in tags", reason = "no" }]
+            cases = [{ when = "true", allow = true }]"#,
+            "must not follow a refusal",
+        ),
+        ("cases = [{ when = 'true', allow = true, self_approval = true }]", "either allow"),
+        ("self_approval = true\ncases = [{ when = 'true', self_approval = false }]", "stricter"),
+    ] {
+        let errors = parse(&format!("[actions.drop]\n{action}\n")).expect_err(why);
+        assert!(errors[0].message.contains(why), "{action}: {errors:?}");
+    }
+}
