@@ -756,11 +756,13 @@ CREATE TABLE approval_authority.stops (
     is_swept     boolean     NOT NULL DEFAULT false,
     is_over      boolean     NOT NULL GENERATED ALWAYS AS (resume_time IS NOT NULL AND is_swept) STORED,
     CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
+    CONSTRAINT stops_permanent_check CHECK (id <> 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+        OR workspace_id = '*' AND requester IS NULL AND resume_time IS NULL),
     CONSTRAINT stops_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace)
 );
 COMMENT ON TABLE approval_authority.stops IS 'Emergency stops. An active stop refuses every operation that it applies to';
 COMMENT ON COLUMN approval_authority.stops.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it';
+COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it. The maximum UUID is the permanent stop of an erased namespace';
 COMMENT ON COLUMN approval_authority.stops.workspace_id IS 'The workspace, with all below it; * stands for all';
 COMMENT ON COLUMN approval_authority.stops.requester IS 'A principal, or a name in on_behalf_of; null: everybody';
 COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
@@ -1353,6 +1355,10 @@ DECLARE
 BEGIN
     IF TG_OP = 'UPDATE' AND NEW.resume_time IS NOT DISTINCT FROM OLD.resume_time THEN
         RETURN NULL;
+    END IF;
+    IF NEW.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+        AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
+        RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently' USING ERRCODE = 'insufficient_privilege';
     END IF;
     SELECT e.type, e.stop_id INTO event FROM approval_authority.events AS e
     WHERE e.namespace = NEW.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1;

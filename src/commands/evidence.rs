@@ -22,15 +22,14 @@ use approval_core::evidence::{
     receipt::Receipt,
 };
 use approval_display::record::parse_time;
-use approval_store::{Store, StoreError, approvals::erase::NotErased, evidence::trees::Tree};
+use approval_store::{Store, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
     commands::{
         files::read_policy,
-        open_store::{open_as_owner, open_store, start_existing},
-        removals::{self, Removal},
+        open_store::{open_store, start_existing},
     },
     config::Config,
     inbox::auth::passkeys::public_keys,
@@ -297,33 +296,6 @@ fn read_checkpoint(file: &Path, keys: &[PublicKey]) -> Result<Checkpoint> {
         Checkpoint::verify(&text, keys)
     };
     checkpoint.with_context(|| file.display().to_string())
-}
-
-/// Erases the personal data of a closed approval or a budget use.
-pub(super) async fn erase(id: Uuid, namespace: &Namespace, config: &Path) -> Result<()> {
-    let config = Config::load(config).map_err(|why| anyhow!(why))?;
-    let owner = open_as_owner(&config).await?;
-    let erased = owner.store.erase(namespace, id).await;
-    // An earlier command may have ended before it had recorded the erasure.
-    if let Ok(Ok(()) | Err(NotErased::Already)) = erased {
-        removals::record(&config, vec![Removal::Erasure { namespace: namespace.clone(), id }]);
-    }
-    match erased {
-        Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
-        Ok(Err(NotErased::Missing)) => {
-            bail!("the namespace {namespace} has no approval or budget use {id}")
-        }
-        Ok(Err(NotErased::InForce)) => {
-            bail!("{id} is open, or its denial's cooldown is still active; try again later")
-        }
-        Ok(Err(NotErased::Already)) => bail!("{id} is already erased"),
-        Err(failure @ StoreError::Denied(_)) => {
-            return Err(anyhow!(failure)
-                .context("this command needs the schema owner's login in database.url"));
-        }
-        Err(failure) => return Err(failure.into()),
-    }
-    Ok(())
 }
 
 /// Generates a key pair. Writes the private key to a file and prints the public key.

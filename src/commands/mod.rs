@@ -14,7 +14,6 @@ use approval_runtime::logs::{self, LogFormat};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
 use futures_util::FutureExt;
 use tokio::runtime::Runtime;
-use uuid::Uuid;
 
 use self::init::templates::CONFIG_FILE;
 use crate::{config, config::warn_of_ignored_variables};
@@ -29,6 +28,7 @@ macro_rules! print_line {
 mod backup;
 mod dev;
 mod edit;
+mod erase;
 mod evidence;
 mod files;
 mod health;
@@ -145,18 +145,12 @@ Examples:
         after_help = "Examples:\n  approval-authority audit\n  approval-authority audit --seen receipt.json"
     )]
     Audit(evidence::AuditArgs),
-    /// Erase the details of a closed approval or a budget use. Removes its names, reasons and
-    /// context, but all proofs stay valid. Needs the schema owner's login.
+    /// Erase a closed approval, a budget use or a whole namespace. Removes names, reasons and
+    /// contexts, but all proofs stay valid. Needs the schema owner's login.
     #[command(
-        after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b"
+        after_help = "Examples:\n  approval-authority erase 0198c2b4-5c1e-7d10-b7a4-3f6a2940856b\n  approval-authority erase --namespace acme --all"
     )]
-    Erase {
-        /// The full id of the approval or budget use, as in `approvalctl list --output csv`.
-        id: Uuid,
-        /// The namespace of the approval.
-        #[arg(long, default_value = "default", value_parser = |name: &str| Namespace::parse(name))]
-        namespace: Namespace,
-    },
+    Erase(erase::EraseArgs),
     /// Create signing keys for `[evidence]`.
     #[command(subcommand)]
     Key(KeyCommand),
@@ -261,7 +255,7 @@ pub fn main() -> ExitCode {
         Command::Health { timeout } => in_runtime(health::run(config, timeout)),
         Command::Token(TokenCommand::New { subject, groups }) => token::new(&subject, &groups),
         Command::Key(KeyCommand::New { name, file }) => evidence::new_key(&name, &file),
-        Command::Erase { id, namespace } => in_runtime(evidence::erase(id, &namespace, &config)),
+        Command::Erase(arguments) => in_runtime(erase::run(arguments, &config)),
         Command::Receipt(arguments) => in_runtime(evidence::receipt(arguments, &config)),
         Command::Audit(arguments) => {
             let outcome = in_runtime(async { Ok(evidence::audit(arguments, &config).await) });

@@ -91,7 +91,12 @@ pub(super) fn list(stops: &[Stop]) -> String {
     if !lists_all {
         lines.push(format!("  {restored} namespaces: everything, stopped by a restore"));
     }
-    let listed = stops.iter().filter(|stop| lists_all || !stop.is_from_restore());
+    let erased = stops.iter().filter(|stop| stop.is_permanent()).count();
+    if erased > 0 {
+        lines.push(format!("  erased namespaces, which cannot be resumed: {erased}"));
+    }
+    let resumable = stops.iter().filter(|stop| !stop.is_permanent());
+    let listed = resumable.filter(|stop| lists_all || !stop.is_from_restore());
     lines.extend(listed.map(|stop| format!("  {}  {}", stop.id, describe(stop))));
     lines.join("\n")
 }
@@ -107,7 +112,7 @@ fn describe(stop: &Stop) -> String {
 /// The principal under which the log records the owner. The database would let the service's login
 /// change stops too, so only this check keeps these commands from working with a server's
 /// configuration.
-async fn owner(store: &Store) -> Result<Principal> {
+pub(super) async fn owner(store: &Store) -> Result<Principal> {
     match store.privileges().await? {
         LogPrivileges::Rewrite(login) => {
             Principal::new(OWNER_AUTHENTICATOR, &login).map_err(Error::msg)

@@ -49,6 +49,8 @@ pub(super) enum Removal {
         namespace: Namespace,
         id: Uuid,
     },
+    /// The permanent stop and the erasure of a whole namespace.
+    Namespace { namespace: Namespace },
 }
 
 impl Removal {

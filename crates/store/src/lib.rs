@@ -23,6 +23,7 @@ pub mod approvals;
 pub mod batch;
 pub mod client;
 pub mod endpoints;
+pub mod erase;
 mod error;
 pub mod evidence;
 mod lock_mode;

@@ -5,13 +5,14 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use approval_api::{escape::quoted, names::Principal};
 use approval_command::files::named_by;
-use approval_store::{Store, approvals::erase::NotErased, passkeys::PasskeyState};
+use approval_store::{Store, erase::NotErased, passkeys::PasskeyState};
 use jiff::Timestamp;
 use toml_edit::Table;
 
 use crate::{
     commands::{
         edit::{Edit, apply, toml_text},
+erase::stop_and_erase,
         init::names::random_topic,
         person::policy,
         removals::{Removal, RemovalRecord},
@@ -44,6 +45,10 @@ pub(super) async fn repeat_removals(
                 ),
                 Err(NotErased::Missing | NotErased::Already) => {}
             },
+Removal::Namespace { namespace } => {
+stop_and_erase(store, namespace).await?;
+print_line!("Erased the namespace {namespace} again.");
+}
             // Unlike a credential, a login can have been given its roles back before the backup.
             Removal::Login { principal } if Some(*time) >= backup_time => {
                 remove_login(config, principal)?

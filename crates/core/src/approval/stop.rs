@@ -24,9 +24,9 @@ impl Stop {
         path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
     }
 
-    /// Whether a restore created it. The schema's owner creates no other stops.
+    /// Whether a restore created it. The schema's owner creates only these and permanent stops.
     pub fn is_from_restore(&self) -> bool {
-        self.stopped_by.authenticator() == OWNER_AUTHENTICATOR
+        self.stopped_by.authenticator() == OWNER_AUTHENTICATOR && !self.is_permanent()
     }
 
     /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.

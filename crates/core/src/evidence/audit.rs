@@ -8,7 +8,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 
 use super::{
-    VerifyError,
+    VerifyError, change_leaf,
     checkpoint::Checkpoint,
     counts::Counts,
     leaf::{Leaf, PlainLeaf, Private, Salt, StoredVerdict, Texts},
@@ -52,7 +52,7 @@ impl StoredEvent<'_> {
 pub struct StoredPlainEvent<'a> {
     pub revision: u64,
     pub leaf: PlainLeaf<'a>,
-    /// The random bytes in the private part of a budget use.
+    /// The random bytes in its private part.
     pub salt: Option<Salt>,
     /// The hash of that part, if it was erased.
     pub private_hash: Option<Hash>,
@@ -61,17 +61,11 @@ pub struct StoredPlainEvent<'a> {
 }
 
 impl StoredPlainEvent<'_> {
-    /// The serialised parts of a budget use. `None` for other events, and for column values that
-    /// the service never writes.
-    pub fn use_texts(&self) -> Option<Texts> {
-        use_leaf::texts(&self.leaf, self.salt, self.private_hash)
-    }
-
-    fn hash(&self) -> Option<Hash> {
-        match (&self.leaf.budget_use, self.salt.or(self.private_hash)) {
-            (Some(_), _) => self.use_texts().map(|texts| texts.hash()),
-            (None, None) => self.leaf.hash().ok(),
-            (None, Some(_)) => None,
+    /// The serialised parts of its leaf. `None` for column values that the service never writes.
+    pub fn texts(&self) -> Option<Texts> {
+        match self.leaf.budget_use {
+            Some(_) => use_leaf::texts(&self.leaf, self.salt, self.private_hash),
+            None => change_leaf::texts(&self.leaf, self.salt, self.private_hash),
         }
     }
 }
@@ -230,10 +224,14 @@ impl Audit {
             *revision,
             name,
             leaf.event_time.as_microsecond(),
-            event.hash(),
+            event.texts().map(|texts| texts.hash()),
             *leaf_hash,
         );
         self.counts.erased += u64::from(event.private_hash.is_some());
+        // Otherwise an erasure could take the requester out of an active stop.
+        if event.private_hash.is_some() && leaf.budget_use.is_none() {
+            self.tables.require_permanent_stop(|| format!("{} was erased, but its namespace was not", name()));
+        }
         self.verdicts.check_use(*revision, leaf);
         self.tables.add_event(*revision, leaf);
     }
@@ -335,11 +333,11 @@ impl Audit {
             });
         }
         // The hash in `denials` cannot be checked after an erasure, so a forged one would hide that
-        // the denial was retargeted. `erase` itself waits for the end of the cooldown.
+        // the denial was retargeted. `erase` waits for the end of the cooldown, or stops everything.
         let is_erased = *approval.request.operation.request_hash.as_bytes() == [0; 32];
         let cooldown_end = approval.status.cooldown_end.map(Timestamp::as_microsecond);
         if is_erased && cooldown_end > Some(self.log.time + MAX_DELAY_MICROS) {
-            self.record_error(AFTER_EVENTS, || {
+            self.tables.require_permanent_stop(|| {
                 format!("approval {} was erased while its denial is active", approval.id())
             });
         }

@@ -241,34 +241,23 @@ pub struct PrivateRequest<'a> {
     pub budget_excess: Option<Box<Excess>>,
 }
 
-/// The leaf of an event without an approval. It has no private part: nobody can erase that
-/// they moved a workspace or stopped something. For a budget use, these are only the columns from
-/// which [`super::use_leaf`] makes the leaf.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+/// The columns of an event without an approval, from which [`super::use_leaf`] or
+/// [`super::change_leaf`] makes the leaf.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[allow(missing_docs)] // As the columns of `events`.
 pub struct PlainLeaf<'a> {
     pub format: LeafFormat,
     pub r#type: &'a str,
     pub workspace_id: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub parent_id: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub tags: Option<Tags>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_id: Option<Uuid>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub requester: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub budget_use: Option<Box<Use>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_aliases: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub passkeys: Option<Vec<Uuid>>,
-    #[serde(serialize_with = "jiff::fmt::serde::timestamp::microsecond::required::serialize")]
     pub event_time: Timestamp,
     pub actor: Option<&'a str>,
     pub batch_id: Uuid,
@@ -313,13 +302,6 @@ impl<'a> PlainLeaf<'a> {
                 ..plain(event.type_name(), Some(&event.actor), event.time)
             },
         }
-    }
-
-    /// # Errors
-    ///
-    /// If it cannot be serialized as JSON.
-    pub fn hash(&self) -> Result<Hash, serde_json::Error> {
-        Ok(leaf_hash(serde_json::to_string(self)?.as_bytes()))
     }
 }
 

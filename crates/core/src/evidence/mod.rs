@@ -12,6 +12,7 @@
 //! always the first one.
 
 pub mod audit;
+pub mod change_leaf;
 pub mod checkpoint;
 pub mod counts;
 pub mod leaf;

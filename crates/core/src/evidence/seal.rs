@@ -2,7 +2,7 @@
 
 use uuid::Uuid;
 
-use super::{
+use super::{change_leaf,
     leaf::{PlainLeaf, Salt, Texts},
     tree::Hash,
     use_leaf,
@@ -21,8 +21,8 @@ pub enum SealError {
 /// What is stored with a new event.
 #[derive(Clone, Copy, Debug)]
 pub struct Seal {
-    /// The salt of its private part, if it has one.
-    pub salt: Option<Salt>,
+    /// The salt of its private part.
+    pub salt: Salt,
     /// The hash of its leaf.
     pub leaf_hash: Hash,
 }
@@ -41,16 +41,12 @@ impl Seal {
         aws_lc_rs::rand::fill(salts.as_flattened_mut()).map_err(|_| SealError::NoRandomness)?;
         let seal = |(entry, salt): (&Entry, Salt)| {
             let plain = || PlainLeaf::of(entry, batch_id);
-            let (salt, leaf_hash) = match entry {
-                Entry::Approval(event) => {
-                    (Some(salt), Texts::of(event, batch_id, &salt).ok()?.hash())
-                }
-                Entry::BudgetUsed(_) => {
-                    (Some(salt), use_leaf::texts(&plain(), Some(salt), None)?.hash())
-                }
-                Entry::Workspace(_) | Entry::Stop(_) => (None, plain().hash().ok()?),
-            };
-            Some(Self { salt, leaf_hash })
+            let texts = match entry {
+Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,
+Entry::BudgetUsed(_) => use_leaf::texts(&plain(), Some(salt), None)?,
+Entry::Workspace(_) | Entry::Stop(_) => change_leaf::texts(&plain(), Some(salt), None)?,
+};
+Some(Self { salt, leaf_hash: texts.hash() })
         };
         let seals: Option<Vec<Self>> = entries.zip(salts).map(seal).collect();
         seals.ok_or(SealError::Serialization)

@@ -17,7 +17,7 @@ use super::leaf::PlainLeaf;
 use crate::approval::{
     Approval,
     budget::Amount,
-    stop::{EVERYWHERE, StopEvent},
+    stop::{EVERYWHERE, Stop, StopEvent},
     workspace::{Tags, WorkspaceEventKind},
 };
 
@@ -124,6 +124,9 @@ pub(super) struct ReplayedTables {
     open: Vec<OpenApproval>,
     /// As of the last event of each workspace.
     workspaces: BTreeMap<String, WorkspaceRow>,
+    has_permanent_stop: bool,
+    /// The error for an erasure that only a permanent stop allows.
+    unless_permanent_stop: Option<String>,
 }
 
 /// The fields that determine whether a stop should have cancelled an approval.
@@ -214,11 +217,17 @@ impl ReplayedTables {
         }
     }
 
+    /// Reports an error at the end, unless the namespace is stopped permanently.
+    pub(super) fn require_permanent_stop(&mut self, why: impl FnOnce() -> String) {
+        self.unless_permanent_stop.get_or_insert_with(why);
+    }
+
     /// Adds the approvals that another reader has replayed.
     pub(super) fn add_part(&mut self, part: Self) {
         self.denials.extend(part.denials);
         self.last_denial = self.last_denial.max(part.last_denial);
         self.open.extend(part.open);
+self.unless_permanent_stop = self.unless_permanent_stop.take().or(part.unless_permanent_stop);
     }
 
     /// Compares a stored row with its events, which must all have been added.
@@ -249,6 +258,9 @@ impl ReplayedTables {
     /// Reports a row that is missing, after all stored rows were checked. `clock_skew` is the
     /// maximum difference between the database's clock and the time of an event.
     pub(super) fn finish(&self, clock_skew: SignedDuration) -> Result<(), String> {
+        if let Some(why) = self.unless_permanent_stop.as_ref().filter(|_| !self.has_permanent_stop) {
+            return Err(why.clone());
+        }
         // Only a later denial deletes the rows that have no effect any more.
         let may_be_gone = |row: &DenialRow| {
             self.last_denial.is_some_and(|last| {
@@ -274,6 +286,7 @@ impl ReplayedTables {
     }
 
     fn check_stop(&mut self, row: &StopRow, deleted: Deleted) -> Result<(), String> {
+        self.has_permanent_stop |= row.id == Stop::PERMANENT_ID && row.workspace_id == EVERYWHERE && row.requester.is_none() && row.resume_time.is_none();
         let resumed = self.resumed.remove(&row.id);
         let (revision, mut replayed) = match self.stops.remove(&row.id) {
             Some((revision, started)) => (revision, started),
@@ -312,7 +325,7 @@ impl ReplayedTables {
 
     fn check_denial(&mut self, row: &DenialRow) -> Result<(), String> {
         let (mut replayed, is_erased) = self.denials.remove(&row.approval_id).ok_or(ADDED)?;
-        // `erase` waits for the end of the cooldown, so this hash refuses nothing.
+        // The cooldown has ended or everything is stopped, so this hash decides nothing.
         if is_erased {
             replayed.denial_hash.clone_from(&row.denial_hash);
         }

@@ -52,6 +52,14 @@ pub fn is_everywhere(workspace: &WorkspaceId) -> bool {
 }
 
 impl Stop {
+    /// The id of the stop of an erased namespace. The schema lets only its owner create this stop,
+    /// and nobody resume it.
+    pub const PERMANENT_ID: Uuid = Uuid::max();
+
+    pub fn is_permanent(&self) -> bool {
+        self.id == Self::PERMANENT_ID
+    }
+
     /// The event that records the stop.
     pub fn event(&self) -> StopEvent {
         StopEvent {

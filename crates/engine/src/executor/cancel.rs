@@ -18,7 +18,7 @@ impl Executor {
     /// Applies `cancel` to the open approvals in `workspaces` that `is_affected` selects, and
     /// returns their number. It can miss requests that are created meanwhile. It is safe to repeat,
     /// and to run on several servers at once.
-    pub(crate) async fn cancel_open(
+    pub async fn cancel_open(
         &self,
         namespace: &Namespace,
         workspaces: Selection,

@@ -22,7 +22,6 @@ use crate::lock_mode::LockMode;
 pub(super) mod columns;
 pub(super) mod decode;
 pub mod due;
-pub mod erase;
 pub(super) mod lifted_denials;
 pub mod listing;
 pub(super) mod newest;

@@ -54,6 +54,14 @@ SELECT ",
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL"
 );
 
+pub(crate) const PLAIN_EVENTS_BETWEEN: &str = concat!(
+    "-- plain_events_to_erase()
+SELECT ",
+    plain_columns!(),
+    "
+FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
+);
+
 pub(crate) const USE_EVENT: &str = concat!(
     "-- event_of_use()
 SELECT ",

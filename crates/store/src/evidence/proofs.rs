@@ -157,7 +157,7 @@ impl Store {
             if !is_signed {
                 return Ok(None);
             }
-            let texts = event.use_texts().ok_or_else(|| altered(event.revision))?;
+            let texts = event.texts().ok_or_else(|| altered(event.revision))?;
             let proof = self.prove(tree, &checkpoint, note, event.revision, &texts).await?;
             return Ok(Some(Receipt::new([(texts, proof)])));
         }

@@ -113,7 +113,7 @@ impl<'a> NewEvents<'a> {
             &column(&plain, |event| event.actor),
             &column(&plain, |event| event.note),
             &column(&plain, |event| event.event_time),
-            &column(seals, |seal| seal.salt.as_ref().map(|salt| &salt[..])),
+            &column(seals, |seal| &seal.salt[..]),
             &column(seals, |seal| &seal.leaf_hash[..]),
             &column(&approvals, |approval| approval.map(|approval| approval.id())),
             &column(&statuses, |s| s.map(|s| s.version.cast_signed())),

@@ -58,12 +58,12 @@ ORDER BY stop_time"
 );
 
 const SAME: &str = concat!(
-    "-- same_stop(): an active one, by the same approver for the same reason
+    "-- same_stop(): an active one, by the same approver for the same reason; or the permanent one
 SELECT ",
     stop!(),
     " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL AND s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3
-    AND s.reason = $4 AND s.stopped_by = $5 LIMIT 1"
+WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL AND (s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+    OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4 AND s.stopped_by = $5) LIMIT 1"
 );
 
 const INSERT: &str = "-- insert_stop()
@@ -108,7 +108,8 @@ impl Store {
 
     /// Stops operations. The stop gets the time of the database, and is active from the commit
     /// onwards. `aliases` are the keys of its name. Repeating a stop returns the existing one,
-    /// because the first response may have been lost.
+    /// because the first response may have been lost. An erased namespace refuses other stops with
+    /// [`Error::Stopped`].
     pub async fn stop(&self, stop: Stop, aliases: &[String]) -> Result<Stop, Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let tx = &log.tx;
@@ -123,7 +124,8 @@ impl Store {
         if let Some(row) = tx.rows(SAME, &identity).await?.first() {
             let same = self::stop(&Columns::of(row))?;
             log.tx.commit().await?;
-            return Ok(same);
+if same.is_permanent() && !stop.is_permanent() { return Err(Error::stopped(&same)); }
+return Ok(same);
         }
         let rows = tx.rows(NEWEST, &[&namespace]).await?;
         let newest: Option<Timestamp> = match rows.first() {
@@ -142,8 +144,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::StopNotFound`] if it is no longer active, and with
-    /// [`Error::Unauthenticated`] if one of the actor's passkeys was removed.
+    /// Fails with [`Error::StopNotFound`] if it is no longer active, with [`Error::Stopped`] if it
+    /// is permanent, and with [`Error::Unauthenticated`] if one of the actor's passkeys was removed.
     pub async fn resume(
         &self,
         stop: &Stop,
@@ -151,6 +153,7 @@ impl Store {
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
+if stop.is_permanent() { return Err(Error::stopped(stop)); }
         let log = self.lock_for_stop(&stop.namespace).await?;
         let tx = &log.tx;
         let time = log.now;

@@ -2,6 +2,7 @@
 
 mod alterations;
 mod budget_uses;
+mod erased_namespace;
 mod limits;
 mod newer_server;
 mod owner_commands;

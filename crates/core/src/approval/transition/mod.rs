@@ -283,7 +283,8 @@ fn lift_denial(
         checked => checked?,
     }
     match (approval.state(), approval.status.cooldown_end) {
-        (State::Denied, Some(end)) if now < end => {
+        // Only an erased namespace has erased denials in their cooldown, and it takes no new names.
+        (State::Denied, Some(end)) if now < end && approval.erase_time.is_none() => {
             let by = Some(&approver.principal);
             let event = change(approval, EventKind::DenialLifted, by, now, |status| {
                 status.cooldown_end = Some(now);

@@ -120,7 +120,8 @@ impl Tree {
     /// # Errors
     ///
     /// [`Error::RoleMissing`] without the necessary roles. [`Error::Stopped`] if a move would take
-    /// the workspace out of a stop. The other errors say why the tree cannot have the new shape.
+    /// the workspace out of a stop, or the namespace was erased. The other errors say why the tree
+    /// cannot have the new shape.
     pub fn plan(
         &self,
         change: &Change,
@@ -131,6 +132,10 @@ impl Tree {
         let from = self.path(&change.id);
         if !is_permitted(&from) {
             return Err(Error::RoleMissing);
+        }
+        // A late call from a backend would bring an erased name back.
+        if let Some(stop) = stops.iter().find(|stop| stop.is_permanent()) {
+            return Err(Error::stopped(stop));
         }
         match &change.kind {
             ChangeKind::Put { parent_id, display_name, tags } => {
@@ -259,7 +264,7 @@ impl Tree {
         Some(NodeUpdate { id: id.clone(), node, event: None })
     }
 
-    /// No stop refuses a deletion, because the tombstones stay under it.
+    /// No ordinary stop refuses a deletion, because the tombstones stay under it.
     fn delete(&self, change: &Change, force: bool, now: Timestamp) -> Result<Plan, Error> {
         if self.node(&change.id).is_deleted {
             // The caller may have lost the first response.

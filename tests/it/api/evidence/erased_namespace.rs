@@ -1,0 +1,253 @@
+//! `erase --all`: nothing personal stays or comes back, and the log still verifies.
+
+use std::process::Output;
+
+use approval_api::names::Namespace;
+use approval_client::proto::{ApprovalState, Outcome, RequireApprovalRequest};
+use approval_core::approval::stop::Stop;
+use jiff::SignedDuration;
+
+use super::{Site, one_operation};
+use crate::{
+    api::policy::budget_uses::{REFUNDS, refund, use_budget},
+    database::connect,
+    guarantees::fail_closed::stops::{resume, stop, stops},
+    harness::{id, refusal, request},
+    server::{Process, policy_text, program},
+};
+
+const ERASE: [&str; 5] = ["erase", "--namespace", "default", "--all", "--yes"];
+
+const PRIVATE_TEXTS: [&str; 9] = ["sam@example.com", ",sam,", "mallory", "tokens:alice", "tokens:admin", "Payroll", "order-", "arrived broken", "runs wild"];
+
+struct Tenant {
+    site: Site,
+    server: Process,
+    denied: String,
+    open: String,
+    /// Names, reasons, contexts and unsalted hashes.
+    private: Vec<String>,
+}
+
+impl Tenant {
+    async fn new() -> Self {
+        let site = Site::new().await;
+        let server = site.server_with(&(policy_text() + REFUNDS)).await;
+        let backend = server.caller("backend").await;
+        let alice = server.caller("alice").await;
+        server.caller("admin").await.put_tagged("w1", "", &["trial"]).await.unwrap();
+        stop(&alice, "", "mallory@example.com").await.unwrap();
+        resume(&alice, &stop(&alice, "w9", "").await.unwrap()).await.unwrap();
+        use_budget(&backend, refund("w1", "order-1", 20)).await;
+        one_operation(&server, "w1").await;
+        let denied = id(&backend.ask(refund("w1", "order-2", 500)).await.unwrap());
+        alice.deny(&denied).await;
+        let open = id(&backend.ask(refund("w1", "order-3", 500)).await.unwrap());
+
+        let owner = site.database.connect().await;
+        let rename = "UPDATE approval_authority.workspaces SET display_name = 'Payroll' WHERE id = 'w1'";
+        owner.batch_execute(rename).await.unwrap();
+        let hashes = "SELECT encode(hash, 'hex') FROM (
+            SELECT unnest(ARRAY[request_hash, denial_hash, series_hash]) FROM approval_authority.approvals
+            UNION SELECT request_hash FROM approval_authority.budget_uses) AS h (hash) WHERE hash IS NOT NULL";
+        let rows = owner.query(hashes, &[]).await.unwrap();
+        let mut private: Vec<String> = rows.iter().map(|row| row.get(0)).collect();
+        private.extend(PRIVATE_TEXTS.map(str::to_owned));
+        assert_eq!(site.stored_among(&private).await, private);
+        Self { site, server, denied, open, private }
+    }
+}
+
+impl Site {
+    fn owner_command(&self, arguments: &[&str]) -> tokio::process::Command {
+        std::fs::write(self.file("owner_url"), &self.database.owner_url).unwrap();
+        let mut command = program();
+        command.current_dir(self.dir.path()).args(arguments).stdin(std::process::Stdio::null());
+        command.env("APPROVAL_AUTHORITY_DATABASE__OWNER_URL_FILE", "owner_url");
+        command
+    }
+
+    async fn run_as_owner(&self, arguments: &[&str]) -> String {
+        let output = self.owner_command(arguments).output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    async fn erase_with_answer(&self, answer: &str) -> Output {
+        std::fs::write(self.file("answer"), answer).unwrap();
+        let answer = std::fs::File::open(self.file("answer")).unwrap();
+        self.owner_command(&ERASE[..4]).stdin(answer).output().await.unwrap()
+    }
+
+    /// Those of some strings that occur in any table.
+    async fn stored_among(&self, texts: &[String]) -> Vec<String> {
+        let owner = self.database.connect().await;
+        let tables = "SELECT tablename::text FROM pg_tables WHERE schemaname = 'approval_authority'";
+        let mut dump = String::new();
+        for table in owner.query(tables, &[]).await.unwrap() {
+            let select = format!("SELECT t::text FROM approval_authority.{} AS t", table.get::<_, &str>(0));
+            for row in owner.query(&select, &[]).await.unwrap() {
+                dump.push_str(row.get::<_, &str>(0));
+            }
+        }
+        texts.iter().filter(|text| dump.contains(text.as_str())).cloned().collect()
+    }
+
+    async fn assert_every_leaf_verifies(&self) {
+        let tree = self.until_signed().await;
+        let counts = self.audit(&self.database.store(), &tree).await.unwrap();
+        assert!(counts.erased > 0 && counts.without_leaf + counts.unsigned == 0, "{counts:?}");
+    }
+
+    async fn assert_erased(&self, private: &[String]) {
+        assert_eq!(self.stored_among(private).await, Vec::<String>::new());
+        self.assert_every_leaf_verifies().await;
+    }
+}
+
+fn assert_fails(output: &Output, why: &str) {
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && error.contains(why), "{output:?}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn erasure_needs_the_owner_and_the_name() {
+    let Tenant { site, server, private, .. } = Tenant::new().await;
+    assert_fails(&site.run(&ERASE).await, "owner's login");
+    assert_fails(&site.run(&["erase", "--all", "--yes"]).await, "--namespace");
+    let unknown = ["erase", "--namespace", "typo", "--all", "--yes"];
+    assert_fails(&site.owner_command(&unknown).output().await.unwrap(), "no namespace typo");
+    for answer in ["", "yes\n"] {
+        assert_fails(&site.erase_with_answer(answer).await, "nothing was changed");
+    }
+    let owner = site.database.owners_store();
+    let namespace = Namespace::default_namespace();
+    owner.erase_namespace(&namespace, |_| {}).await.expect_err("it is not stopped");
+    let ordinary = owner.active_stops_in(&namespace).await.unwrap().remove(0);
+    let forged = Stop { id: Stop::PERMANENT_ID, requester: None, ..ordinary };
+    site.database.store().stop(forged, &[]).await.expect_err("the service's login cannot");
+    assert_eq!(stops(&server.caller("alice").await).await.len(), 1);
+    assert_eq!(site.stored_among(&private).await, private);
+    assert!(!site.file("removals.jsonl").exists());
+
+    let erased = site.erase_with_answer("default\n").await;
+    let printed = String::from_utf8_lossy(&erased.stdout);
+    assert!(printed.contains("3 (1 open)") && printed.contains("approvals: 3 of 3"), "{erased:?}");
+    site.assert_erased(&private).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
+    let Tenant { site, server, denied, open, private } = Tenant::new().await;
+    site.run_as_owner(&ERASE).await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
+    assert_eq!(alice.get(&open).await.unwrap().state(), ApprovalState::Cancelled);
+
+    let permanent = Stop::PERMANENT_ID.to_string();
+    let mut force = site.owner_command(&["force-resume", &permanent, "--reason", "a test"]);
+    assert_fails(&force.output().await.unwrap(), "cannot be resumed");
+    site.run_as_owner(&["force-resume", "--restore", "--reason", "a test"]).await;
+    let thief = connect(&site.database.url).await;
+    let update = "UPDATE approval_authority.stops SET resume_time = stop_time";
+    let refused = thief.batch_execute(update).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("stops_permanent_check"), "{refused:?}");
+    for refused in [
+        resume(&alice, &permanent).await,
+        stop(&alice, "w1", "").await.map(drop),
+        admin.put_workspace("w2", "w1").await,
+        admin.delete_workspace("w1", true).await,
+        backend.ask(refund("w1", "order-2", 500)).await.map(drop),
+        backend.ask(refund("w1", "order-4", 1)).await.map(drop),
+    ] {
+        assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    }
+    alice.lift(&denied).await.expect("it changes nothing");
+    site.assert_erased(&private).await;
+
+    let other = RequireApprovalRequest { namespace: "globex".to_owned(), ..request("w1", "delete_workspace") };
+    assert_eq!(backend.ask(other).await.unwrap().outcome(), Outcome::Pending);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn killed_erasure_leaves_a_valid_log_and_can_be_repeated() {
+    let Tenant { site, server, private, .. } = Tenant::new().await;
+    let backend = server.caller("backend").await;
+    // More than one transaction erases these.
+    for number in 0..120 {
+        backend.ask(refund(&format!("many-{number}"), "order-5", 500)).await.unwrap();
+    }
+    let lock = site.database.connect().await;
+    lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.budget_uses FOR UPDATE").await.unwrap();
+    let mut erase = site.owner_command(&ERASE).spawn().unwrap();
+    let left = "SELECT count(*) FROM approval_authority.approvals WHERE erase_time IS NULL";
+    while erase.try_wait().unwrap().is_none() && site.database.count(left).await > 0 {
+        crate::poll::pause().await;
+    }
+    erase.kill().await.unwrap();
+    lock.batch_execute("ROLLBACK").await.unwrap();
+    assert!(!site.stored_among(&private).await.is_empty());
+    site.assert_every_leaf_verifies().await;
+
+    for _ in 0..2 {
+        site.run_as_owner(&ERASE).await;
+        site.assert_erased(&private).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_repeats_the_erasure_and_the_stop() {
+    let Tenant { site, server, private, .. } = Tenant::new().await;
+    server.stop().await;
+    let backup = site.database.copy().await;
+    site.run_as_owner(&ERASE).await;
+    site.database.replace_by(backup).await;
+    assert_eq!(site.stored_among(&private).await, private);
+
+    site.run_as_owner(&["migrate", "--new-history", "--stopped"]).await;
+    site.run_as_owner(&["force-resume", "--restore", "--reason", "a test"]).await;
+    let server = site.server().await;
+    let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
+    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+    site.assert_erased(&private).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stops_and_uses_that_outlive_their_events_are_erased() {
+    let Tenant { site, server: _server, private, .. } = Tenant::new().await;
+    site.until_signed().await;
+    site.database.move_clock("3 days").await;
+    let owner = site.database.owners_store();
+    owner.prune_log(&Namespace::default_namespace(), SignedDuration::from_hours(24)).await.unwrap();
+    site.run_as_owner(&ERASE).await;
+    site.assert_erased(&private).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn audit_reports_a_stop_that_was_erased_without_its_namespace() {
+    let Tenant { site, server, .. } = Tenant::new().await;
+    let tree = site.until_signed().await;
+    server.stop().await;
+    let original = site.database.copy().await;
+    site.run_as_owner(&ERASE).await;
+    let select = "SELECT encode(private_hash, 'hex') FROM approval_authority.events WHERE type = 'STOPPED' AND requester IS NOT NULL";
+    let hash: String = site.database.connect().await.query_one(select, &[]).await.unwrap().get(0);
+    site.database.replace_by(original).await;
+
+    for (name, expected) in [("erased:erased", "but its namespace was not"), ("tokens:bob", "STOPPED was altered")] {
+        let alter = format!(
+            "UPDATE approval_authority.events SET private_hash = decode('{hash}', 'hex'), salt = NULL, note = NULL, stop_aliases = NULL,
+                actor = '{name}', requester = '{name}' WHERE type = 'STOPPED' AND requester IS NOT NULL;
+            UPDATE approval_authority.stops SET reason = '', aliases = '{{}}', stopped_by = '{name}', requester = '{name}' WHERE requester IS NOT NULL"
+        );
+        let why = site.audit_altered(&tree, &alter).await.unwrap_err().to_string();
+        assert!(why.contains(expected), "{why}");
+    }
+}
