@@ -13,13 +13,20 @@ use approval_engine::executor::Executor;
 use approval_store::{
     Store, StoreError,
     approvals::listing::Selection,
-    erase::{NotErased, namespace::{Contents, Progress}},
+    erase::{
+        NotErased,
+        namespace::{Contents, Progress},
+    },
 };
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use crate::{
-    commands::{open_store::open_as_owner, owner_stops::owner, removals::{self, Removal}},
+    commands::{
+        open_store::open_as_owner,
+        owner_stops::owner,
+        removals::{self, Removal},
+    },
     config::Config,
 };
 
@@ -77,13 +84,20 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
     Ok(())
 }
 
-async fn erase_all(config: &Config, store: &Store, namespace: &Namespace, is_confirmed: bool) -> Result<()> {
+async fn erase_all(
+    config: &Config,
+    store: &Store,
+    namespace: &Namespace,
+    is_confirmed: bool,
+) -> Result<()> {
     // Check the login first, because a restore would carry out whatever is recorded.
     owner(store).await?;
     let contents = store.contents(namespace).await?;
     let Contents { approvals, open_approvals, budget_uses, workspaces, stops, .. } =
         contents.with_context(|| format!("there is no namespace {namespace}"))?;
-    print_line!("This stops {namespace} permanently, and erases all names, reasons and contexts in:");
+    print_line!(
+        "This stops {namespace} permanently, and erases all names, reasons and contexts in:"
+    );
     print_line!("  approvals:   {approvals} ({open_approvals} open)");
     print_line!("  budget uses: {budget_uses}");
     print_line!("  workspaces:  {workspaces}");
@@ -92,7 +106,10 @@ async fn erase_all(config: &Config, store: &Store, namespace: &Namespace, is_con
         eprint!("This cannot be undone. Type the namespace's name to continue: ");
         let mut answer = String::new();
         io::stdin().read_line(&mut answer)?;
-        ensure!(answer.trim() == namespace.as_str(), "nothing was changed: type the namespace's name, or pass --yes");
+        ensure!(
+            answer.trim() == namespace.as_str(),
+            "nothing was changed: type the namespace's name, or pass --yes"
+        );
     }
     removals::record(config, vec![Removal::Namespace { namespace: namespace.clone() }]);
     let erased = stop_and_erase(store, namespace).await;
@@ -108,8 +125,12 @@ pub(super) async fn stop_and_erase(store: &Store, namespace: &Namespace) -> Resu
     let mut last_report = Instant::now();
     let report = |progress: Progress| {
         let (line, is_last) = match progress {
-            Progress::Approvals { done, total } => (format!("approvals: {done} of {total}"), done == total),
-            Progress::Events { done, total } => (format!("events: {done} of {total}"), done == total),
+            Progress::Approvals { done, total } => {
+                (format!("approvals: {done} of {total}"), done == total)
+            }
+            Progress::Events { done, total } => {
+                (format!("events: {done} of {total}"), done == total)
+            }
             Progress::OtherRows { done } => (format!("display names and hashes: {done}"), false),
         };
         if is_last || last_report.elapsed() >= PROGRESS_INTERVAL {
@@ -128,14 +149,16 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
         users: Vec::new(),
-        reason: Text::parse("the namespace was erased, and cannot be resumed").map_err(anyhow::Error::msg)?,
+        reason: Text::parse("the namespace was erased, and cannot be resumed")
+            .map_err(anyhow::Error::msg)?,
         stopped_by: owner(store).await?,
         stop_time: Timestamp::now(),
         is_resumed: false,
     };
     let stop = store.stop(stop, &[]).await?;
     let executor = Executor::new(store.clone());
-    let cancelled = executor.cancel_open(namespace, Selection::All, |_| true, &stop.cancel_command()).await?;
+    let cancelled =
+        executor.cancel_open(namespace, Selection::All, |_| true, &stop.cancel_command()).await?;
     store.mark_stop_swept(&stop).await?;
     // Other stops would stay in lists and alerts for ever, without a name or a reason.
     let reason = Text::parse("replaced by a permanent stop").map_err(anyhow::Error::msg)?;

@@ -50,7 +50,9 @@ pub(super) enum Removal {
         id: Uuid,
     },
     /// The permanent stop and the erasure of a whole namespace.
-    Namespace { namespace: Namespace },
+    Namespace {
+        namespace: Namespace,
+    },
 }
 
 impl Removal {

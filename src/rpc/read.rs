@@ -102,13 +102,22 @@ impl ApprovalService {
             states,
             actions,
             person,
+            on_behalf_of,
             period,
             budget_uses,
         } = search;
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(&caller.principal);
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
-        let filter = Filter { workspaces: selected, states, actions, person, period, budget_uses };
+        let filter = Filter {
+            workspaces: selected,
+            states,
+            actions,
+            person,
+            on_behalf_of,
+            period,
+            budget_uses,
+        };
         let found = store.approvals(namespace, &filter, before, size).await?;
         caller.check_again()?;
         Ok(found)
@@ -130,6 +139,8 @@ impl ApprovalService {
         let parse = |name: &str| Action::parse(name);
         let actions = fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
         let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
+        let on_behalf_of =
+            fields.optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
         let period = fields.period(request.start_time, request.end_time);
         let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
             Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
@@ -151,11 +162,23 @@ impl ApprovalService {
             Some(states),
             Some(actions),
             Some(person),
+            Some(on_behalf_of),
             Some(period),
             Some(budget_uses),
             Some(size),
             Some(before),
-        ) = (namespace, workspaces, states, actions, person, period, budget_uses, size, before)
+        ) = (
+            namespace,
+            workspaces,
+            states,
+            actions,
+            person,
+            on_behalf_of,
+            period,
+            budget_uses,
+            size,
+            before,
+        )
         else {
             return Err(fields.into_error());
         };
@@ -166,6 +189,7 @@ impl ApprovalService {
             states,
             actions,
             person,
+            on_behalf_of,
             period,
             budget_uses,
         };
@@ -233,6 +257,8 @@ pub(crate) struct ApprovalQuery {
     pub(crate) actions: Vec<Action>,
     /// A substring of the name of a requester or approver.
     pub(crate) person: Option<OnBehalfOf>,
+    /// An exact name.
+    pub(crate) on_behalf_of: Option<OnBehalfOf>,
     pub(crate) period: Period,
     pub(crate) budget_uses: BudgetUses,
 }

@@ -77,6 +77,7 @@ func (f *Fake) list(request *pb.ListApprovalsRequest) (proto.Message, error) {
 		if approval.Namespace == orDefault(request.Namespace) &&
 			request.BudgetUses != pb.BudgetUses_BUDGET_USES_ONLY &&
 			(len(request.WorkspaceIds) == 0 || slices.ContainsFunc(request.WorkspaceIds, isIn)) &&
+			(request.OnBehalfOf == "" || request.OnBehalfOf == approval.OnBehalfOf) &&
 			(len(request.States) == 0 || slices.Contains(request.States, approval.State)) &&
 			(len(request.Actions) == 0 || slices.Contains(request.Actions, approval.Action)) {
 			listed = append(listed, approval)

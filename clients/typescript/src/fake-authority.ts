@@ -61,9 +61,10 @@ export class FakeAuthority {
     }
     const allows = <Value>(filter: Value[], ...values: Value[]) =>
       filter.length === 0 || values.some((value) => filter.includes(value));
-    const matches = ({ workspaceId, state, action }: Approval) =>
+    const matches = ({ workspaceId, state, action, onBehalfOf }: Approval) =>
       allows(workspaceIds, ...(includeDescendants ? this.#path(namespace, workspaceId) : [workspaceId])) &&
       allows(states, state) &&
+      ["", onBehalfOf].includes(request.onBehalfOf) &&
       allows(actions, action);
     const { items, nextPageToken } = page(this.#approvalsIn(namespace).reverse(), matches, request);
     return { approvals: items, nextPageToken };

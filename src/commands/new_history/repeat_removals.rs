@@ -12,7 +12,7 @@ use toml_edit::Table;
 use crate::{
     commands::{
         edit::{Edit, apply, toml_text},
-erase::stop_and_erase,
+        erase::stop_and_erase,
         init::names::random_topic,
         person::policy,
         removals::{Removal, RemovalRecord},
@@ -45,10 +45,10 @@ pub(super) async fn repeat_removals(
                 ),
                 Err(NotErased::Missing | NotErased::Already) => {}
             },
-Removal::Namespace { namespace } => {
-stop_and_erase(store, namespace).await?;
-print_line!("Erased the namespace {namespace} again.");
-}
+            Removal::Namespace { namespace } => {
+                stop_and_erase(store, namespace).await?;
+                print_line!("Erased the namespace {namespace} again.");
+            }
             // Unlike a credential, a login can have been given its roles back before the backup.
             Removal::Login { principal } if Some(*time) >= backup_time => {
                 remove_login(config, principal)?

@@ -248,6 +248,7 @@ pub(in crate::inbox) fn search(
         states,
         actions,
         person,
+        on_behalf_of: None,
         period,
         budget_uses: BudgetUses::Excluded,
     };

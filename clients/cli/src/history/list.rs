@@ -84,6 +84,9 @@ pub struct List {
     /// Only approvals whose requester or approver has this text in their name.
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     person: String,
+    /// Only those requested on behalf of exactly this name.
+    #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
+    on_behalf_of: String,
     /// Only those requested or run since this date (midnight in UTC) or time (RFC 3339).
     #[arg(long, value_name = "DATE", value_parser = record::parse_time)]
     since: Option<Timestamp>,
@@ -209,6 +212,7 @@ impl List {
         let time = |time: Timestamp| std::time::SystemTime::from(time).into();
         let request = ListApprovalsRequest {
             person: self.person,
+            on_behalf_of: self.on_behalf_of,
             before_id: self.before,
             page_token: self.page_token,
             start_time: self.since.map(time),

@@ -137,6 +137,7 @@ class _Namespace:
                 (not request.workspace_ids or any(place in request.workspace_ids for place in places))
                 and (not request.states or approval.state in request.states)
                 and (not request.actions or approval.action in request.actions)
+                and request.on_behalf_of in ("", approval.on_behalf_of)
             )
 
         approvals, token = _page(list(reversed(self._approvals.values())), matches, request)

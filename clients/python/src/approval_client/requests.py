@@ -51,6 +51,7 @@ class ApprovalFilters(TypedDict, total=False):
     states: Sequence[proto.ApprovalState]
     actions: list[str]
     person: str
+    on_behalf_of: str
     """Part of the name of a requester or an approver."""
     start_time: datetime
     end_time: datetime

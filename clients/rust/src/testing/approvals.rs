@@ -88,6 +88,8 @@ impl State {
                 && (request.workspace_ids.is_empty() || request.workspace_ids.iter().any(is_in))
                 && (request.states.is_empty() || request.states.contains(&approval.state))
                 && (request.actions.is_empty() || request.actions.contains(&approval.action))
+                && (request.on_behalf_of.is_empty()
+                    || request.on_behalf_of == approval.on_behalf_of)
         };
         let mut approvals: Vec<Approval> =
             self.approvals[..end].iter().rev().filter(is_listed).cloned().collect();

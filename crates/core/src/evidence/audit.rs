@@ -230,7 +230,9 @@ impl Audit {
         self.counts.erased += u64::from(event.private_hash.is_some());
         // Otherwise an erasure could take the requester out of an active stop.
         if event.private_hash.is_some() && leaf.budget_use.is_none() {
-            self.tables.require_permanent_stop(|| format!("{} was erased, but its namespace was not", name()));
+            self.tables.require_permanent_stop(|| {
+                format!("{} was erased, but its namespace was not", name())
+            });
         }
         self.verdicts.check_use(*revision, leaf);
         self.tables.add_event(*revision, leaf);

@@ -57,7 +57,11 @@ impl ChangePrivate<'_> {
 
 /// The serialised parts, from the columns of the event. `erased_hash` is the hash that `erase` kept
 /// of the private part. `None` if the service and `erase` never write such columns.
-pub fn texts(event: &PlainLeaf<'_>, salt: Option<Salt>, erased_hash: Option<Hash>) -> Option<Texts> {
+pub fn texts(
+    event: &PlainLeaf<'_>,
+    salt: Option<Salt>,
+    erased_hash: Option<Hash>,
+) -> Option<Texts> {
     let PlainLeaf {
         format,
         r#type,

@@ -2,7 +2,8 @@
 
 use uuid::Uuid;
 
-use super::{change_leaf,
+use super::{
+    change_leaf,
     leaf::{PlainLeaf, Salt, Texts},
     tree::Hash,
     use_leaf,
@@ -42,11 +43,13 @@ impl Seal {
         let seal = |(entry, salt): (&Entry, Salt)| {
             let plain = || PlainLeaf::of(entry, batch_id);
             let texts = match entry {
-Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,
-Entry::BudgetUsed(_) => use_leaf::texts(&plain(), Some(salt), None)?,
-Entry::Workspace(_) | Entry::Stop(_) => change_leaf::texts(&plain(), Some(salt), None)?,
-};
-Some(Self { salt, leaf_hash: texts.hash() })
+                Entry::Approval(event) => Texts::of(event, batch_id, &salt).ok()?,
+                Entry::BudgetUsed(_) => use_leaf::texts(&plain(), Some(salt), None)?,
+                Entry::Workspace(_) | Entry::Stop(_) => {
+                    change_leaf::texts(&plain(), Some(salt), None)?
+                }
+            };
+            Some(Self { salt, leaf_hash: texts.hash() })
         };
         let seals: Option<Vec<Self>> = entries.zip(salts).map(seal).collect();
         seals.ok_or(SealError::Serialization)

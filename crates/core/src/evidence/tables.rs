@@ -227,7 +227,8 @@ impl ReplayedTables {
         self.denials.extend(part.denials);
         self.last_denial = self.last_denial.max(part.last_denial);
         self.open.extend(part.open);
-self.unless_permanent_stop = self.unless_permanent_stop.take().or(part.unless_permanent_stop);
+        self.unless_permanent_stop =
+            self.unless_permanent_stop.take().or(part.unless_permanent_stop);
     }
 
     /// Compares a stored row with its events, which must all have been added.
@@ -258,7 +259,8 @@ self.unless_permanent_stop = self.unless_permanent_stop.take().or(part.unless_pe
     /// Reports a row that is missing, after all stored rows were checked. `clock_skew` is the
     /// maximum difference between the database's clock and the time of an event.
     pub(super) fn finish(&self, clock_skew: SignedDuration) -> Result<(), String> {
-        if let Some(why) = self.unless_permanent_stop.as_ref().filter(|_| !self.has_permanent_stop) {
+        if let Some(why) = self.unless_permanent_stop.as_ref().filter(|_| !self.has_permanent_stop)
+        {
             return Err(why.clone());
         }
         // Only a later denial deletes the rows that have no effect any more.
@@ -286,7 +288,10 @@ self.unless_permanent_stop = self.unless_permanent_stop.take().or(part.unless_pe
     }
 
     fn check_stop(&mut self, row: &StopRow, deleted: Deleted) -> Result<(), String> {
-        self.has_permanent_stop |= row.id == Stop::PERMANENT_ID && row.workspace_id == EVERYWHERE && row.requester.is_none() && row.resume_time.is_none();
+        self.has_permanent_stop |= row.id == Stop::PERMANENT_ID
+            && row.workspace_id == EVERYWHERE
+            && row.requester.is_none()
+            && row.resume_time.is_none();
         let resumed = self.resumed.remove(&row.id);
         let (revision, mut replayed) = match self.stops.remove(&row.id) {
             Some((revision, started)) => (revision, started),

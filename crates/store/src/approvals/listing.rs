@@ -27,6 +27,8 @@ pub struct Filter {
     pub actions: Vec<Action>,
     /// A substring of the name of a requester or approver.
     pub person: Option<OnBehalfOf>,
+    /// An exact name.
+    pub on_behalf_of: Option<OnBehalfOf>,
     pub period: Period,
     pub budget_uses: BudgetUses,
 }
@@ -187,12 +189,13 @@ impl PageScan<'_> {
             let (mut window, next) = self.window(&source, before, size).await?;
             in_other_workspaces += self.remove_other_workspaces(&source, &mut window).await?;
             listed.extend(window.into_iter().filter(|one| {
-                let Filter { states, actions, period, .. } = self.filter;
+                let Filter { states, actions, on_behalf_of, period, .. } = self.filter;
                 let is_about = |person: &String| fold(&one.names).contains(person);
                 (states.is_empty() || one.state.is_none_or(|state| states.contains(&state)))
                     && period.includes(one.request_time, one.run_time)
                     && (actions.is_empty() || actions.contains(&one.action))
                     && person.as_ref().is_none_or(is_about)
+                    && on_behalf_of.as_ref().is_none_or(|name| name.as_str() == one.on_behalf_of)
             }));
             match next {
                 Some(next) if listed.len() < wanted => before = next,

@@ -22,7 +22,7 @@ use crate::{
 macro_rules! listed {
     ($with_names:literal) => {
         concat!(
-            "a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, ",
+            "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, ",
  columns::text_bytes!(),
  " AS text_bytes, CASE WHEN ",
             $with_names,
@@ -43,7 +43,7 @@ WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a
 
 const OF_OPEN: &str = concat!(
     "-- newest_open_approvals()
-SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
 ) AS o
@@ -59,7 +59,7 @@ ORDER BY a.id DESC"
 /// `max_pending` keeps them few.
 const OPEN_OF_WORKSPACES: &str = concat!(
     "-- newest_open_approvals_of_workspaces()
-SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
         SELECT o.approval_id FROM approval_authority.open_approvals AS o
@@ -91,7 +91,7 @@ WITH heads AS MATERIALIZED (
 ), oldest AS MATERIALIZED (
     SELECT greatest((SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $3 - 1 LIMIT 1), $6::uuid) AS id
 )
-SELECT c.id, c.workspace_id, c.action, c.state, c.create_time, c.consume_time, c.text_bytes, c.names FROM heads AS h
+SELECT c.id, c.workspace_id, c.action, c.state, c.on_behalf_of, c.create_time, c.consume_time, c.text_bytes, c.names FROM heads AS h
 CROSS JOIN oldest AS o
 CROSS JOIN LATERAL (
     SELECT ",
@@ -106,7 +106,7 @@ ORDER BY c.id DESC LIMIT $3"
 /// This scans the index entry of each run in the period, but reads no other table for them.
 const RAN_IN: &str = concat!(
     "-- newest_approvals_that_ran(): in a period
-SELECT a.id, a.workspace_id, a.action, a.state, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT e.approval_id FROM (
         SELECT e.approval_id FROM approval_authority.events AS e
         WHERE e.namespace = $1 AND e.type = 'CONSUMED' AND e.consume_time >= coalesce($5::timestamptz, '-infinity')
@@ -129,6 +129,8 @@ pub(crate) struct ListedApproval {
     pub action: Action,
     /// `None`: it is a budget use.
     pub state: Option<State>,
+    /// Empty: nobody.
+    pub on_behalf_of: String,
     pub request_time: Timestamp,
     pub run_time: Option<Timestamp>,
     pub text_bytes: i32,
@@ -214,6 +216,7 @@ pub(super) fn listed(row: &Row) -> Result<ListedApproval, StoreError> {
         workspace: columns.parse("workspace_id", WorkspaceId::parse)?,
         action: columns.parse("action", Action::parse)?,
         state: columns.parse_optional("state", str::parse::<State>)?,
+        on_behalf_of: columns.get("on_behalf_of")?,
         request_time: columns.get("create_time")?,
         run_time: columns.get("consume_time")?,
         text_bytes: columns.get("text_bytes")?,

@@ -1,12 +1,16 @@
 //! Erases the personal data of an approval, a budget use or a namespace. The Merkle leaves stay.
 
 use approval_api::names::Namespace;
-use approval_core::{approval::Approval, evidence::{audit::StoredPlainEvent, leaf::Texts, tree::Hash}};
+use approval_core::{
+    approval::Approval,
+    evidence::{audit::StoredPlainEvent, leaf::Texts, tree::Hash},
+};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
-use crate::{approvals::columns,
+use crate::{
     Store, StoreError,
+    approvals::columns,
     client::{rows::Columns, transaction::Transaction},
     evidence::leaves::{self, APPROVALS, EVENTS, USE_EVENT},
     log::wakeup,
@@ -103,8 +107,8 @@ impl Store {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<Result<(), NotErased>, StoreError> {
-let name = namespace.as_str();
-let tx = self.begin_erasure(name).await?;
+        let name = namespace.as_str();
+        let tx = self.begin_erasure(name).await?;
         let locked = tx.rows(LOCK, &[&name, &id]).await?;
         let refusal = match locked.first().map(|row| (row.get("is_in_force"), row.get("is_erased")))
         {
@@ -117,47 +121,57 @@ let tx = self.begin_erasure(name).await?;
             tx.rollback().await?;
             return Ok(Err(refusal));
         }
-erase_approvals(&tx, name, id, 1).await?;
-tx.with_timeout(tx.execute(ERASE_RUN, &[&name, &id])).await?;
-tx.commit().await?;
-Ok(Ok(()))
-}
+        erase_approvals(&tx, name, id, 1).await?;
+        tx.with_timeout(tx.execute(ERASE_RUN, &[&name, &id])).await?;
+        tx.commit().await?;
+        Ok(Ok(()))
+    }
 
-async fn begin_erasure(&self, namespace: &str) -> Result<Transaction, StoreError> {
-let tx = self.begin().await?;
-// First, because retention also locks the log's row before its approvals.
-tx.rows(COUNT_ERASURE, &[&namespace]).await?;
-wakeup::notify(&tx, &[namespace]).await?;
-Ok(tx)
-}
+    async fn begin_erasure(&self, namespace: &str) -> Result<Transaction, StoreError> {
+        let tx = self.begin().await?;
+        // First, because retention also locks the log's row before its approvals.
+        tx.rows(COUNT_ERASURE, &[&namespace]).await?;
+        wakeup::notify(&tx, &[namespace]).await?;
+        Ok(tx)
+    }
 }
 
 /// Erases `count` locked approvals from `first` onwards, and skips those that are erased already.
-async fn erase_approvals(tx: &Transaction, namespace: &str, first: Uuid, count: i64) -> Result<(), StoreError> {
-let rows = tx.rows(&APPROVALS, &[&namespace, &first, &count]).await?;
-let mut approvals: Vec<Approval> = rows.iter().map(leaves::approval).collect::<Result<_, _>>()?;
-approvals.retain(|approval| approval.erase_time.is_none());
-if approvals.iter().any(|approval| approval.state().is_open()) {
-    return Err(StoreError::Internal("cannot erase an open approval".to_owned()));
-}
-let ids: Vec<Uuid> = approvals.iter().map(Approval::id).collect();
-let Some(last) = ids.last() else { return Ok(()) };
-let mut revisions: Vec<i64> = Vec::new();
-let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
-for row in &tx.rows(EVENTS, &[&namespace, &first, last]).await? {
-    let id: Uuid = Columns::of(row).get("approval_id")?;
-    let Some(approval) = approvals.iter().find(|approval| approval.id() == id) else { continue };
-    let mut event = leaves::event(row, Some(approval))?;
-    revisions.push(event.revision.cast_signed());
-    hashes.push(match event.leaf_hash {
-        Some(leaf_hash) => Some(private_hash(event.texts().map_err(StoreError::corrupt)?, leaf_hash)?),
-        None => None,
-    });
-}
-let events: [&(dyn ToSql + Sync); 3] = [&namespace, &revisions, &hashes];
-tx.with_timeout(tx.execute(ERASE_EVENTS, &events)).await?;
-tx.with_timeout(tx.execute(ERASE_APPROVAL, &[&namespace, &ids])).await?;
-Ok(())
+async fn erase_approvals(
+    tx: &Transaction,
+    namespace: &str,
+    first: Uuid,
+    count: i64,
+) -> Result<(), StoreError> {
+    let rows = tx.rows(&APPROVALS, &[&namespace, &first, &count]).await?;
+    let mut approvals: Vec<Approval> =
+        rows.iter().map(leaves::approval).collect::<Result<_, _>>()?;
+    approvals.retain(|approval| approval.erase_time.is_none());
+    if approvals.iter().any(|approval| approval.state().is_open()) {
+        return Err(StoreError::Internal("cannot erase an open approval".to_owned()));
+    }
+    let ids: Vec<Uuid> = approvals.iter().map(Approval::id).collect();
+    let Some(last) = ids.last() else { return Ok(()) };
+    let mut revisions: Vec<i64> = Vec::new();
+    let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();
+    for row in &tx.rows(EVENTS, &[&namespace, &first, last]).await? {
+        let id: Uuid = Columns::of(row).get("approval_id")?;
+        let Some(approval) = approvals.iter().find(|approval| approval.id() == id) else {
+            continue;
+        };
+        let mut event = leaves::event(row, Some(approval))?;
+        revisions.push(event.revision.cast_signed());
+        hashes.push(match event.leaf_hash {
+            Some(leaf_hash) => {
+                Some(private_hash(event.texts().map_err(StoreError::corrupt)?, leaf_hash)?)
+            }
+            None => None,
+        });
+    }
+    let events: [&(dyn ToSql + Sync); 3] = [&namespace, &revisions, &hashes];
+    tx.with_timeout(tx.execute(ERASE_EVENTS, &events)).await?;
+    tx.with_timeout(tx.execute(ERASE_APPROVAL, &[&namespace, &ids])).await?;
+    Ok(())
 }
 
 async fn erase_use(
@@ -178,7 +192,7 @@ async fn erase_use(
     // Retention deletes the event first if the budget's window is longer.
     let rows = tx.rows(USE_EVENT, &[&namespace, &id]).await?;
     let event = rows.first().map(leaves::plain_event).transpose()?;
-let hash = event.as_ref().map(plain_private_hash).transpose()?.flatten();
+    let hash = event.as_ref().map(plain_private_hash).transpose()?.flatten();
     tx.with_timeout(tx.execute(ERASE_USE, &[&namespace, &id, &hash])).await?;
     tx.commit().await?;
     Ok(Ok(()))
@@ -186,8 +200,8 @@ let hash = event.as_ref().map(plain_private_hash).transpose()?.flatten();
 
 /// `None` if the event was written without `[evidence]`.
 fn plain_private_hash(event: &StoredPlainEvent<'_>) -> Result<Option<Vec<u8>>, StoreError> {
-let Some(leaf_hash) = event.leaf_hash else { return Ok(None) };
-private_hash(event.texts().ok_or_else(altered)?, leaf_hash).map(Some)
+    let Some(leaf_hash) = event.leaf_hash else { return Ok(None) };
+    private_hash(event.texts().ok_or_else(altered)?, leaf_hash).map(Some)
 }
 
 fn altered() -> StoreError {

@@ -64,9 +64,16 @@ macro_rules! in_chunks {
     ($verb:literal, $table:literal, $assignments:literal, $condition:literal) => {
         concat!(
             "-- erase_rows()\n",
-            $verb, " approval_authority.", $table, " ", $assignments,
-            " WHERE ctid = ANY (ARRAY(SELECT ctid FROM approval_authority.", $table,
-            " WHERE namespace = $1 AND ", $condition, " LIMIT 1000))"
+            $verb,
+            " approval_authority.",
+            $table,
+            " ",
+            $assignments,
+            " WHERE ctid = ANY (ARRAY(SELECT ctid FROM approval_authority.",
+            $table,
+            " WHERE namespace = $1 AND ",
+            $condition,
+            " LIMIT 1000))"
         )
     };
     ($verb:literal, $table:literal) => {
@@ -116,7 +123,8 @@ impl Store {
             budget_uses: columns.get("budget_uses")?,
             workspaces: columns.get("workspaces")?,
             stops: columns.get("stops")?,
-            revisions: columns.get::<i64>("first_revision")?..=columns.get::<i64>("last_revision")?,
+            revisions: columns.get::<i64>("first_revision")?
+                ..=columns.get::<i64>("last_revision")?,
         }))
     }
 
@@ -134,7 +142,9 @@ impl Store {
     ) -> Result<(), StoreError> {
         let stops = self.active_stops_in(namespace).await?;
         if !matches!(stops.as_slice(), [stop] if stop.is_permanent()) {
-            return Err(StoreError::Internal("the namespace is not stopped permanently".to_owned()));
+            return Err(StoreError::Internal(
+                "the namespace is not stopped permanently".to_owned(),
+            ));
         }
         let name = namespace.as_str();
         let contents = self.contents(namespace).await?.ok_or(StoreError::NoLog)?;
@@ -171,10 +181,15 @@ impl Store {
     }
 
     /// Erases one chunk, and returns its last id. `None` if no approval is left.
-    async fn erase_approvals_after(&self, namespace: &str, after: Uuid) -> Result<Option<Uuid>, StoreError> {
+    async fn erase_approvals_after(
+        &self,
+        namespace: &str,
+        after: Uuid,
+    ) -> Result<Option<Uuid>, StoreError> {
         let tx = self.begin_erasure(namespace).await?;
         let rows = tx.rows(LOCK_APPROVALS, &[&namespace, &after, &CHUNK_SIZE]).await?;
-        let ids: Vec<Uuid> = rows.iter().map(|row| Columns::of(row).get::<Uuid>("id")).collect::<Result<_, _>>()?;
+        let ids: Vec<Uuid> =
+            rows.iter().map(|row| Columns::of(row).get::<Uuid>("id")).collect::<Result<_, _>>()?;
         if let Some(first) = ids.first() {
             erase_approvals(&tx, namespace, *first, CHUNK_SIZE).await?;
         }
@@ -183,7 +198,12 @@ impl Store {
     }
 
     /// The permanent stop keeps its actor and its reason, as the record of the erasure.
-    async fn erase_plain_events(&self, namespace: &str, first: i64, last: i64) -> Result<(), StoreError> {
+    async fn erase_plain_events(
+        &self,
+        namespace: &str,
+        first: i64,
+        last: i64,
+    ) -> Result<(), StoreError> {
         let tx = self.begin_erasure(namespace).await?;
         let mut revisions: Vec<i64> = Vec::new();
         let mut hashes: Vec<Option<Vec<u8>>> = Vec::new();

@@ -124,8 +124,10 @@ impl Store {
         if let Some(row) = tx.rows(SAME, &identity).await?.first() {
             let same = self::stop(&Columns::of(row))?;
             log.tx.commit().await?;
-if same.is_permanent() && !stop.is_permanent() { return Err(Error::stopped(&same)); }
-return Ok(same);
+            if same.is_permanent() && !stop.is_permanent() {
+                return Err(Error::stopped(&same));
+            }
+            return Ok(same);
         }
         let rows = tx.rows(NEWEST, &[&namespace]).await?;
         let newest: Option<Timestamp> = match rows.first() {
@@ -153,7 +155,9 @@ return Ok(same);
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
-if stop.is_permanent() { return Err(Error::stopped(stop)); }
+        if stop.is_permanent() {
+            return Err(Error::stopped(stop));
+        }
         let log = self.lock_for_stop(&stop.namespace).await?;
         let tx = &log.tx;
         let time = log.now;

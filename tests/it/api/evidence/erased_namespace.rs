@@ -18,7 +18,17 @@ use crate::{
 
 const ERASE: [&str; 5] = ["erase", "--namespace", "default", "--all", "--yes"];
 
-const PRIVATE_TEXTS: [&str; 9] = ["sam@example.com", ",sam,", "mallory", "tokens:alice", "tokens:admin", "Payroll", "order-", "arrived broken", "runs wild"];
+const PRIVATE_TEXTS: [&str; 9] = [
+    "sam@example.com",
+    ",sam,",
+    "mallory",
+    "tokens:alice",
+    "tokens:admin",
+    "Payroll",
+    "order-",
+    "arrived broken",
+    "runs wild",
+];
 
 struct Tenant {
     site: Site,
@@ -45,7 +55,8 @@ impl Tenant {
         let open = id(&backend.ask(refund("w1", "order-3", 500)).await.unwrap());
 
         let owner = site.database.connect().await;
-        let rename = "UPDATE approval_authority.workspaces SET display_name = 'Payroll' WHERE id = 'w1'";
+        let rename =
+            "UPDATE approval_authority.workspaces SET display_name = 'Payroll' WHERE id = 'w1'";
         owner.batch_execute(rename).await.unwrap();
         let hashes = "SELECT encode(hash, 'hex') FROM (
             SELECT unnest(ARRAY[request_hash, denial_hash, series_hash]) FROM approval_authority.approvals
@@ -82,10 +93,12 @@ impl Site {
     /// Those of some strings that occur in any table.
     async fn stored_among(&self, texts: &[String]) -> Vec<String> {
         let owner = self.database.connect().await;
-        let tables = "SELECT tablename::text FROM pg_tables WHERE schemaname = 'approval_authority'";
+        let tables =
+            "SELECT tablename::text FROM pg_tables WHERE schemaname = 'approval_authority'";
         let mut dump = String::new();
         for table in owner.query(tables, &[]).await.unwrap() {
-            let select = format!("SELECT t::text FROM approval_authority.{} AS t", table.get::<_, &str>(0));
+            let select =
+                format!("SELECT t::text FROM approval_authority.{} AS t", table.get::<_, &str>(0));
             for row in owner.query(&select, &[]).await.unwrap() {
                 dump.push_str(row.get::<_, &str>(0));
             }
@@ -168,7 +181,10 @@ async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
     alice.lift(&denied).await.expect("it changes nothing");
     site.assert_erased(&private).await;
 
-    let other = RequireApprovalRequest { namespace: "globex".to_owned(), ..request("w1", "delete_workspace") };
+    let other = RequireApprovalRequest {
+        namespace: "globex".to_owned(),
+        ..request("w1", "delete_workspace")
+    };
     assert_eq!(backend.ask(other).await.unwrap().outcome(), Outcome::Pending);
 }
 
@@ -182,7 +198,9 @@ async fn killed_erasure_leaves_a_valid_log_and_can_be_repeated() {
         backend.ask(refund(&format!("many-{number}"), "order-5", 500)).await.unwrap();
     }
     let lock = site.database.connect().await;
-    lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.budget_uses FOR UPDATE").await.unwrap();
+    lock.batch_execute("BEGIN; SELECT 1 FROM approval_authority.budget_uses FOR UPDATE")
+        .await
+        .unwrap();
     let mut erase = site.owner_command(&ERASE).spawn().unwrap();
     let left = "SELECT count(*) FROM approval_authority.approvals WHERE erase_time IS NULL";
     while erase.try_wait().unwrap().is_none() && site.database.count(left).await > 0 {
@@ -241,7 +259,9 @@ async fn audit_reports_a_stop_that_was_erased_without_its_namespace() {
     let hash: String = site.database.connect().await.query_one(select, &[]).await.unwrap().get(0);
     site.database.replace_by(original).await;
 
-    for (name, expected) in [("erased:erased", "but its namespace was not"), ("tokens:bob", "STOPPED was altered")] {
+    for (name, expected) in
+        [("erased:erased", "but its namespace was not"), ("tokens:bob", "STOPPED was altered")]
+    {
         let alter = format!(
             "UPDATE approval_authority.events SET private_hash = decode('{hash}', 'hex'), salt = NULL, note = NULL, stop_aliases = NULL,
                 actor = '{name}', requester = '{name}' WHERE type = 'STOPPED' AND requester IS NOT NULL;

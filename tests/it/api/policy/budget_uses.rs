@@ -169,3 +169,35 @@ async fn use_is_listed_until_retention_and_can_be_erased_while_it_still_counts()
     store.prune_log(&namespace, SignedDuration::from_hours(90 * 24)).await.expect("cut");
     assert_eq!(uses(&viewer).await.len(), 1);
 }
+
+#[tokio::test]
+async fn on_behalf_of_selects_exactly_one_users_approvals_and_uses() {
+    use approval_client::proto::ApprovalState;
+
+    let (_database, server, backend) = start().await;
+    for user in ["1", "12", ""] {
+        for amount in [1, 500] {
+            let call = refund("w1", &format!("order-{user}-{amount}"), amount);
+            backend
+                .ask(RequireApprovalRequest { on_behalf_of: user.to_owned(), ..call })
+                .await
+                .unwrap();
+        }
+    }
+    let viewer = server.caller("viewer").await;
+    for workspace_ids in [Vec::new(), vec!["w1".to_owned()]] {
+        for states in [Vec::new(), vec![i32::from(ApprovalState::Pending)]] {
+            let request = ListApprovalsRequest {
+                on_behalf_of: "1".to_owned(),
+                workspace_ids: workspace_ids.clone(),
+                states,
+                budget_uses: BudgetUses::Included.into(),
+                ..Default::default()
+            };
+            let page = viewer.list(request).await.unwrap();
+            let approvals = page.approvals.iter().map(|one| one.on_behalf_of.as_str());
+            let used = page.budget_uses.iter().map(|one| one.on_behalf_of.as_str());
+            assert_eq!(approvals.chain(used).collect::<Vec<_>>(), ["1", "1"]);
+        }
+    }
+}
