@@ -1,88 +1,65 @@
-"""All of the product's code for the approval authority."""
+"""The routes with which the page reads and decides requests. An agent's key opens none of them."""
 
-import os
-import time
-from contextlib import nullcontext
-from pathlib import Path
 from typing import Literal
 
-import jwt
-from accounts import Actor, SignedIn, User
+from accounts import SignedIn
+from authority import as_user, backend, groups_of
+from database import query
 from fastapi import APIRouter
 from fastapi.responses import StreamingResponse
-from google.protobuf.json_format import MessageToDict, MessageToJson
+from google.protobuf.json_format import MessageToDict
 from pydantic import BaseModel, Field
 
-from approval_client import ROOT, AsyncGate, Operation, ShownApproval, proto, secret_digest
+from approval_client import ShownApproval, SubscriptionError, proto
 
-KEYS = Path(os.environ["PLATFORM_KEYS"])
-ISSUER_KEY = jwt.PyJWK.from_json((KEYS / "issuer.key").read_text())
-DIGEST_KEY = (KEYS / "digest.key").read_bytes()
-
-gate = AsyncGate(f"http://{os.environ['APPROVAL_AUTHORITY_SERVER']}", os.environ["BACKEND_TOKEN_FILE"])
 router = APIRouter(prefix="/approvals")
 
 
-async def permit(actor: Actor, workspace_id: str, action: str, **context: object):
-    """Raises ApprovalError unless a person is acting, or has approved exactly this."""
-    if not actor.is_agent:
-        return nullcontext()
-    user = actor.user
-    return await gate.require(
-        Operation(
-            namespace=user.tenant, workspace_id=workspace_id, action=action, on_behalf_of=user.id, context=context
-        )
-    )
-
-
-def digest(tenant: str, workspace_id: str, name: str, value: str) -> str:
-    return secret_digest(DIGEST_KEY, namespace=tenant, workspace_id=workspace_id, name=name, value=value)
-
-
-async def put_workspace(tenant: str, workspace_id: str, parent_id: str, name: str) -> None:
-    await gate.put_workspace(workspace_id, parent_id=parent_id or ROOT, display_name=name, namespace=tenant)
-
-
-async def delete_workspace(tenant: str, workspace_id: str) -> None:
-    await gate.delete_workspace(workspace_id, namespace=tenant)
-
-
-def token_for(user: User) -> str:
-    groups = []
-    if user.is_owner:
-        groups.append(f"approver/{user.tenant}")
-    if user.leads:
-        groups.append(f"approver/{user.tenant}/{user.leads}")
-    claims = {
-        "iss": "https://platform.example",
-        "aud": "approval-authority",
-        "sub": user.id,
-        "groups": groups,
-        "exp": int(time.time()) + 60,
-    }
-    return jwt.encode(claims, ISSUER_KEY.key, "EdDSA", headers={"kid": "1"})
-
-
-def as_user(user: User) -> AsyncGate:
-    return gate.with_token(lambda: token_for(user))
+def with_errors(page: proto.ListApprovalsResponse) -> dict:
+    """Converts a page to JSON, and adds why each failed job has failed."""
+    result = MessageToDict(page)
+    for approval in result.setdefault("approvals", []):
+        for job in query("SELECT error FROM jobs WHERE approval_id = ?", approval["id"]):
+            approval["error"] = job["error"]
+    return result
 
 
 @router.get("")
 async def list_approvals(user: SignedIn, pending: bool, page_token: str = ""):
     states = [proto.APPROVAL_STATE_PENDING] if pending else []
     approvals = as_user(user).list_approvals(namespace=user.tenant, states=states, page_token=page_token)
-    return MessageToDict(await anext(approvals.pages()))
+    return with_errors(await anext(approvals.pages()))
+
+
+@router.get("/mine")
+def list_own_requests(user: SignedIn):
+    """Most users have no role at the authority, so the backend reads for them."""
+    page = next(backend.list_approvals(namespace=user.tenant, on_behalf_of=user.id).pages())
+    for approval in page.approvals:
+        approval.ClearField("reader_view")  # It is the backend's, which sees more than the user.
+    return with_errors(page)
 
 
 @router.get("/events")
 async def follow_events(user: SignedIn):
-    subscription = as_user(user).subscribe(proto.WatchApprovalsRequest(namespace=user.tenant))
-    messages = (f"data: {MessageToJson(message, indent=None)}\n\n" async for message, _ in subscription)
-    return StreamingResponse(messages, media_type="text/event-stream")
+    async def messages():
+        try:
+            async with as_user(user).subscribe(proto.WatchApprovalsRequest(namespace=user.tenant)) as subscription:
+                async for _ in subscription:
+                    # The authority would notice only when the token expires.
+                    if not groups_of(user.id):
+                        break
+                    yield "data: changed\n\n"
+        except SubscriptionError as error:
+            if error.reason != "ROLE_MISSING":
+                raise
+        yield "event: end\ndata: no role\n\n"
+
+    return StreamingResponse(messages(), media_type="text/event-stream")
 
 
 class Verdict(BaseModel):
-    decision: Literal["DECISION_APPROVE", "DECISION_DENY"]
+    decision: Literal["approve", "deny"]
     request_hash: str = Field(min_length=1)
     reason: str = ""
 
@@ -90,5 +67,4 @@ class Verdict(BaseModel):
 @router.post("/{approval_id}")
 async def decide(user: SignedIn, approval_id: str, verdict: Verdict) -> None:
     shown = ShownApproval(namespace=user.tenant, id=approval_id, request_hash=verdict.request_hash)
-    decision = "approve" if verdict.decision == "DECISION_APPROVE" else "deny"
-    await as_user(user).decide(shown, decision, reason=verdict.reason)
+    await as_user(user).decide(shown, verdict.decision, reason=verdict.reason)

@@ -1,46 +1,110 @@
 //! `examples/platform`, started with its own script and used in a browser.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, os::unix::process::ExitStatusExt, process::Output};
 
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use serde_json::{Value, json};
+use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::{
     inbox::browser::{Browser, DESKTOP},
     operations::documents::{root, section},
+    poll,
     port::free_port,
     program,
     tool::{listening, tool},
 };
 
+const DATABASE: &str = "-h $PLATFORM_DATA/postgres/socket -U authority -d approvals";
+
 struct Example {
     address: SocketAddr,
     script: Child,
+    python: String,
+    /// The script creates its data directory in here.
+    dir: TempDir,
 }
 
 impl Example {
     async fn start() -> Self {
-        tool("python-platform");
+        let python = tool("python-platform");
+        let dir = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
         let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
         let mut run = Command::new(root().join("examples/platform/run"));
-        run.arg(address.port().to_string()).env("PATH", path);
-        Self { address, script: listening(&mut run, address).await }
+        run.arg(address.port().to_string()).env("PATH", path).env("TMPDIR", dir.path());
+        run.env("UVICORN_LOG_LEVEL", "warning");
+        Self { address, script: listening(&mut run, address).await, python, dir }
+    }
+
+    /// A shell with the environment that the script offers for a second terminal.
+    fn command(&self, command: &str) -> Command {
+        let command = command.replace("127.0.0.1:8000", &self.address.to_string());
+        let mut shell = Command::new("bash");
+        shell.arg("-ec").arg(format!(". ./*/env\n{command}")).current_dir(self.dir.path());
+        shell.env("PYTHONDONTWRITEBYTECODE", "1").kill_on_drop(true);
+        shell
+    }
+
+    async fn output(&self, command: &str) -> Output {
+        self.command(command).output().await.unwrap()
     }
 
     async fn shell(&self, command: &str) -> String {
-        let command = command.replace("127.0.0.1:8000", &self.address.to_string());
-        let output = Command::new("sh").args(["-c", &command]).output().await.unwrap();
+        let output = self.output(command).await;
+        assert!(output.status.success(), "{command}: {output:?}");
         String::from_utf8(output.stdout).unwrap()
     }
 
-    async fn sign_in(&self, browser: &mut Browser, login: &str) {
+    async fn sql(&self, statement: &str) -> String {
+        self.shell(&format!("$PG_BIN/psql -XAt {DATABASE} -c \"{statement}\"")).await
+    }
+
+    fn worker(&self, script: &str) -> Child {
+        let root = root().display();
+        let python = &self.python;
+        let command =
+            format!("PYTHONPATH+=:'{root}/examples/platform'; exec '{python}' '{root}/{script}'");
+        self.command(&command).spawn().unwrap()
+    }
+
+    /// Waits until a worker has consumed an approval, and was killed before its commit.
+    async fn kill_worker_after_consume(&self) {
+        let status = self.worker("tests/it/api/platform/killed_worker.py").wait().await.unwrap();
+        assert_eq!(status.signal(), Some(9), "{status}");
+    }
+
+    /// `route` is a method and a path.
+    async fn call(&self, credential: &str, route: &str, body: Value) -> Value {
+        let route = route.replace(" /", " http://127.0.0.1:8000/");
+        let headers = format!(
+            "-H '{credential}' -H 'Content-Type: application/json' -H 'X-Reason: Replaced by the new billing service'"
+        );
+        let response = self.shell(&format!("curl {headers} -d '{body}' -X {route}")).await;
+        serde_json::from_str(&response).expect(&response)
+    }
+
+    async fn agent(&self, login: &str, route: &str, body: Value) -> Value {
+        self.call(&format!("X-Agent-Key: {login}"), route, body).await
+    }
+
+    /// Returns the id of the pending approval.
+    async fn ask(&self, login: &str, route: &str, body: Value) -> String {
+        let response = self.agent(login, route, body).await;
+        assert_eq!(response["status"], "pending_approval", "{response}");
+        response["approval_id"].as_str().unwrap().to_owned()
+    }
+
+    async fn sign_in(&self, login: &str) -> Browser {
+        let mut browser = Browser::new(DESKTOP).await.unwrap();
         browser.open(&format!("http://{}", self.address)).await;
         browser.run(&format!("await Promise.all([page.waitForEvent('load'), page.selectOption('#login', '{login}')])")).await;
-        browser.see("connected").await;
+        browser.see("Approval settings").await;
+        browser
     }
 }
 
@@ -55,58 +119,182 @@ impl Drop for Example {
     }
 }
 
+/// Waits for a row of the history. `title` is a regular expression.
+async fn see_history(browser: &mut Browser, title: &str, status: &str) {
+    browser.run(&format!("await page.locator('#history li', {{ hasText: /{title}.*{status}$/ }}).first().waitFor()")).await;
+}
+
+fn guide_command(heading: &str, program: &str) -> String {
+    section(heading).lines().find(|line| line.starts_with(program)).expect(program).to_owned()
+}
+
 #[tokio::test]
 #[ignore = "needs Python and a browser"]
-async fn lead_of_a_new_tenant_approves_on_the_products_own_page() {
-    let Some(mut browser) = Browser::new(DESKTOP).await else { return };
+async fn tenant_signs_up_grows_and_is_erased() {
+    let Some(mut fiona) = Browser::new(DESKTOP).await else { return };
     let example = Example::start().await;
-    example.shell("curl -X PUT http://127.0.0.1:8000/tenants/org_2NxY7").await;
-    example.sign_in(&mut browser, "org_2NxY7.lena").await;
+    let others = example.ask("globex.sam", "DELETE /workspaces/w1", json!({})).await;
 
-    let guide = section("Try the example");
-    let delete = guide.lines().find(|line| line.starts_with("curl")).unwrap();
-    let delete = delete.replace("acme", "org_2NxY7");
+    // A single user confirms her own agent's request, and it runs without another call.
+    fiona.open(&format!("http://{}", example.address)).await;
+    fiona.run("await page.fill('#sign-up [name=tenant]', 'initech'); await page.fill('#sign-up [name=name]', 'fiona')").await;
+    fiona.press("button", "Sign up").await;
+    fiona.see("You confirm your own agent's requests").await;
+    let write = "PUT /workspaces/w2/secrets/WAREHOUSE_KEY";
+    example.ask("initech.fiona", write, json!({"value": "hunter2"})).await;
+    fiona.see("0 of 1 approved").await;
+    fiona.press("button", "Approve").await;
+    see_history(&mut fiona, "Write a secret", "succeeded").await;
+
+    // Two colleagues join, and the quorum rises.
+    let delete = "DELETE /workspaces/w1";
+    example.ask("initech.fiona", delete, json!({})).await;
+    fiona.see("0 of 1 approved").await;
+    for name in ["gustav", "hana"] {
+        fiona.run(&format!("await page.getByLabel('New owner').fill('{name}')")).await;
+        fiona.press("button", "Add owner").await;
+        fiona.see(&format!("{name} owner")).await;
+    }
+    see_history(&mut fiona, "Delete workspace w1", "cancelled").await;
+    while example.agent("initech.fiona", delete, json!({})).await["status"] != "failed" {
+        poll::pause().await;
+    }
+    let deletion = example.ask("initech.fiona", delete, json!({})).await;
+    fiona.see("0 of 2 approved").await;
+    fiona.see("You cannot approve your own agent's request").await;
+    let tenant =
+        async || example.call("Cookie: session=initech.fiona", "GET /tenant", json!({})).await;
+    let before = tenant().await;
+
+    // They approve, the worker dies, and the deletion still happens once.
+    example.shell("kill -KILL $WORKER_PID").await;
+    let mut gustav = example.sign_in("initech.gustav").await;
+    let mut hana = example.sign_in("initech.hana").await;
+    gustav.press("button", "Approve").await;
+    hana.see("1 of 2 approved").await;
+    hana.see("The agent says: Replaced by").await;
+    hana.run("await page.setViewportSize({ width: 1100, height: 660 })").await;
+    hana.picture("platform").await;
+    hana.check().await;
+    hana.press("button", "Approve").await;
+    example.kill_worker_after_consume().await;
+    see_history(&mut fiona, "Delete workspace w1", "running").await;
+    assert_eq!(tenant().await["workspaces"], before["workspaces"]);
+    let _workers = ["examples/platform/worker.py"; 2].map(|script| example.worker(script));
+    see_history(&mut fiona, "Delete workspace w1", "succeeded").await;
+    assert!(!tenant().await.to_string().contains("Payments"));
+    // A second run would have failed the job, because the workspace is gone.
+    let job = example.agent("initech.fiona", delete, json!({})).await;
+    assert!(job["result"] == "deleted" && job["approval_id"] == deletion.as_str(), "{job}");
+
+    // A colleague leaves.
+    example.ask("initech.gustav", "DELETE /workspaces/w2", json!({})).await;
+    fiona.press("button", "Remove gustav").await;
+    gustav.see("Your access has ended").await;
+    see_history(&mut fiona, "Delete workspace w2", "withdrawn").await;
+
+    // The tenant leaves, with a denial in its cooldown and an open request.
+    example.ask("initech.hana", "POST /workspaces/w2/deprovision", json!({})).await;
+    fiona.run("await page.getByLabel('Reason').fill('Finance still needs it')").await;
+    fiona.press("button", "Deny").await;
+    see_history(&mut fiona, "Deprovision", "denied").await;
+    example.ask("initech.hana", "POST /tokens", json!({"scopes": ["read-ledger"]})).await;
+    let mut private = vec![
+        "Payments",
+        "Checkout",
+        "new billing",
+        "Finance still",
+        "WAREHOUSE_KEY",
+        "read-ledger",
+    ];
+    private.extend(
+        before["members"].as_array().unwrap().iter().map(|one| one["id"].as_str().unwrap()),
+    );
+    export_and_erase(&example, "initech", &private).await;
+
+    let receipt = format!("approval-authority receipt {others} --namespace globex --output r.json");
+    example.shell(&receipt).await;
+    let verified = example
+        .shell("approvalctl verify r.json --key \"$(cat $PLATFORM_DATA/evidence.pub)\"")
+        .await;
+    assert!(verified.contains("new billing"), "{verified}");
+    for (namespace, code) in [("globex", 0), ("initech", 3)] {
+        let audit =
+            example.output(&format!("approval-authority audit --namespace {namespace}")).await;
+        assert_eq!(audit.status.code(), Some(code), "{audit:?}");
+    }
+}
+
+/// Follows the guide, and checks that the strings in `private` disappear from the database.
+async fn export_and_erase(example: &Example, tenant: &str, private: &[&str]) {
+    let step =
+        |program: &str| guide_command("When a tenant leaves", program).replace("acme", tenant);
+    let export = example.shell(&format!("{}; cat {tenant}.csv", step("approvalctl"))).await;
+    assert!(export.contains("WAREHOUSE_KEY") && export.contains("Finance still"), "{export}");
+
+    // The sample tenants have the same display names and reasons.
+    let dump = format!("$PG_BIN/pg_dump --data-only {DATABASE} | grep -Ev '^(acme|globex)\\s'");
+    let before = example.shell(&dump).await;
+    example.shell(&format!("echo {tenant} | {}", step("approval-authority"))).await;
+    let after = example.shell(&dump).await;
+    assert!(after.contains(tenant) && !before.contains("hunter2"));
+    for text in private {
+        assert!(before.contains(*text), "{text} was never stored");
+        assert_eq!(after.lines().find(|line| line.contains(*text)), None);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Python and a browser"]
+async fn sample_tenant_runs_each_action_or_says_why_not() {
+    if Browser::new(DESKTOP).await.is_none() {
+        return;
+    }
+    let example = Example::start().await;
+    let mut lena = example.sign_in("acme.lena").await;
+    let mut olivia = example.sign_in("acme.olivia").await;
+
+    // The page keeps letters, and shows markup and a right-to-left override as text.
+    let write = "PUT /workspaces/w1/secrets/%3Cb%3EZo%C3%AB%E2%80%AE";
+    let first = example.ask("acme.sam", write, json!({"value": "first-value"})).await;
+    lena.see("<b>Zoë\\u{202e}").await;
+    assert!(!lena.text().await.contains("first-value"));
+    lena.press("button", "Approve").await;
+    see_history(&mut lena, "Write a secret", "succeeded").await;
+    let job = example.agent("acme.sam", write, json!({"value": "first-value"})).await;
+    assert!(job["result"] == "written" && job["approval_id"] == first.as_str(), "{job}");
+
+    let delete = guide_command("Try the example", "curl");
     assert!(example.shell(&delete).await.contains("pending_approval"));
-    browser.see("requested: Delete workspace w1").await;
-    browser.see("escalated: Delete workspace w1").await;
-    browser.picture("platform").await;
-    browser.press("button", "Approve").await;
-    browser.see("approved: Delete workspace w1").await;
-    assert_eq!(example.shell(&delete).await, "\"deleted\"");
+    lena.press("button", "Approve").await;
+    olivia.see("1 of 2 approved").await;
+    olivia.press("button", "Approve").await;
+    see_history(&mut olivia, "Delete workspace w1", "succeeded").await;
+    assert!(example.shell(&delete).await.contains("deleted"));
     assert!(example.shell(&delete).await.contains("no such workspace"));
-    browser.run("await page.reload()").await;
-    browser.see("Delete workspace w1 (Payments): consumed").await;
+    assert!(!example.sign_in("globex.lena").await.text().await.contains("Delete workspace"));
 
-    example.sign_in(&mut browser, "acme.lena").await;
-    assert!(!browser.text().await.contains("Delete workspace"));
-    let call = async |who: &str, method: &str, path: &str, body: &str| {
-        let headers = format!("-H '{who}' -H 'Content-Type: application/json'");
-        example
-            .shell(&format!("curl -X {method} {headers} -d '{body}' http://127.0.0.1:8000{path}"))
-            .await
-    };
+    let scopes = json!({"scopes": ["read"]});
+    example.ask("acme.lena", "POST /tokens", scopes.clone()).await;
+    let mut omar = example.sign_in("acme.omar").await;
+    omar.press("button", "Approve").await;
+    olivia.press("button", "Approve").await;
+    see_history(&mut olivia, "Mint", "succeeded").await;
+    let own = example.sign_in("acme.sam").await.text().await;
+    assert!(own.contains("Delete workspace w1") && !own.contains("Mint"), "{own}");
+    let minted = example.call("Cookie: session=acme.sam", "POST /tokens", scopes).await;
+    assert_eq!(minted["status"], "done", "people are not gated");
+    let refused =
+        example.agent("acme.olivia", "PUT /tenant/single-user", json!({"enabled": true})).await;
+    assert_eq!(refused["detail"], "Sign in first.");
 
-    // She may confirm this request of her own agent.
-    let deprovision =
-        async || call("X-Agent-Key: acme.lena", "POST", "/workspaces/w1/deprovision", "").await;
-    assert!(deprovision().await.contains("pending_approval"));
-    browser.press("button", "Approve").await;
-    browser.see("Deprovision workspace w1 (Payments): approved").await;
-    assert_eq!(deprovision().await, "\"deprovisioned\"");
-
-    let write = async |value| {
-        let body = format!(r#"{{"value": "{value}"}}"#);
-        call("X-Agent-Key: acme.sam", "PUT", "/workspaces/w1/secrets/%3Cb%3EPIN", &body).await
-    };
-    write("first-value").await;
-    browser.see("<b>PIN").await;
-    assert!(!browser.text().await.contains("first-value"));
-    browser.press("button", "Approve").await;
-    browser.see("approved: Write a secret").await;
-    assert!(write("second-value").await.contains("pending_approval"));
-    assert_eq!(write("first-value").await, "\"written\"");
-
-    let mint = async |who| call(who, "POST", "/tokens", r#"{"scopes": ["read"]}"#).await;
-    assert!(mint("X-Agent-Key: acme.sam").await.contains("pending_approval"));
-    assert!(mint("Cookie: session=acme.sam").await.starts_with('"'), "people are not gated");
+    // The worker stays away for longer than its key lasts.
+    example.shell("kill -KILL $WORKER_PID").await;
+    example.ask("acme.sam", "POST /workspaces/w2/deprovision", json!({})).await;
+    olivia.press("button", "Approve").await;
+    example.kill_worker_after_consume().await;
+    example.sql("CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql AS 'SELECT clock_timestamp() + make_interval(mins => 11)'").await;
+    let _worker = example.worker("examples/platform/worker.py");
+    see_history(&mut olivia, "Deprovision.*IDEMPOTENCY_KEY_SPENT", "failed").await;
+    assert!(!olivia.text().await.contains("deprovisioned"));
 }

@@ -1,0 +1,50 @@
+-- The product's own database.
+PRAGMA journal_mode = WAL;
+
+CREATE TABLE tenants (
+    id             TEXT PRIMARY KEY,
+    is_single_user INTEGER NOT NULL
+);
+
+CREATE TABLE users (
+    id       TEXT PRIMARY KEY,
+    tenant   TEXT NOT NULL,
+    name     TEXT NOT NULL,
+    is_owner INTEGER NOT NULL,
+    leads    TEXT,
+    UNIQUE (tenant, name)
+);
+
+CREATE TABLE workspaces (
+    tenant     TEXT NOT NULL,
+    id         TEXT NOT NULL,
+    parent_id  TEXT,
+    name       TEXT NOT NULL,
+    is_running INTEGER NOT NULL DEFAULT 1,
+    PRIMARY KEY (tenant, id)
+);
+
+CREATE TABLE secrets (
+    tenant       TEXT NOT NULL,
+    workspace_id TEXT NOT NULL,
+    name         TEXT NOT NULL,
+    value        TEXT NOT NULL,
+    PRIMARY KEY (tenant, workspace_id, name),
+    FOREIGN KEY (tenant, workspace_id) REFERENCES workspaces ON DELETE CASCADE
+);
+
+CREATE TABLE jobs (
+    approval_id     TEXT PRIMARY KEY,
+    idempotency_key TEXT NOT NULL,
+    tenant          TEXT NOT NULL,
+    user_id         TEXT NOT NULL,
+    request_hash    TEXT NOT NULL,
+    operation       TEXT NOT NULL,                 -- as JSON
+    secret_value    TEXT,                          -- the authority gets only its digest
+    state           TEXT NOT NULL DEFAULT 'open',  -- open, done or failed
+    result          TEXT,                          -- only for the agent, because it can be a token
+    error           TEXT,
+    finish_time     TEXT,
+    is_awaited      INTEGER NOT NULL DEFAULT 1,    -- the agent has not read the result yet
+    is_reported     INTEGER NOT NULL DEFAULT 0
+);

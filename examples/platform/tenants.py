@@ -1,0 +1,105 @@
+"""Sign-up, members and the tenant's setting. Only people change these, never their agents."""
+
+import secrets
+from contextlib import suppress
+from sqlite3 import Connection
+from typing import Annotated
+
+from accounts import Owner, SignedIn, User
+from authority import backend, groups_of
+from database import query, transaction
+from fastapi import APIRouter, Body, HTTPException
+from pydantic import BaseModel, Field
+
+from approval_client import ROOT, Refused, proto
+
+SAMPLE_WORKSPACES = [("team", "org", "Checkout"), ("w1", "team", "Payments"), ("w2", "org", "Analytics")]
+
+Name = Annotated[str, Field(pattern="^[A-Za-z0-9_-]{1,63}$")]
+
+router = APIRouter()
+
+
+class SignUp(BaseModel):
+    tenant: Name
+    name: Name
+
+
+class Member(BaseModel):
+    name: Name
+    is_owner: bool = False
+    leads: Name | None = None
+
+
+@router.post("/tenants", status_code=201)
+def sign_up(form: SignUp) -> User:
+    tenant = form.tenant
+    with transaction() as db:
+        # Calls without a namespace go to "default".
+        if tenant == "default" or not db.execute("INSERT OR IGNORE INTO tenants VALUES (?, 1)", (tenant,)).rowcount:
+            raise HTTPException(409, "This name is taken.")
+        set_single_user(db, tenant, True)
+        insert = "INSERT INTO workspaces (tenant, id, parent_id, name) VALUES (?, ?, ?, ?)"
+        db.execute(insert, (tenant, "org", None, tenant))
+        for workspace_id, parent_id, name in SAMPLE_WORKSPACES:
+            db.execute(insert, (tenant, workspace_id, parent_id, name))
+            backend.put_workspace(workspace_id, parent_id=parent_id, display_name=name, namespace=tenant)
+        return insert_user(db, tenant, Member(name=form.name, is_owner=True))
+
+
+def set_single_user(db: Connection, tenant: str, is_single_user: bool) -> None:
+    tags = ["single-user"] if is_single_user else []
+    backend.put_workspace("org", parent_id=ROOT, display_name=tenant, tags=tags, namespace=tenant)
+    db.execute("UPDATE tenants SET is_single_user = ? WHERE id = ?", (is_single_user, tenant))
+
+
+def insert_user(db: Connection, tenant: str, member: Member) -> User:
+    values = (f"user_{secrets.token_hex(8)}", tenant, member.name, member.is_owner, member.leads)
+    if not db.execute("INSERT OR IGNORE INTO users VALUES (?, ?, ?, ?, ?)", values).rowcount:
+        raise HTTPException(409, "This name is taken.")
+    return User(*values)
+
+
+@router.get("/logins")
+def list_logins() -> list[str]:
+    return [f"{tenant}.{name}" for tenant, name in query("SELECT tenant, name FROM users")]
+
+
+@router.get("/tenant")
+def get_tenant(user: SignedIn):
+    [tenant] = query("SELECT * FROM tenants WHERE id = ?", user.tenant)
+    return dict(tenant) | {
+        "user": user,
+        "is_approver": bool(groups_of(user.id)),
+        "members": [dict(row) for row in query("SELECT * FROM users WHERE tenant = ?", user.tenant)],
+        "workspaces": [dict(row) for row in query("SELECT * FROM workspaces WHERE tenant = ?", user.tenant)],
+    }
+
+
+@router.put("/tenant/single-user")
+def change_setting(owner: Owner, enabled: Annotated[bool, Body(embed=True)]) -> None:
+    with transaction() as db:
+        [members] = db.execute("SELECT count(*) FROM users WHERE tenant = ?", (owner.tenant,)).fetchone()
+        if enabled and members > 1:
+            raise HTTPException(409, "The organisation has several members.")
+        set_single_user(db, owner.tenant, enabled)
+
+
+@router.post("/members", status_code=201)
+def add_member(owner: Owner, member: Member) -> User:
+    with transaction() as db:
+        user = insert_user(db, owner.tenant, member)
+        # Before the commit, so that the new member never gets the relaxed terms.
+        set_single_user(db, owner.tenant, False)
+        return user
+
+
+@router.delete("/members/{user_id}")
+def remove_member(owner: Owner, user_id: str) -> None:
+    if user_id == owner.id:
+        raise HTTPException(409, "Ask another owner to remove you.")
+    query("DELETE FROM users WHERE tenant = ? AND id = ?", owner.tenant, user_id)
+    states = [proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED]
+    for approval in backend.list_approvals(namespace=owner.tenant, on_behalf_of=user_id, states=states):
+        with suppress(Refused):  # It has been closed meanwhile.
+            backend.withdraw_approval(approval.id, reason="the user has left", namespace=owner.tenant)
