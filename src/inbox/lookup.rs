@@ -275,7 +275,9 @@ impl Inbox {
         // One more, because the current namespace may be among them.
         let pending =
             store.namespaces_with_pending(&caller.namespaces(), MAX_OTHER_NAMESPACES + 1).await?;
-        let others = pending.into_iter().filter(|other| *other != user.namespace);
+        let others = pending
+            .into_iter()
+            .filter(|other| *other != user.namespace && caller.scope(other).is_some());
         Ok(others
             .take(MAX_OTHER_NAMESPACES)
             .map(|other| (other.to_string(), link("/", &other, &[])))

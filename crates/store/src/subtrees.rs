@@ -1,8 +1,8 @@
 //! Reads for callers who see only some subtrees.
 //!
-//! Walking down is cheap for a small team, and walking up from the rows at hand is cheap for a large
-//! one. The size of a subtree is not stored, so a read walks down only about as far as walking up
-//! would cost.
+//! Walking down is cheap for a small team, and walking up from the rows at hand is cheap for a
+//! large one. The size of a subtree is not stored, so a read walks down only about as far as
+//! walking up would cost.
 
 use std::{
     collections::{HashMap, HashSet},

@@ -86,8 +86,8 @@ impl ApprovalService {
         }
     }
 
-    /// `None` unless the caller may list the workspace. Even a requester's own approval would reveal
-    /// that nobody else has had one since.
+    /// `None` unless the caller may list the workspace. Even a requester's own approval would
+    /// reveal that nobody else has had one since.
     async fn last_approved(
         &self,
         caller: &Caller,

@@ -18,6 +18,10 @@ use approval_store::log::events::LoggedEvent;
 
 use crate::proto::convert;
 
+/// A subscriber with roles in more subtrees than this checks every event of its namespace instead,
+/// because each topic takes memory for as long as the stream lasts.
+const MAX_SCOPE_TOPICS: usize = 100;
+
 /// The events that a subscriber gets.
 pub(super) struct EventFilter {
     pub(super) read_scope: ReadScope,
@@ -34,6 +38,7 @@ impl EventFilter {
         }
         match &self.read_scope.scope {
             Scope::All => vec![Topic::All],
+            Scope::Subtrees(roots) if roots.len() > MAX_SCOPE_TOPICS => vec![Topic::All],
             Scope::Subtrees(roots) => {
                 let own = self.read_scope.requested_by.clone().map(Topic::Requester);
                 roots.iter().cloned().map(Topic::Subtree).chain(own).collect()

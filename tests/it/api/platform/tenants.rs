@@ -42,6 +42,23 @@ async fn each_group_grants_one_pair_of_tenant_and_subtree() {
 }
 
 #[tokio::test]
+async fn stream_of_a_token_with_300_groups_gets_only_the_events_of_their_subtrees() {
+    let platform = Platform::start("").await;
+    let mut places: Vec<String> = (1..300).map(|number| format!("{ACME}/t{number}")).collect();
+    places.push(format!("{ACME}/team"));
+    let lead = platform.user("lena", &Vec::from_iter(places.iter().map(String::as_str))).await;
+    for workspace in ["w2", "w1"] {
+        platform.ask(ACME, workspace, "delete_workspace").await;
+    }
+    let requested = WatchApprovalsRequest {
+        namespace: ACME.into(),
+        event_types: vec![EventType::Requested.into()],
+        ..watch::from(WatchStart::Oldest)
+    };
+    assert_eq!(watch::events(&lead, requested, 1).await[0].workspace_id, "w1");
+}
+
+#[tokio::test]
 async fn required_group_is_that_of_the_requests_own_tenant() {
     let platform = Platform::start("").await;
     let held = platform.ask(ACME, "org", "org_token_mint").await;

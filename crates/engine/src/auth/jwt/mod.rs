@@ -255,7 +255,11 @@ impl Issuer {
         let Some(claim) = &self.groups_claim else { return Ok(Vec::new()) };
         let groups = claims.groups(claim)?;
         // No policy can name an invalid group, so leaving it out takes no permissions away.
-        Ok(groups.into_iter().filter_map(|group| Principal::new(&self.name, group).ok()).collect())
+        let mut groups: Vec<Principal> =
+            groups.into_iter().filter_map(|group| Principal::new(&self.name, group).ok()).collect();
+        // The cache and the token's streams keep them.
+        groups.shrink_to_fit();
+        Ok(groups)
     }
 }
 

@@ -22,8 +22,8 @@ const INSERT_TREE: &str = "
     SELECT 'default', 'l' || n, 'large', '', false FROM generate_series(1, 5000) AS n UNION ALL
     SELECT 'default', 's' || n, 'small', '', n > 3 FROM generate_series(1, 213) AS n";
 
-/// Approval 1 is consumed, 2 and 3 are pending, and 4 is in a deleted workspace. All newer ones have
-/// expired in `l1`.
+/// Approval 1 is consumed, 2 and 3 are pending, and 4 is in a deleted workspace. All newer ones
+/// have expired in `l1`.
 const INSERT_APPROVALS: &str = "
     INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash, requested_by,
         on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
