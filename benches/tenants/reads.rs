@@ -31,7 +31,6 @@ const PENDING: usize = 10;
 /// The cheapest of this many reads counts, because background jobs use buffers, too.
 const ATTEMPTS: usize = 7;
 
-const STREAMS: usize = 500;
 const STREAMS_PER_CONNECTION: usize = 50;
 
 const LEADS: &str = r#"
@@ -127,9 +126,10 @@ pub async fn measure_inbox(program: &Path) -> Vec<Row> {
 
 pub async fn measure_streams(program: &Path) -> Vec<Row> {
     let mut site = Site::start(program).await;
-    let one = site.kib_per_stream(1).await;
+    // Enough streams to dwarf the few MiB that the allocator returns after the start.
+    let one = site.kib_per_stream(4_000, 1).await;
     site.bench.restart_server().await;
-    let many = site.kib_per_stream(300).await;
+    let many = site.kib_per_stream(1_000, 300).await;
     vec![Row::ratio("memory of a stream whose token has 300 groups / one", many, one, "KiB")]
 }
 
@@ -227,12 +227,12 @@ impl Site {
     }
 
     /// Each stream has its own token, and all of its groups apply to its namespace.
-    async fn kib_per_stream(&self, groups: usize) -> f64 {
+    async fn kib_per_stream(&self, count: usize, groups: usize) -> f64 {
         let workspaces: Vec<String> = (0..groups).map(|number| format!("w{number}")).collect();
         let mut streams = Vec::new();
         let mut before = None;
         // The first connection only warms the server up.
-        for _ in 0..=STREAMS / STREAMS_PER_CONNECTION {
+        for _ in 0..=count / STREAMS_PER_CONNECTION {
             let mut client = ApprovalServiceClient::new(self.connect().await);
             for _ in 0..STREAMS_PER_CONNECTION {
                 let token = self.token(&format!("lead-{}", streams.len()), &workspaces);
@@ -243,7 +243,7 @@ impl Site {
             }
             before.get_or_insert(self.bench.server_kib());
         }
-        (self.bench.server_kib() - before.unwrap()) as f64 / STREAMS as f64
+        (self.bench.server_kib() - before.unwrap()) as f64 / count as f64
     }
 }
 
