@@ -353,7 +353,7 @@ def test_mcp_client_learns_why_a_typed_tool_is_held(run):
             return await client.session.call_tool("delete_files", arguments, **more)
 
     held = asyncio.run(call("the approval is pending"))
-    assert held.is_error and "Approvers have been asked" in held.content[0].text and done == []
+    assert held.is_error and "needs a person's approval" in held.content[0].text and done == []
     for action in ("decline", "cancel"):
         answers = {"approval-a1": ElicitResult(action=action)}
         declined = asyncio.run(call("an approval is consumed", input_responses=answers))

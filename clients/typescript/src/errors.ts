@@ -128,6 +128,6 @@ export function messageForModel(held: ApprovalError): string {
     return `Not executed: ${held.message}, but it cannot be approved: ${held.blockedReason}. Tell the user.`;
   }
   const advice =
-    " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments.";
+    " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments.";
   return `Not executed: ${held.message}.${held instanceof Pending ? advice : ""}`;
 }

@@ -32,7 +32,7 @@ def message_for_model(held: ApprovalError) -> str:
     if isinstance(held, Pending) and held.blocked_reason:
         return f"Not executed: {held}, but it cannot be approved: {held.blocked_reason}. Tell the user."
     # A model that reads "call again later" calls again at once.
-    advice = " Approvers have been asked. Do not repeat the call now. After their approval, repeat it with the same arguments."
+    advice = " It needs a person's approval. Do not repeat the call now. After their approval, repeat it with the same arguments."
     return f"Not executed: {held}.{advice if isinstance(held, Pending) else ''}"
 
 
