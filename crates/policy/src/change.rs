@@ -114,7 +114,7 @@ mod tests {
             ),
             ("unlisted_actions = 'refuse'\n[actions.other]", [Some(removed), Some(MaybeAllowed)]),
         ] {
-            let policy: Policy = crate::file::parse(text).unwrap();
+            let policy: Policy = crate::file::parse(&format!("{text}\n")).unwrap();
             let changes = [&direct, &proxied].map(|one| policy.change_since(&one.request, None));
             assert_eq!(changes, expected, "{text}");
         }

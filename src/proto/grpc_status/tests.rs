@@ -295,7 +295,12 @@ fn unreachable_store_has_a_fixed_message() {
 fn errors_with_different_remedies_have_different_reasons() {
     let same_remedy = [
         // Somebody else must decide.
-        vec![Error::SelfApproval, Error::SamePerson, Error::RequestedForCaller],
+        vec![
+            Error::SelfApproval,
+            Error::SamePerson,
+            Error::RequestedForCaller,
+            Error::LiftedByCaller,
+        ],
         // Nothing was used or decided, so retry.
         vec![Error::StoreUnavailable, Error::TimedOut, Error::TimedOutAfterRequest],
         // The named approval is closed.

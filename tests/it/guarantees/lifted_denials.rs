@@ -9,7 +9,8 @@ use crate::{
 };
 
 /// The cooldown outlasts the day for which the table `denials` keeps a lifted denial.
-const WIPE: &str = "[actions.wipe]\nself_approval = true\ndeny_cooldown = '3d'\npending_ttl = '9d'";
+const WIPE: &str =
+    "[actions.wipe]\nself_approval = true\ndeny_cooldown = '3d'\npending_ttl = '9d'\n";
 
 async fn ask_for(backend: &Caller, person: &str) -> String {
     let call = RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request("w1", "wipe") };

@@ -178,3 +178,28 @@ async fn group_says_how_many_you_approved_and_the_requester_sees_the_progress() 
     terminal.shows("differs by role: admin").await;
     check(&terminal.ends().await.1, &["3 requests from"], &["you approved"]);
 }
+
+#[tokio::test]
+async fn page_does_not_promise_one_run_after_a_change_of_the_policy() {
+    let mut site = Site::with_policy("\n[actions.wipe]\n").await;
+    let pending = site.request("w1", "wipe").await;
+    let approved = site.request("w2", "wipe").await;
+    site.process.caller("bob").await.approve(&approved).await;
+    let policy = std::fs::read_to_string(site.process.file("policy.toml")).unwrap();
+    let removed = policy.replace("[actions.wipe]", "");
+    let refused = removed.replace("unlisted_actions = \"allow\"", "unlisted_actions = \"refuse\"");
+    for (policy, expected) in [
+        (format!("{policy}approvals_required = 2\n"), "the policy became stricter"),
+        (removed, "allows this operation without approval"),
+        (refused, "the policy now refuses"),
+    ] {
+        site.process.write("policy.toml", &policy);
+        site.process.signal(nix::sys::signal::Signal::SIGHUP);
+        site.process.logs("reloaded the policy").await;
+        let alice = Reader::new(&site, "alice", &["approvers"]).await;
+        for id in [&pending, &approved] {
+            let page = alice.read(&format!("/approvals/{id}")).await;
+            check(&page, &[expected], &["run once", "Approve once"]);
+        }
+    }
+}

@@ -160,6 +160,16 @@ impl Client {
             requested_by: format!("tokens:{requester}"),
             on_behalf_of: any(NAMES),
         };
+        // Real callers come back for their request, perhaps at a server with another policy.
+        let held = self.calls.iter().rev().find_map(|call| match (&call.ask, &call.answer) {
+            (Ask::Require { operation: held, .. }, Answer::Held(_))
+                if call.by == operation.requested_by =>
+            {
+                Some(held.clone())
+            }
+            _ => None,
+        });
+        let operation = held.filter(|_| self.rng.one_in(3)).unwrap_or(operation);
         let key = match self.rng.within(0..10) {
             0..3 => None,
             // A key that several clients use by mistake for different operations.

@@ -23,7 +23,7 @@ const REPLICAS: usize = 3;
 const TRAFFIC: TrafficConfig =
     TrafficConfig { clients: 12, subscribers: 4, calls_of_each: 400, pause: 0..20 };
 
-/// How long all servers keep one policy.
+/// The time between two reloads.
 const POLICY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Short times, so that approvals expire during a short run.
@@ -178,11 +178,15 @@ async fn alternate_policies(
     let mut periods = Vec::new();
     while !done.is_cancelled() {
         tokio::time::sleep(POLICY_INTERVAL).await;
-        join_all(replicas.iter().map(|replica| replica.reload(&strict))).await;
+        replicas[0].reload(&strict).await;
+        tokio::time::sleep(POLICY_INTERVAL).await;
+        join_all(replicas[1..].iter().map(|replica| replica.reload(&strict))).await;
         let start = traffic.now();
         tokio::time::sleep(POLICY_INTERVAL).await;
         periods.push(start..traffic.now());
         join_all(replicas.iter().map(|replica| replica.reload(lenient))).await;
     }
+    // The remaining calls meet servers that disagree.
+    replicas[0].reload(&strict).await;
     periods
 }

@@ -128,7 +128,7 @@ impl PolicyState {
             self.check(KEEPS_STRICTER, !policy.accepts(&event.approval.request));
             self.note(CANCELS_APPROVED, event.approval.has_lost_approval());
             let is_expected = match consumes.named() {
-                Some(_) => events.len() == 1 && answer == Err(Error::Cancelled(cause)),
+                Some(_) => events.last() == Some(event) && answer == Err(Error::Cancelled(cause)),
                 None => matches!(answer, Ok(GateOutcome::Pending { .. })),
             };
             self.check(ASKS_AGAIN, is_expected);
