@@ -103,6 +103,11 @@ impl Store {
     ) -> Result<Vec<Growth>, StoreError> {
         let tx = self.begin().await?;
         let locked = lock_trees(&tx, trees).await?;
+        let mut results = column(trees, |_| Growth::Skipped);
+        if locked.is_empty() {
+            tx.rollback().await?;
+            return Ok(results);
+        }
         let edges =
             column(&locked, |one| (one.tree, Frontier::tile_ids(one.start().cast_unsigned())));
         let tiles = read_tiles(&tx, &edges).await?;
@@ -110,7 +115,6 @@ impl Store {
         let share = CHUNK_SIZE / sql_limit(starts.len()).clamp(1, CHUNK_SIZE);
         let leaves = read_leaves(&tx, &starts, share).await?;
 
-        let mut results = column(trees, |_| Growth::Skipped);
         let mut grown = Vec::new();
         for ((one, tiles), leaves) in locked.iter().zip(tiles).zip(leaves) {
             match one.grow(&tx, &tiles, &leaves, share).await {
