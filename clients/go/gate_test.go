@@ -187,3 +187,14 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestGatePausesWhenTheServerIgnoresItsWait(t *testing.T) {
+	gate := gateWith(t, approvals.Config{Endpoints: []string{run.Endpoints["server"]}, TokenFile: run.Tokens.Backend, Wait: 5 * time.Second})
+	defaults := cases[struct{ Operation fields }]("gate.json").Operation
+	started := time.Now()
+	_, err := gate.Require(context.Background(), defaults.over(approvals.Operation{WorkspaceID: "the approval is pending"}))
+	errorOfType[*approvals.Pending](t, err)
+	if elapsed := time.Since(started); elapsed < time.Second {
+		t.Error(elapsed)
+	}
+}

@@ -1,6 +1,7 @@
 """Tests the gates against servers that follow the shared conformance cases."""
 
 import asyncio
+import time
 import uuid
 from concurrent.futures import ThreadPoolExecutor
 
@@ -139,3 +140,13 @@ def test_token_is_read_for_each_call(run, tmp_path):
 def test_invalid_configuration_is_rejected(settings):
     with pytest.raises(ValueError):
         Gate(**settings)
+
+
+@pytest.mark.parametrize("kind", [Gate, AsyncGate])
+def test_gate_pauses_when_the_server_ignores_its_wait(kind, run):
+    gate = kind(run["endpoints"]["server"], run["tokens"]["backend"], wait=5)
+    started = time.monotonic()
+    with pytest.raises(Pending):
+        # The synchronous gate raises before the loop starts.
+        asyncio.run(gate.require(operation({"name": "the approval is pending"})))
+    assert time.monotonic() - started > 0.9

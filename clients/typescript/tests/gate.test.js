@@ -109,3 +109,10 @@ test("a model is told not to repeat what the policy refuses", async () => {
   assert.match(await message("REFUSED_BY_POLICY"), /Do not repeat the call/);
   assert.match(await message("REFUSED_AFTER_USE"), /Check whether the first attempt took effect/);
 });
+
+test("a gate pauses when the server ignores its wait", async () => {
+  const gate = new Gate(run.endpoints.server, run.tokens.backend, { wait: 5 });
+  const started = performance.now();
+  await assert.rejects(gate.require(operation({ name: "the approval is pending" })), Pending);
+  assert.ok(performance.now() - started > 900);
+});
