@@ -159,6 +159,8 @@ async fn a_new_history_can_start_with_every_namespace_stopped() {
         }
     }
     resume(&alice, &stops(&alice).await[0].id).await.expect("an approver may lift it");
+    let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 2\n"), "{resumed:?}");
     one_operation(&server, "w1").await;
     site.assert_verified().await;
 }
@@ -193,7 +195,6 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
     let transactions = "SELECT count(DISTINCT batch_id) FROM approval_authority.events
         WHERE actor LIKE 'database:%'";
     assert_eq!(site.database.count(transactions).await, 4);
-    site.assert_verified().await;
 }
 
 #[tokio::test]

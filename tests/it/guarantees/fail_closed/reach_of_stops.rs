@@ -229,7 +229,8 @@ async fn warning_does_not_reveal_the_addresses_of_another_namespace() {
     let alice = server.caller("alice").await;
     let unknown = reach(&alice, "", "kim@corp.example").await.warning;
     assert_eq!(reach(&alice, "", "sam@corp.example").await.warning, unknown);
-    is_stopped(ask(&corp.agent(&server, "7", None).await, "unlisted", "").await);
+    let refused = ask(&corp.agent(&server, "7", None).await, "unlisted", "").await.unwrap_err();
+    assert_eq!(refusal(&refused).1, "STOPPED");
 }
 
 async fn reach(caller: &Caller, workspace: &str, requester: &str) -> StopResponse {

@@ -87,11 +87,11 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let why = String::from_utf8(too_early.stderr).expect("text");
     assert!(why.contains("stop the servers first") && why.contains("as service, pid"), "{why}");
     server.drain().await;
-    assert!(new_history(&restored).await.contains("cancelled: 1\n"), "and again");
+    assert!(new_history(&restored).await.contains("cancelled: 2\n"), "and again");
 }
 
-/// Regression: if it was killed after the first namespace, the others kept their open approvals,
-/// and servers still started.
+/// Regression: if it was killed halfway, some namespaces kept their open approvals, and
+/// servers still started.
 #[tokio::test]
 #[ignore = "slow"]
 async fn an_interrupted_new_history_keeps_servers_from_starting() {
@@ -122,7 +122,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     interrupted.kill().await.expect("killed");
     holder.rollback().await.expect("released");
     let alive = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'APPROVED'";
-    assert_eq!(database.count(alive).await, 1, "of the second namespace");
+    assert_eq!(database.count(alive).await, 2);
 
     write_deployment(dir.path(), &database.url, "");
     let why = refuses(dir.path()).await;
@@ -132,7 +132,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
     assert!(
         new_history(&database)
             .await
-            .contains("a new history in every namespace; open approvals cancelled: 1\n")
+            .contains("a new history in every namespace; open approvals cancelled: 2\n")
     );
     assert_eq!(database.count(alive).await, 0);
     ServerBuilder::new(&database.url)
