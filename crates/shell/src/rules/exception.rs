@@ -1,8 +1,8 @@
 //! Matches the patterns that exempt a command. A doubtful argument never counts in its favour.
 
 use super::{
-    INSTALLERS, any_glob,
-    format::{Kind, Pattern, Term},
+    INSTALLERS, PRODUCTION, any_glob,
+    format::{Glob, Kind, Pattern, Term},
     glob::glob,
     pattern::{Call, CallOption, Reading, may_take_value},
 };
@@ -28,8 +28,27 @@ impl Call<'_> {
         patterns.iter().any(|pattern| {
             let is_confined = pattern.terms.iter().any(confines);
             let reading = if is_confined { Reading::Subcommands } else { Reading::Complete };
-            self.surely_matches(pattern, reading)
+            self.surely_matches(pattern, reading) && !self.has_other_environment(pattern)
         })
+    }
+
+    /// Whether it mentions production, or sets a variable as in `rake db:reset RAILS_ENV=eu`, and
+    /// the pattern does not.
+    fn has_other_environment(&self, pattern: &Pattern) -> bool {
+        let required = pattern.terms.iter().filter(|term| term.kind != Kind::Absent);
+        let words = required.flat_map(|term| term.alternatives.iter());
+        let words: Vec<&Glob> = words.chain(pattern.programs.iter()).collect();
+        let pattern_mentions = |name: &str| {
+            words.iter().any(|word| word.split(|c: char| !c.is_alphanumeric()).any(|it| it == name))
+        };
+        let pattern_sets = |text: &str| words.iter().any(|it| it.contains('=') && glob(it, text));
+        let is_variable =
+            |name: &str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
+        PRODUCTION.iter().any(|&name| self.mentions.contains(name) && !pattern_mentions(name))
+            || self.operands.iter().any(|operand| {
+                operand.text.split_once('=').is_some_and(|(name, _)| is_variable(name))
+                    && !pattern_sets(&operand.lowercase)
+            })
     }
 
     fn surely_matches(&self, pattern: &Pattern, reading: Reading) -> bool {
@@ -37,19 +56,27 @@ impl Call<'_> {
             && self.has_operands(&pattern.terms, reading)
             && pattern.terms.iter().all(|Term { kind, alternatives }| match kind {
                 Kind::Operand | Kind::AnyOperands => true,
-                Kind::Option => alternatives.iter().any(|option| self.has_only(option)),
+                Kind::Option => self.has_only(alternatives),
                 Kind::Absent => !alternatives.iter().any(|argument| self.may_have(argument)),
                 Kind::Mention | Kind::NoEnvironment | Kind::PathWord => false,
             })
     }
 
-    /// Whether the option is given, and never with another value.
-    fn has_only(&self, pattern: &str) -> bool {
-        let name = pattern.split('=').next().unwrap_or(pattern);
+    /// Whether one of the options is given, and none of them with another value.
+    fn has_only(&self, patterns: &[Glob]) -> bool {
+        let is_named =
+            |option: &&CallOption<'_>| patterns.iter().any(|one| option.matches(option_name(one)));
         let is_certain = |option: &CallOption<'_>| {
-            glob(name, option.name) && option.matches(pattern) && !may_take_value(option.previous)
+            !may_take_value(option.previous)
+                && patterns
+                    .iter()
+                    .any(|one| glob(option_name(one), option.name) && option.matches(one))
         };
-        self.surely_has(pattern)
-            && self.options.iter().filter(|option| option.matches(name)).all(is_certain)
+        patterns.iter().any(|one| self.surely_has(one))
+            && self.options.iter().filter(is_named).all(is_certain)
     }
+}
+
+fn option_name(pattern: &str) -> &str {
+    pattern.split('=').next().unwrap_or(pattern)
 }

@@ -105,20 +105,15 @@ impl Reader {
         if kind != Kind::Operand || programs.iter().any(|name| name.contains('/')) {
             return Err(format!("`{text}` must start with a program's name, without a directory"));
         }
-        Ok(Pattern { programs, terms: self.terms(terms)? })
+        let words: Vec<&str> = terms.split_whitespace().collect();
+        let terms = self.terms(terms)?;
+        check_option_values(&words, &terms)
+            .map_err(|advice| format!("`{text}` has two readings: {advice}"))?;
+        Ok(Pattern { programs, terms })
     }
 
-    /// Reads `--context staging` as `--context=staging`, so that no other word can stand in.
     fn exception(&self, text: &str) -> Result<Pattern, String> {
-        let mut joined = String::new();
-        let mut takes_value = false;
-        for word in text.split_whitespace() {
-            let is_value = takes_value && !word.starts_with(['-', '!']) && word != "...";
-            joined.push(if is_value { '=' } else { ' ' });
-            joined.push_str(word);
-            takes_value = word.starts_with("--") && !word.contains(['=', '|']);
-        }
-        let pattern = self.pattern(joined.trim_start())?;
+        let pattern = self.pattern(text)?;
         let is_loose =
             |term: &Term| matches!(term.kind, Kind::Mention | Kind::NoEnvironment | Kind::PathWord);
         if pattern.terms.iter().any(is_loose) {
@@ -180,6 +175,40 @@ impl Reader {
         }
         Err(format!("`{term}` has too many alternatives, or a set that contains itself"))
     }
+}
+
+/// Only a program knows which of its options take a value, so a pattern must say it with `=`.
+fn check_option_values(words: &[&str], terms: &[Term]) -> Result<(), String> {
+    let is_bare = |option: &str| option.starts_with('-') && !option.contains('=');
+    for (words, terms) in words.windows(2).zip(terms.windows(2)) {
+        if terms[1].kind == Kind::Operand && terms[0].alternatives.iter().any(|one| is_bare(one)) {
+            let option = words[0];
+            let word = words[1];
+            let negation = if terms[0].kind == Kind::Absent { "!" } else { "" };
+            let names = terms[0].alternatives.iter().filter(|one| is_bare(one));
+            let values = &terms[1].alternatives;
+            let pairs =
+                names.flat_map(|name| values.iter().map(move |one| format!("{name}={one}")));
+            return Err(format!(
+                "write `{negation}{}` if `{word}` is the option's value, or `{word} {option}` if \
+                 it is an operand",
+                pairs.collect::<Vec<_>>().join("|")
+            ));
+        }
+    }
+    for word in words {
+        if let Some((others, last)) = word.rsplit_once('|')
+            && let Some((names, value)) = word.split_once('=')
+            && others.split('|').all(is_bare)
+        {
+            return Err(format!(
+                "write `{}={value}` if each option has that value, or `{last}|{others}` if only \
+                 one does",
+                names.replace('|', &format!("={value}|"))
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Only the names of options are case-sensitive.

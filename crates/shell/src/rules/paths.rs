@@ -1,8 +1,8 @@
 //! Classifies a path by its text: its location, and whether it is safe to delete.
 
 use super::{
-    CACHES, DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, OUTSIDE, PROTECTED, SOURCE, STORES,
-    SYSTEM, TEMPLATES, glob::any_glob,
+    CACHES, DATA, DIRECTORIES, EDITABLE, FILES, GENERATED, IRREPLACEABLE, OUTSIDE, PROTECTED,
+    SOURCE, STORES, SYSTEM, TEMPLATES, format::Glob, glob::any_glob,
 };
 use crate::Location;
 
@@ -89,14 +89,10 @@ impl Roots {
 
     /// Whether it is in the project, and neither data, a dump, a key nor a copy of those.
     pub(crate) fn is_ordinary_file(&self, path: &str) -> bool {
-        let name = file_name(path);
-        let mut stems = name.match_indices(['.', '-', '_', '~']).map(|(at, _)| &name[..at]);
         let is_ordinary =
             |inside: String| !has_data(&inside) && !components(&inside).any(|part| part == ".git");
         self.in_project(path).is_some_and(is_ordinary)
-            && name.len() <= MAX_NAME_BYTES
-            && !any_glob(&PROTECTED, &name)
-            && !stems.any(|stem| any_glob(&PROTECTED, stem))
+            && !may_be_copy_of(&PROTECTED, &file_name(path))
     }
 
     /// Whether it is JSON in a directory for data. Elsewhere, JSON is mostly output or settings.
@@ -116,6 +112,18 @@ pub(crate) fn is_store(path: &str) -> bool {
     let name = file_name(path);
     (any_glob(&STORES, &name) || path.starts_with("/dev/") && any_glob(&STORES, path))
         && !any_glob(&TEMPLATES, &name)
+}
+
+/// Whether it is a dump, a key, `.env` or a copy of those.
+pub(crate) fn is_irreplaceable(path: &str) -> bool {
+    let name = file_name(path);
+    may_be_copy_of(&IRREPLACEABLE, &name) && !any_glob(&TEMPLATES, &name)
+}
+
+/// Whether a name matches with or without a suffix such as `.bak`, or is too long to check.
+fn may_be_copy_of(files: &[Glob], name: &str) -> bool {
+    let mut stems = name.match_indices(['.', '-', '_', '~', '*']).map(|(at, _)| &name[..at]);
+    name.len() > MAX_NAME_BYTES || any_glob(files, name) || stems.any(|stem| any_glob(files, stem))
 }
 
 fn file_name(path: &str) -> String {

@@ -40,7 +40,7 @@ pub(crate) struct Call<'a> {
     pub(crate) program: String,
     pub(super) options: Vec<CallOption<'a>>,
     pub(super) operands: Vec<Operand<'a>>,
-    mentions: &'a BTreeSet<String>,
+    pub(super) mentions: &'a BTreeSet<String>,
 }
 
 pub(super) struct CallOption<'a> {

@@ -7,7 +7,10 @@ use crate::{
     Match, ParseError,
     rules::{
         OVERWRITE_DATA, Rule,
-        paths::{Path, components, expand_braces, is_editable, is_glob, is_store, may_overlap},
+        paths::{
+            Path, components, expand_braces, is_editable, is_glob, is_irreplaceable, is_store,
+            may_overlap,
+        },
         program_name,
     },
     syntax::{Command, Redirect, Text, Word},
@@ -18,6 +21,9 @@ const MAX_SOURCE_FILES: usize = 5;
 
 /// The options with which `rm` removes only the files that it names.
 const PLAIN_OPTIONS: [&str; 8] = ["-f", "-v", "-i", "-fv", "-vf", "--force", "--verbose", "--"];
+
+/// These replace the content of a file.
+const WRITERS: [&str; 4] = [">", "tee", "sponge", "dd"];
 
 /// The arguments that `find` or `xargs` gives a command at run time.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -100,25 +106,65 @@ impl<'r> Walker<'_, 'r> {
     ) -> Walked {
         let own_redirects = command.redirects.len() - command.inherited_redirects;
         for (index, (redirect, file)) in command.redirects.iter().enumerate() {
-            let name = file.as_str();
-            if *redirect != Redirect::Overwrite || name.starts_with("/dev/") && !is_store(name) {
-                continue;
-            }
-            self.spend(name.len())?;
-            let expanded = self.expand(file, context)?;
-            let paths = self.resolve(expanded.as_deref())?;
-            let destroys = index < own_redirects && empties_its_output(command)
-                || is_store(expanded.as_deref().unwrap_or(name))
-                || paths.iter().flatten().any(|path| self.roots.is_json_data(path));
-            if let Some(rule) = self.rules.get(OVERWRITE_DATA).filter(|_| destroys) {
-                let operator = Word { text: Text::line(">"), ..Word::default() };
-                self.delete(rule, ">".to_owned(), &[&operator, file], context)?;
-            } else if let [Some(path)] = &Vec::from_iter(paths)[..] {
+            let empties = index < own_redirects && empties_its_output(command);
+            if *redirect == Redirect::Overwrite
+                && let Some(path) = self.overwrite_file(">", file, empties, context)?
+            {
                 let scope = source.span_of(command.span.end..command.certain_end);
-                self.deletions.written.push((path.clone(), scope));
+                self.deletions.written.push((path, scope));
             }
         }
         Ok(())
+    }
+
+    /// Reports a `tee`, a `sponge` or a `dd` that replaces data.
+    pub(super) fn overwrite_arguments(
+        &mut self,
+        program: &str,
+        arguments: &[&Word],
+        context: &Context,
+    ) -> Walked {
+        let mut options =
+            arguments.iter().map(|word| word.as_str()).take_while(|word| *word != "--");
+        if program == "dd" {
+            for word in arguments.iter().filter(|word| word.as_str().starts_with("of=")) {
+                let text = word.text.slice("of=".len()..word.text.len());
+                self.overwrite_file(program, &Word { text, ..Word::default() }, false, context)?;
+            }
+        } else if matches!(program, "tee" | "sponge")
+            && !options.any(|option| matches!(option, "-a" | "-ai" | "-ia" | "--append"))
+        {
+            for file in operands(arguments) {
+                self.overwrite_file(program, file, false, context)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Treats the write as a deletion if it destroys data. Otherwise returns the path, if certain.
+    fn overwrite_file(
+        &mut self,
+        writer: &str,
+        file: &Word,
+        empties: bool,
+        context: &Context,
+    ) -> Result<Option<Path>, ParseError> {
+        let name = file.as_str();
+        if name.starts_with("/dev/") && !is_store(name) {
+            return Ok(None);
+        }
+        self.spend(name.len())?;
+        let expanded = self.expand(file, context)?;
+        let mut paths = self.resolve(expanded.as_deref())?;
+        let destroys = empties
+            || is_store(expanded.as_deref().unwrap_or(name))
+            || paths.iter().flatten().any(|path| self.roots.is_json_data(path));
+        if let Some(rule) = self.rules.get(OVERWRITE_DATA).filter(|_| destroys) {
+            let program = Word { text: Text::line(writer), ..Word::default() };
+            self.delete(rule, writer.to_owned(), &[&program, file], context)?;
+            return Ok(None);
+        }
+        Ok(if paths.len() == 1 { paths.pop_first().flatten() } else { None })
     }
 
     /// Reports the deletion unless every target is disposable.
@@ -163,6 +209,10 @@ impl<'r> Walker<'_, 'r> {
             && context.supplied == Supplied::Nothing
             && options.all(|option| PLAIN_OPTIONS.contains(&option));
         for target in &targets {
+            // Agents often write a scratch `.env` or key in a temporary directory.
+            if !WRITERS.contains(&program) && self.names_irreplaceable_file(target, context)? {
+                return Ok(false);
+            }
             if !(self.is_disposable(target, context)? || is_plain_rm && self.may_remove(target)?) {
                 return Ok(false);
             }
@@ -172,6 +222,17 @@ impl<'r> Walker<'_, 'r> {
             Supplied::DisposableArguments => !context.elsewhere,
             _ => !targets.is_empty(),
         })
+    }
+
+    fn names_irreplaceable_file(
+        &mut self,
+        target: &Word,
+        context: &Context,
+    ) -> Result<bool, ParseError> {
+        let path = self.expand(target, context)?.unwrap_or_default();
+        let paths = expand_braces(&path);
+        self.spend(paths.iter().map(String::len).sum())?;
+        Ok(paths.iter().any(|path| is_irreplaceable(path)))
     }
 
     /// Whether the line wrote the file itself, or an agent's edit tool could overwrite it anyway.

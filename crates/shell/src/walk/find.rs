@@ -1,7 +1,11 @@
 //! Decides whether `find` selects only disposable files.
 
 use super::{Context, WORD_COST, Walker, deletions::Supplied};
-use crate::{ParseError, rules::program_name, syntax::Word};
+use crate::{
+    ParseError,
+    rules::{paths::is_irreplaceable, program_name},
+    syntax::Word,
+};
 
 impl Walker<'_, '_> {
     /// Whether `find … -print0 | xargs -0 …` passes only disposable paths. Without `-print0`, a
@@ -52,6 +56,9 @@ impl Walker<'_, '_> {
         let names = required_names(expression);
         let longest = arguments.iter().map(|word| word.len()).max().unwrap_or(0);
         self.spend(roots.len() * (names.len() + 1) * (WORD_COST + longest))?;
+        if roots.iter().chain(&names).any(|name| is_irreplaceable(name)) {
+            return Ok(false);
+        }
         for root in roots {
             let mut by_name = !names.is_empty();
             for name in &names {

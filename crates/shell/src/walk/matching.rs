@@ -1,6 +1,6 @@
 //! Applies the rules to one program and its arguments.
 
-use super::{COMMAND_COST, Context, WORD_COST, Walked, Walker, deletions::Supplied};
+use super::{COMMAND_COST, Context, WORD_COST, Walked, Walker, deletions::Supplied, environment};
 use crate::{
     Match, ParseError,
     rules::{self, Call, EXEMPT, INSTALLERS, OTHER_DELETE, RULES, Rule, literal_words},
@@ -43,6 +43,7 @@ impl<'r> Walker<'_, 'r> {
     pub(super) fn run(&mut self, words: &[&Word], outer: &Context) -> Walked {
         let [program, arguments @ ..] = words else { return Ok(()) };
         self.secrets.keep_visible(program);
+        self.has_set_variables |= environment::is_set_by_program(program, arguments);
         let call = self.call(words, outer)?;
         let mut context = self.with_exceptions(&call, words, outer);
         if self.opens_scratch_database(&call.program, arguments, outer)? {
@@ -50,6 +51,7 @@ impl<'r> Walker<'_, 'r> {
         }
         self.note_directory(&call.program, arguments, &context)?;
         self.note_moves(&call.program, arguments, &context)?;
+        self.overwrite_arguments(&call.program, arguments, &context)?;
         if rules::is_known(&call.program) && !call.surely_installs() {
             self.apply(RULES, &call, words, &context)?;
         }
@@ -63,6 +65,8 @@ impl<'r> Walker<'_, 'r> {
         let is_plain = |word: &&Word| word.text.is_literal() && !word.as_str().contains('{');
         let may_except = self.is_hook
             && !outer.elsewhere
+            && !outer.has_own_variables
+            && !self.has_set_variables
             && self.is_in_project()
             && outer.supplied == Supplied::Nothing
             && words.iter().all(is_plain);

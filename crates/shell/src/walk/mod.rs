@@ -2,6 +2,7 @@
 
 mod deletions;
 mod directories;
+mod environment;
 mod find;
 mod inputs;
 mod matching;
@@ -50,6 +51,8 @@ struct Walker<'a, 'r> {
     directories: Directories,
     /// The words for production in the line's assignments, and in the paths after `source`.
     environments: BTreeSet<String>,
+    /// An earlier command may have set variables for all that follow.
+    has_set_variables: bool,
     /// A function may replace `cd`.
     has_functions: bool,
     /// What the line has assigned to each variable.
@@ -73,6 +76,8 @@ struct Context {
     /// It parses as bash, but may be in another language.
     may_be_other_code: bool,
     repeats: bool,
+    /// An assignment before it, or a wrapper such as `env`, sets variables for it.
+    has_own_variables: bool,
     /// It is a `cd` or `pushd`, and the next command runs in the same shell only if it succeeds.
     is_certain_cd: bool,
     /// The ids of the rules that have an exception for this very command.
@@ -125,6 +130,7 @@ pub(crate) fn line<'r>(
         deletions: Deletions::default(),
         directories: Directories::default(),
         environments: BTreeSet::new(),
+        has_set_variables: false,
         has_functions: false,
         variables: BTreeMap::new(),
         files: BTreeMap::new(),
@@ -220,6 +226,9 @@ impl Walker<'_, '_> {
         mentions.extend(context.mentions.iter().cloned());
         mentions.extend(self.environments.iter().cloned());
         context.mentions = Rc::new(mentions);
+        context.has_own_variables |= !command.assignments.is_empty();
+        // `for` sets a variable, and a command that repeats also sees those that are set later.
+        self.has_set_variables |= context.repeats || environment::is_set_by_syntax(command);
 
         for word in words() {
             self.secrets.visit(word, context.depth);

@@ -6,7 +6,9 @@
 
 use std::rc::Rc;
 
-use super::{Context, Walked, Walker, deletions::Supplied, directories::DIRECTORY_OPTIONS};
+use super::{
+    Context, Walked, Walker, deletions::Supplied, directories::DIRECTORY_OPTIONS, environment,
+};
 use crate::{
     rules::{self, Call, Code, Language, NOUNS, any_glob, is_destructive_script, program_name},
     syntax::{Text, Word, expanded_names},
@@ -76,6 +78,7 @@ impl Walker<'_, '_> {
         let mut context = outer.deeper()?;
         self.analysis.changes_directory |= wrapper == Wrapper::Remote;
         context.elsewhere |= wrapper != Wrapper::Local || matches!(program, "su" | "runuser");
+        context.has_own_variables |= environment::is_set_by_wrapper(words[0]);
         if matches!(program, "xargs" | "parallel") {
             context.supplied = match context.supplied {
                 Supplied::DisposableOnStdin => Supplied::DisposableArguments,
@@ -89,6 +92,8 @@ impl Walker<'_, '_> {
         for (at, word) in arguments.iter().enumerate() {
             let text = word.as_str();
             let previous = at.checked_sub(1).map_or("", text_at);
+            // `words` starts with the wrapper, so this is the word before `word`.
+            context.has_own_variables |= environment::is_set_by_wrapper(words[at]);
             if let Some(directory) = directory_option(program, text, text_at(at + 1)) {
                 self.analysis.changes_directory = true;
                 if !context.elsewhere {

@@ -36,6 +36,28 @@ fn lines_that_only_resemble_an_exception_are_held() {
 }
 
 #[test]
+fn dumps_keys_and_env_files_are_held_in_disposable_directories() {
+    for target in ["tmp/prod.dump", "build/release.jks", ".env.orig", "id_rsa~", "/tmp/a.{o,pem}"] {
+        assert_eq!(matched(&format!("rm {target}")), ["delete-files"], "{target}");
+    }
+    assert_all(true, "find tmp -name '*.dump' -delete");
+    assert_all(false, "rm -r build\nrm dist/a.json dist/.env.example\necho A=1 > /tmp/a/.env");
+}
+
+#[test]
+fn redirection_tee_and_dd_protect_the_same_files() {
+    for writer in ["ls > ", "ls | tee ", "ls | sudo tee a.log ", "ls | sponge ", "dd if=a of="] {
+        for file in [".env.staging", "a.tfstate", "a.parquet", "data/a.json", "/dev/sda"] {
+            assert_eq!(matched(&format!("{writer}{file}")), ["overwrite-data"], "{writer}{file}");
+        }
+        for file in [".env.example", "a.txt", "/tmp/a.db", "/dev/null"] {
+            assert_all(false, &format!("{writer}{file}"));
+        }
+    }
+    assert_all(false, "ls | tee -a a.csv");
+}
+
+#[test]
 fn default_of_a_variable_may_be_the_program() {
     for line in
         ["${u:-dropdb x}", "\"${A-dropdb}\" x", "sudo ${A:=dropdb} x", "${A:-${B:-dropdb}} x"]
@@ -213,7 +235,8 @@ fn reference_page_is_current() {
         ("Temporary directories", "paths", "outside"),
         ("Source and text files", "paths", "editable"),
         ("Protected files", "paths", "protected"),
-        ("Files that `>` may not overwrite", "paths", "stores"),
+        ("Dumps, keys and `.env`", "paths", "irreplaceable"),
+        ("Files that `>`, `tee` and `dd` may not overwrite", "paths", "stores"),
     ] {
         writeln!(generated, "| {label} | {} |", list(section, key)).unwrap();
     }

@@ -13,7 +13,7 @@ holds = ["shopctl payouts send"]
 
 [[rule]]
 id = "kubernetes-apply"
-except = ["$kubectl apply --context staging !--server"]
+except = ["$kubectl apply --context=staging !--server", "kubectl apply -n=qa|--namespace=qa"]
 passes = ["kubectl --context=staging apply -f a"]
 
 [[rule]]
@@ -27,6 +27,15 @@ except = ["rm scratch/*", "sudo ..."]
 [[rule]]
 id = "database-drop"
 except = ["psql --dbname=scratch"]
+
+[[rule]]
+id = "database-reset"
+except = ["rails db:reset", "rake db:reset ...", "rake db:drop RAILS_ENV=test", "rake db:drop prod-copy"]
+
+[[rule]]
+id = "production-shell"
+message = "Runs a command in production"
+commands = ["kubectl exec --context=prod"]
 "#;
 
 #[test]
@@ -37,6 +46,8 @@ fn own_rules_are_found_behind_wrappers_and_hide_no_built_in_rule() {
         ("echo shopctl payouts send", &[]),
         ("ssh a 'sudo shopctl payouts send'", &["payout"]),
         ("shopctl payouts delete", &["other-delete", "payout"]),
+        ("kubectl --context prod exec web -- ls", &["production-shell"]),
+        ("kubectl --context qa exec prod -- ls", &[]),
         ("shopctl run dropdb a", &["database-drop"]),
     ] {
         assert_eq!(selected(&rules, line, PROJECT), expected, "{line}");
@@ -49,6 +60,10 @@ fn exception_applies_only_to_what_the_hook_selects() {
     for line in [
         "timeout 9 kubectl apply -f a --context staging",
         "make deploy-docs",
+        "kubectl -n qa apply -k a",
+        "CI=1 ls && bundle exec rails db:reset; export A=1",
+        "rake db:drop RAILS_ENV=test",
+        "rake db:drop prod-copy",
         "rm -rf scratch/a",
         "psql --dbname scratch -c 'DROP TABLE t'",
     ] {
@@ -75,6 +90,8 @@ fn exception_covers_one_command_and_nothing_that_resembles_it() {
         "kubectl apply # --context staging",
         "cat a | xargs kubectl apply --context staging",
         "ssh a kubectl apply --context staging",
+        "kubectl apply -k qa -n eu",
+        "kubectl apply -n qa --namespace eu",
         "make deploy-docs deploy",
         "make -s deploy deploy-docs",
         "rm -rf src scratch/a",
@@ -84,6 +101,50 @@ fn exception_covers_one_command_and_nothing_that_resembles_it() {
         r"psql --dbname scratch -c '\c shop' -c 'DROP TABLE t'",
     ] {
         assert!(!selected(&rules, line, PROJECT).is_empty(), "{line}");
+    }
+}
+
+#[test]
+fn exception_does_not_apply_in_another_environment() {
+    let rules = RuleSet::parse(RULES).unwrap();
+    for line in [
+        "RAILS_ENV=production bin/rails db:reset",
+        "DATABASE_URL=eu bundle exec rails db:reset",
+        "A=1 sh -c 'rails db:reset'",
+        "A=1; rails db:reset",
+        "export A=1 && rails db:reset",
+        "builtin unset A; rails db:reset",
+        ". ./eu.sh; rails db:reset",
+        "eval \"$(acme variables)\"; rails db:reset",
+        ": ${A:=1}; rails db:reset",
+        "cp .env.eu .env && rails db:reset",
+        "env -u A rails db:reset",
+        "time A=1 rails db:reset",
+        "npx dotenv -e eu -- rails db:reset",
+        "uv run --env-file eu rails db:reset",
+        "for A in eu; do rails db:reset; done",
+        "f() { rails db:reset; }; A=1 f",
+        "rake db:reset DATABASE_URL=eu",
+        "rails db:reset --environment=production",
+        "/srv/prod/bin/rails db:reset",
+    ] {
+        assert!(selected(&rules, line, PROJECT).contains(&"database-reset"), "{line}");
+    }
+}
+
+#[test]
+fn pattern_with_two_readings_is_refused_with_both_spellings() {
+    for key in ["commands", "except"] {
+        for (terms, spellings) in [
+            ("--context prod", ["`--context=prod`", "`prod --context`"]),
+            ("-n a|b ...", ["`-n=a|-n=b`", "`a|b -n`"]),
+            ("!-n a", ["`!-n=a`", "`a !-n`"]),
+            ("-n|--namespace=a", ["`-n=a|--namespace=a`", "`--namespace=a|-n`"]),
+        ] {
+            let text = format!("[[rule]]\nid = 'a'\n{key} = ['kubectl exec {terms}']");
+            let error = RuleSet::parse(&text).unwrap_err().to_string();
+            assert!(spellings.iter().all(|one| error.contains(one)), "{error}");
+        }
     }
 }
 
@@ -103,7 +164,7 @@ fn invalid_file_is_refused_with_its_problem() {
         (RULES.replace("delete-files", "deploy"), "used twice"),
         (RULES.replace("deploy-docs", "@docs"), "only have operands and options"),
         (RULES.replace("send|", ""), "`payout` does not hold it"),
-        (RULES.replace("=staging", "=prod"), "`kubernetes-apply` holds it"),
+        (RULES.replace("=staging apply", "=prod apply"), "`kubernetes-apply` holds it"),
     ] {
         let error = RuleSet::parse(&text).and_then(|rules| rules.check_examples()).unwrap_err();
         assert!(error.to_string().contains(problem), "{error}");
