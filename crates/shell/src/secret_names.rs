@@ -12,37 +12,43 @@ pub enum Place {
 }
 
 /// How the name of a secret ends in any place. All lists are in the form of [`letters`].
-const ENDINGS: [&str; 7] = [
+const ENDINGS: [&str; 19] = [
     "accesstoken",
     "apikey",
+    "apisecret",
+    "apitoken",
+    "appsecret",
     "authtoken",
+    "bearertoken",
     "clientsecret",
+    "consumersecret",
     "password",
+    "privatetoken",
     "refreshtoken",
     "secretaccesskey",
+    "secretkey",
+    "secrettoken",
+    "sessiontoken",
+    "sharedsecret",
+    "signingsecret",
+    "webhooksecret",
 ];
 
-const COMMAND_ENDINGS: [&str; 3] = ["secret", "secretkey", "token"];
+const COMMAND_ENDINGS: [&str; 2] = ["secret", "token"];
 
 /// In a command, these usually name a file.
 const FIELD_ENDINGS: [&str; 2] = ["passphrase", "privatekey"];
 
 /// Only complete names match, because approvers need to see `secret_name` and `from_token`.
-const QUERY_NAMES: [&str; 9] = [
-    "apitoken",
-    "privatetoken",
-    "secret",
-    "sig",
-    "signature",
-    "token",
-    "xamzcredential",
-    "xamzsecuritytoken",
-    "xamzsignature",
-];
+const QUERY_NAMES: [&str; 7] =
+    ["secret", "sig", "signature", "token", "xamzcredential", "xamzsecuritytoken", "xamzsignature"];
 
 /// These match anywhere in a name.
 const HEADER_WORDS: [&str; 8] =
     ["auth", "cred", "key", "pass", "secret", "session", "sign", "token"];
+
+/// These words contain one of [`HEADER_WORDS`] only by chance.
+const ORDINARY_WORDS: [&str; 5] = ["assignee", "assignees", "author", "authors", "bypass"];
 
 /// What forms append to the name of a secret that is typed twice, besides a number.
 const REPETITIONS: [&str; 4] = ["again", "confirm", "confirmation", "repeat"];
@@ -55,17 +61,24 @@ pub fn is_secret(place: Place, name: &str) -> bool {
     if name.contains('/') {
         return false;
     }
-    let name = letters(name);
-    let stem = name.trim_end_matches(|c: char| c.is_ascii_digit());
+    let plain = letters(name);
+    let stem = plain.trim_end_matches(|c: char| c.is_ascii_digit());
     let stem = REPETITIONS.iter().find_map(|word| stem.strip_suffix(word)).unwrap_or(stem);
     let has_ending = |endings: &[&str]| endings.iter().any(|ending| stem.ends_with(ending));
     has_ending(&ENDINGS)
         || match place {
             Place::Command => has_ending(&COMMAND_ENDINGS),
-            Place::Header => HEADER_WORDS.iter().any(|word| name.contains(word)),
-            Place::Query => has_ending(&FIELD_ENDINGS) || QUERY_NAMES.contains(&name.as_str()),
+            // `X-Vercel-Protection-Bypass` holds a secret, unlike `X-Bypass-Trash`.
+            Place::Header => has_header_word(name) || stem.ends_with("bypass"),
+            Place::Query => has_ending(&FIELD_ENDINGS) || QUERY_NAMES.contains(&plain.as_str()),
             Place::Body => has_ending(&FIELD_ENDINGS),
         }
+}
+
+fn has_header_word(name: &str) -> bool {
+    let words = name.split(['-', '_']).map(letters);
+    let rest: String = words.filter(|word| !ORDINARY_WORDS.contains(&word.as_str())).collect();
+    HEADER_WORDS.iter().any(|word| rest.contains(word))
 }
 
 /// Whether a value turns something on or off, as in `require_password=0`, or removes it.
@@ -76,4 +89,24 @@ pub fn is_switch(value: &str) -> bool {
 /// The letters and digits of a name in lower case, so that `API-Key` and `apiKey` are equal.
 pub fn letters(name: &str) -> String {
     name.chars().filter(|c| c.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compound_names_are_secret_but_ordinary_words_are_not() {
+        for (place, names, expected) in [
+            (Place::Body, "api_token secret_key stripeWebhookSecret", true),
+            (Place::Body, "token key secret page_token secret_key_id", false),
+            (Place::Header, "X-Author x-assignee X-Bypass-Trash", false),
+            (Place::Header, "X-CSRFToken X-Authorization X-Author-Key X-Protection-Bypass", true),
+            (Place::Command, "PGPASSWORD", true),
+        ] {
+            for name in names.split(' ') {
+                assert_eq!(is_secret(place, name), expected, "{name}");
+            }
+        }
+    }
 }

@@ -285,7 +285,7 @@ fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
     let string = json!({"type": "string"});
     let properties = json!({
         "pin": {"allOf": [{"format": "password"}]},
-        "hooks": {"items": {"properties": {"webhookSecret": {"type": ["string", "null"]}}}},
+        "hooks": {"items": {"properties": {"pushSecret": {"type": ["string", "null"]}}}},
         "client_secret": string,
         "has_secret": {"type": "boolean"},
         "authorized_keys": {"type": "string", "writeOnly": true},
@@ -301,7 +301,7 @@ fn secret_fields_are_listed_but_not_paging_tokens_or_write_only_fields() {
             "requestBody": {"content": {"application/json": {"schema": user}}},
         }}},
     }));
-    assert!(draft.text.contains(r#" = ["bot_token", "pin", "webhookSecret"]"#), "{}", draft.text);
+    assert!(draft.text.contains(r#" = ["bot_token", "pin", "pushSecret"]"#), "{}", draft.text);
 }
 
 #[test]

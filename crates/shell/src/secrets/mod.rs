@@ -4,13 +4,14 @@
 //! masked wherever it stands. Any other value could be code, and is masked only where the walk
 //! knows that it is not: in an assignment, or in an option of a known program.
 
+mod documents;
 mod patterns;
 
 use std::{collections::BTreeSet, ops::Range};
 
 use self::patterns::{credential, header_value, is_secret_option, prefixed_tokens};
 use crate::{
-    secret_names::{Place, is_secret},
+    secret_names::{Place, is_secret, is_switch},
     syntax::{Text, Word, expanded_names, is_name_byte},
 };
 
@@ -64,7 +65,7 @@ fn named_value(word: &str) -> Option<(&str, Range<usize>)> {
             return None;
         }
         if is_secret(Place::Command, name) {
-            return (start < word.len()).then_some((name, start..word.len()));
+            return (!is_switch(word.get(start..)?)).then_some((name, start..word.len()));
         }
     }
     None
@@ -147,6 +148,10 @@ struct Candidate {
 #[derive(Default)]
 pub(crate) struct Secrets {
     candidates: Vec<Candidate>,
+    /// The values in here-documents that go to a file.
+    saved: Vec<Candidate>,
+    /// All that an interpreter or a database client may run, including such a file.
+    interpreted: Vec<Range<usize>>,
     /// Each with its depth.
     scripts: Vec<(Range<usize>, usize)>,
     /// Words that surely set a variable.
@@ -280,7 +285,9 @@ impl Secrets {
     }
 
     pub(crate) fn maskable(&self) -> impl Iterator<Item = &Text> {
-        let maskable = self.candidates.iter().filter(|candidate| self.may_mask(candidate));
+        let saved = self.saved.iter().filter(|candidate| !self.is_interpreted(&candidate.value));
+        let maskable =
+            self.candidates.iter().chain(saved).filter(|candidate| self.may_mask(candidate));
         maskable.map(|candidate| &candidate.value)
     }
 

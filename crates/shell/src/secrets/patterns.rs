@@ -87,7 +87,7 @@ pub(super) fn header_value(header: &str) -> Option<Range<usize>> {
         Some((scheme, rest)) if scheme.chars().all(char::is_alphabetic) => rest,
         _ => value,
     };
-    (has_secret && !secret.is_empty()).then_some(header.len() - secret.len()..header.len())
+    (has_secret && !is_switch(secret)).then_some(header.len() - secret.len()..header.len())
 }
 
 /// The password in `word`, if the program takes credentials there.

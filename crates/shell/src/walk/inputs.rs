@@ -232,12 +232,15 @@ impl Walker<'_, '_> {
             }
             let is_file_name =
                 matches!(previous, "-f" | "--file") || word.as_str().starts_with("--file=");
+            let is_env_file = previous == "--env-file" || word.as_str().starts_with("--env-file=");
             previous = word.as_str();
             // `mysql -e"DROP TABLE t"`
             let attached = ["-e", "-c", "-q", "-Q"].iter().any(|o| word.as_str().starts_with(o));
             let text = word.text.slice(if attached { 2 } else { 0 }..word.text.len());
             inputs.push(Input { is_file_name, ..Input::new(text) });
-            self.collect(self.written_to(word), &mut inputs)?;
+            if !is_env_file {
+                self.collect(self.written_to(word), &mut inputs)?;
+            }
             inputs.extend(self.expansions(word, 1)?);
         }
         let mut context = context.clone();
@@ -274,6 +277,7 @@ impl Walker<'_, '_> {
     }
 
     pub(super) fn code(&mut self, language: Language, text: &Text, context: &Context) -> Walked {
+        self.secrets.note_interpreted(text);
         let code = Code::new(text.as_str());
         self.spend(WORD_COST + text.len() + code.token_count() * WORD_COST / 2)?;
         let mut has_built_in_rule = false;

@@ -195,6 +195,9 @@ impl Walker<'_, '_> {
                 && before.chars().all(|c| c.is_whitespace() || "&;(".contains(c))
                 && operators_before(index + 1, &commands, source) == "&&";
             self.pipe_into(command, &commands[..index], source, &mut context)?;
+            if !context.may_be_other_code && !context.stdin.is_empty() {
+                self.secrets.visit_saved_documents(command, &commands, context.depth);
+            }
             self.command(command, source, context)?;
         }
         Ok(())

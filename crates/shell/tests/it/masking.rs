@@ -71,6 +71,23 @@ fn literal_secrets_are_masked() {
 }
 
 #[test]
+fn secrets_of_a_document_that_goes_to_a_file_are_masked() {
+    for (line, secret) in [
+        ("cat > .env <<E\nHOST=é\nDB_PASSWORD=█\nUSE_TOKEN=true\nE", "abc"),
+        ("cat <<'E' >> .env\nexport A_TOKEN=\"█\" # new\nE", "a b&c"),
+        ("cat > .env <<'E'\nA_SECRET=█\nE", "a$1"),
+        ("sudo tee .env >/dev/null <<E\nTOKEN=█\nE", "abc"),
+        ("cat <<E | sudo tee .env\nTOKEN=█\nE", "abc"),
+        ("cat > .env <<E\nTOKEN=█\nE\nsource .env", "abc"),
+        ("cat > .env <<E\nTOKEN=█\nE\nnode --env-file=.env a.js", "abc"),
+        ("cat > credentials <<E\naws_secret_access_key = █\nE", "a/b"),
+        ("cat > a.sh <<E\nTOKEN=█ reboot\nE", "abc"),
+    ] {
+        assert_eq!(shown(&line.replace('█', secret), "").0, line);
+    }
+}
+
+#[test]
 fn only_the_innermost_word_is_masked() {
     for (line, expected) in [
         ("sh -c 'TOKEN=a; rm -rf src'", "sh -c 'TOKEN=█; rm -rf src'"),
@@ -162,6 +179,21 @@ fn what_may_run_or_name_a_target_stays_visible() {
         "ghp_0123456789abcdef",
         "rm -r ghp_0123456789abcdef",
         "cat <<E\na://b:$(reboot)@c\nE",
+        "cat > .env <<E\nTOKEN=$(reboot)\nE",
+        "cat > .env <<'E'\nTOKEN=\"$(reboot)\"\nE",
+        "cat > .env <<E\nTOKEN=a;reboot\nE",
+        "cat > .env <<E\nTOKEN= reboot\nE",
+        "cat > .env <<E\nTOKEN='rm -rf src'\nE",
+        "cat > .env <<E\nA='\nTOKEN='; reboot; '\n'\nE",
+        "cat > .env <<E\nTOKEN=reboot\nE\n. .env; $TOKEN",
+        "cat > .env <<E\ntoken=Shop.close\nE\nruby .env",
+        "cat > a <<E\nUPDATE users SET\npassword=NULL\nE\npsql < a",
+        "cat > Makefile <<'E'\nTOKEN=reboot\na:; $(TOKEN)\nE\nmake",
+        "tee a <<E | acme\ntoken=Shop.close\nE",
+        "tee >(acme) <<E\ntoken=Shop.close\nE",
+        "acme > a <<E\ntoken=Shop.close\nE",
+        "helm upgrade a b --set usePassword=false",
+        "curl -H 'X-Skip-Auth: true' x",
         "docker run --name mysql -p3306:3306 a",
         "acme destroy mysql -pproduction",
         "TOKEN=abc echo 'unparsable",

@@ -1,0 +1,122 @@
+//! Finds the secrets in a here-document that only goes to a file, as in `cat > .env <<EOF`.
+
+use std::ops::Range;
+
+use super::{Candidate, Secrets};
+use crate::{
+    rules::paths::is_store,
+    secret_names::{Place, is_secret, is_switch},
+    syntax::{Command, Redirect, Text, Word, is_name_byte},
+};
+
+/// The value in a `NAME=value` line.
+struct Setting<'a> {
+    name: &'a str,
+    /// Its place in the line, without its quotes.
+    value: Range<usize>,
+    /// Whether a shell that reads the line would take all of the value for data.
+    is_inert: bool,
+}
+
+impl Secrets {
+    /// `script` has all commands of the script, including `command`.
+    pub(crate) fn visit_saved_documents(
+        &mut self,
+        command: &Command,
+        script: &[Command],
+        depth: usize,
+    ) {
+        let files = destinations(command);
+        if files.is_empty()
+            || script.iter().any(|other| other.upstream.contains(&command.span.start))
+        {
+            return;
+        }
+        let stages = script.iter().filter(|other| command.upstream.contains(&other.span.start));
+        let source = match stages.collect::<Vec<_>>()[..] {
+            [] => command,
+            [only] if only.words.iter().map(|word| word.as_str()).eq(["cat"]) => only,
+            _ => return,
+        };
+        let is_data_file = files.iter().all(|file| is_store(file.as_str()));
+        for (redirect, body) in source.redirects.iter().rev().skip(source.inherited_redirects) {
+            if *redirect == Redirect::Document {
+                self.visit_settings(&body.text, is_data_file, depth);
+            }
+        }
+    }
+
+    /// Any other file than a data file may be a program, so only single words are masked there.
+    fn visit_settings(&mut self, body: &Text, is_data_file: bool, depth: usize) {
+        // A Makefile expands `$(NAME)`.
+        let expansions = body.as_str().split("$(").skip(1).filter_map(|rest| rest.split_once(')'));
+        self.expanded.extend(expansions.map(|(name, _)| name.to_owned()));
+        let mut start = 0;
+        let mut may_be_in_quotes = false;
+        for line in body.as_str().split('\n') {
+            if let Some(Setting { name, value, is_inert }) = secret_setting(line, is_data_file) {
+                let value = body.slice(start + value.start..start + value.end);
+                if is_data_file && is_inert && !may_be_in_quotes {
+                    self.assignments.push(value.span());
+                }
+                if value.is_literal() {
+                    self.saved.push(Candidate { value, name: Some(name.to_owned()), depth });
+                }
+            }
+            may_be_in_quotes |= !line.starts_with('#')
+                && ['"', '\''].iter().any(|quote| line.matches(*quote).count() % 2 == 1);
+            start += line.len() + 1;
+        }
+    }
+
+    pub(crate) fn note_interpreted(&mut self, code: &Text) {
+        self.interpreted.push(code.span());
+    }
+
+    pub(super) fn is_interpreted(&self, value: &Text) -> bool {
+        let start = value.span().start;
+        self.interpreted.iter().any(|code| code.contains(&start))
+    }
+}
+
+/// The files to which `cat` or `tee` copies its input. Empty if it may go anywhere else.
+fn destinations<'a>(command: &Command<'a>) -> Vec<&'a Word> {
+    let mut words = command.words.iter().copied().skip_while(|word| word.as_str() == "sudo");
+    let mut files: Vec<&Word> = match words.next().map(Word::as_str) {
+        Some("cat") => Vec::new(),
+        Some("tee") => words.filter(|word| !word.as_str().starts_with('-')).collect(),
+        _ => return Vec::new(),
+    };
+    for &(redirect, word) in &command.redirects {
+        match redirect {
+            Redirect::Overwrite | Redirect::Append => files.push(word),
+            Redirect::Other if word.as_str() != "1" => return Vec::new(),
+            Redirect::Other | Redirect::Read | Redirect::Document => {}
+        }
+    }
+    files.retain(|file| file.as_str() != "/dev/null");
+    let is_file =
+        |file: &&Word| file.substitutions.is_empty() && !file.as_str().starts_with("/dev/");
+    if files.iter().all(is_file) { files } else { Vec::new() }
+}
+
+/// Only a data file, such as AWS's `credentials`, may have spaces around the `=`.
+fn secret_setting(line: &str, is_data_file: bool) -> Option<Setting<'_>> {
+    let spaced = line.split_once(" = ").filter(|(name, _)| is_data_file && !name.contains('='));
+    let (name, rest) = spaced.or_else(|| line.split_once('='))?;
+    // The line can be commented out, or an item of a list in YAML.
+    let name = name.trim_start_matches([' ', '\t', '#', '-']);
+    let name = name.strip_prefix("export ").unwrap_or(name);
+    let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\''));
+    let value = match quote {
+        Some(quote) => rest[1..].split_once(quote)?.0,
+        None => rest.split(char::is_whitespace).next()?,
+    };
+    let start = line.len() - rest.len() + usize::from(quote.is_some());
+    let special = if quote.is_some() { "\\" } else { "\\;&|<>()'\"" };
+    let has_secret = name.bytes().all(|byte| is_name_byte(byte) || b"-.".contains(&byte))
+        && (is_secret(Place::Command, name) || is_secret(Place::Body, name))
+        && !is_switch(value);
+    let is_inert = !value.contains(|c: char| special.contains(c));
+    has_secret.then_some(Setting { name, value: start..start + value.len(), is_inert })
+}
