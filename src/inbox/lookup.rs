@@ -215,7 +215,7 @@ impl Inbox {
         let marks: Vec<bool> =
             lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
         let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
-        if details.command_heading.is_some() && (is_marked || marks.len() == 1) {
+        if details.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1) {
             card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
         }
         card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
@@ -229,6 +229,7 @@ impl Inbox {
                 visible_workspaces,
                 &caller.policy,
                 &caller.principal,
+                card.buttons.is_mine(),
             );
         }
         details.needs_passkey = needs_passkey;

@@ -19,6 +19,7 @@ use crate::{
         view::{
             buttons::Buttons,
             card::{Card, OperationDetails},
+            decision::DecisionControls,
             layout::{Layout, Problem, render},
             queue::{ListRow, Queue},
         },
@@ -36,6 +37,7 @@ struct ApprovalPage {
     notice: String,
     /// What the person typed before.
     reason: String,
+    controls: DecisionControls,
     /// The link that logs the person in again for this decision.
     login: String,
     changes: String,
@@ -88,13 +90,19 @@ pub(in crate::inbox) async fn render_page(
     let read = inbox.read(user, id).await;
     let (card, details) = read.map_err(|error| user.problem(&error))?;
     let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
-    let receipt = if details.has_receipt {
+    let receipt = if details.has_receipt && !card.is_pending {
         link(&format!("/approvals/{id}/receipt"), namespace, &[])
     } else {
         String::new()
     };
     let page = ApprovalPage {
         layout: user.layout(card.title.clone(), if card.is_pending { "/" } else { "" }),
+        controls: DecisionControls {
+            can_only_deny: card.buttons != Buttons::Decide,
+            usable: card.is_gated().then(|| card.usable.clone()),
+            typed: reason.clone(),
+            ..DecisionControls::default()
+        },
         card,
         details,
         notice,

@@ -84,15 +84,17 @@ struct Decisions {
 impl Decisions {
     fn parse(form: &FormFields) -> Option<Self> {
         // No button is preselected, and there is no default.
-        let (decision, allow_retry, field) = match form.get("decision") {
-            "approve" => (Decision::Approve, false, "approval"),
-            "deny" => (Decision::Deny, false, "approval"),
-            "retry" => (Decision::Deny, true, "approval"),
-            "deny_all" => (Decision::Deny, false, "displayed"),
+        let (decision, allow_retry, text_field) = match form.get("decision") {
+            "approve" => (Decision::Approve, false, "note"),
+            "deny" => (Decision::Deny, false, "reason"),
+            "retry" => (Decision::Deny, true, "reason"),
             _ => return None,
         };
+        // Without a selection, a group's button reads "Deny all". Approving always needs one.
+        let denies_all = decision == Decision::Deny && form.all("approval").next().is_none();
+        let field = if denies_all { "displayed" } else { "approval" };
         // Browsers submit a line break as CR LF, but the script that asks for a challenge sends LF.
-        let reason = form.get("reason").replace("\r\n", "\n");
+        let reason = form.get(text_field).replace("\r\n", "\n");
         let selected = selected(form, field)?;
         let verdicts = selected.iter().map(|SelectedApproval { hash, last_run_id, .. }| {
             FieldParser::run(|fields| {

@@ -16,6 +16,7 @@ use crate::{
         view::{
             buttons::Buttons,
             card::Card,
+            decision::DecisionControls,
             layout::{Layout, redirect, render},
             queue::{Group, MAX_GROUP_LINES},
             text::Html,
@@ -66,6 +67,7 @@ struct GroupPage {
     /// Whether decisions need a fresh sign-in, which only counts for the review page.
     must_log_in: bool,
     needs_passkey: bool,
+    controls: DecisionControls,
 }
 
 /// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
@@ -121,6 +123,11 @@ pub(super) fn render_page(
         selects_all: query.get("select") == "all",
         must_log_in: needs_confirmation && !user.has_passkey(),
         needs_passkey: needs_confirmation && user.has_passkey(),
+        controls: DecisionControls {
+            total: Some(decidable().count()),
+            has_selection: true,
+            ..DecisionControls::default()
+        },
         links,
         heading,
         common,

@@ -37,6 +37,8 @@ struct ResubmitPage {
     path: String,
     /// All fields but the reason.
     fields: Vec<(String, String)>,
+    /// An approval has a note in place of a reason.
+    reason_field: &'static str,
     reason: Option<String>,
 }
 
@@ -62,10 +64,11 @@ pub(in crate::inbox) async fn preserve_form(request: Request, next: Next) -> Res
         StatusCode::UNAUTHORIZED => ("Sign in", login_path(&page_of_form(&form))),
         _ => next,
     };
+    let reason_field = if form.get("decision") == "approve" { "note" } else { "reason" };
     let (reasons, fields): (Vec<_>, Vec<_>) =
-        form.into_pairs().partition(|(name, _)| name == "reason");
+        form.into_pairs().partition(|(name, _)| name == reason_field);
     let reason = reasons.into_iter().next().map(|(_, reason)| reason);
-    render(status, &ResubmitPage { layout, text, next, path, fields, reason })
+    render(status, &ResubmitPage { layout, text, next, path, fields, reason_field, reason })
 }
 
 /// The page of the approvals in a form. A decision can need a login for this exact page.

@@ -14,6 +14,7 @@ use crate::{
         view::{
             buttons::Buttons,
             card::{Card, MAX_REVIEW_REQUESTS, OperationDetails},
+            decision::DecisionControls,
             layout::{Layout, Problem, redirect, render},
         },
     },
@@ -33,8 +34,7 @@ struct ReviewPage {
     /// Whether the decision opens the passkey prompt.
     needs_passkey: bool,
     notice: String,
-    /// What the person typed before.
-    reason: String,
+    controls: DecisionControls,
     login: String,
 }
 
@@ -80,10 +80,14 @@ pub(in crate::inbox) async fn render_page(
         layout: user.layout(format!("Review {} requests", open.len()), ""),
         must_log_in: open.iter().any(|(card, _)| card.buttons == Buttons::Login),
         needs_passkey: open.iter().any(|(_, details)| details.needs_passkey),
+        controls: DecisionControls {
+            total: Some(open.len()),
+            typed: reason,
+            ..DecisionControls::default()
+        },
         open,
         left_out,
         notice,
-        reason,
         login: login_again_path(&this),
     };
     Ok(render(StatusCode::OK, &page))

@@ -143,7 +143,8 @@ addEventListener(
     const isHasty = event.detail > 0 && event.timeStamp - last < 1000;
     if (isHasty && event.target.closest(".buttons")) event.preventDefault();
     // Opening the note or the reasons, or choosing one, loads no other page.
-    if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, #approve summary")) last = event.timeStamp;
+    if (!event.target.closest(".common-reasons, .deny:not([open]) > summary, .approval-note summary"))
+      last = event.timeStamp;
   },
   true,
 );

@@ -24,6 +24,7 @@ use prost_types::Timestamp as ProtoTimestamp;
 
 use super::{
     buttons::Buttons,
+    http_request::{self, HttpRequest, RowSection},
     parameters, quorum,
     text::{self, Html, sentence},
 };
@@ -54,6 +55,8 @@ pub(in crate::inbox) struct Card {
     pub(in crate::inbox) heading: Html,
     /// How many lines of its commands match a rule.
     pub(in crate::inbox) dangerous_lines: usize,
+    /// The messages of those rules. Empty if none matches.
+    pub(in crate::inbox) command_warnings: String,
     /// The shell fields that a placeholder shows in full.
     pub(in crate::inbox) whole_commands: Vec<String>,
     /// The first parameter that differs among the requests of a list with this title, or empty.
@@ -122,6 +125,8 @@ impl Card {
             identifiers.insert(0, ("requester", exact(&summary.requested_by)));
             text::requester(&summary.requested_by, &summary.on_behalf_of)
         };
+        let reasons = Vec::from_iter(http_request::given_reasons(&summary).into_iter().map(prose));
+        let title_has_request = rule.is_some_and(has_request_in_title);
         Self {
             link: page_of(&request.namespace, &[request.id]),
             effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
@@ -134,10 +139,15 @@ impl Card {
                 .is_none_or(|title| title.as_str().contains("{workspace}")),
             heading: text::title(&description, reader.workspace_name(approval)),
             dangerous_lines: description.dangerous_lines(),
+            command_warnings: command_warnings(&summary),
             whole_commands: description.whole_commands().cloned().collect(),
             difference: sentence(""),
-            reason: prose(&summary.reason),
-            reasons: display::reasons(&summary).map(prose).collect(),
+            reason: if title_has_request {
+                reasons.first().cloned().unwrap_or_default()
+            } else {
+                prose(&summary.reason)
+            },
+            reasons,
             request_time: summary.create_time.unwrap_or_default(),
             denials: display::denials(&summary),
             previous_denial: None,
@@ -253,9 +263,10 @@ pub(in crate::inbox) struct OperationDetails {
     pub(in crate::inbox) breadcrumbs: Vec<String>,
     pub(in crate::inbox) parameters: Parameters,
     pub(in crate::inbox) unshown: Option<Unshown>,
-    /// For a shell command: the action's name, and the heading that replaces the title. The title
-    /// would repeat the command.
-    pub(in crate::inbox) command_heading: Option<(String, String)>,
+    pub(in crate::inbox) http_request: Option<HttpRequest>,
+    /// The action's name, and the heading that replaces a title which would only repeat the shell
+    /// command or the request line.
+    pub(in crate::inbox) introduction: Option<(String, String)>,
     /// If the parameters mark their differences from the last approved command: its old words.
     pub(in crate::inbox) replaced_words: Option<Vec<String>>,
     /// The warning about highlighted lines. Empty if there are none.
@@ -278,6 +289,10 @@ impl OperationDetails {
     /// What is folded: `52 lines of sql`.
     pub(in crate::inbox) fn folded(&self) -> Html {
         parameters::folded(&self.parameters)
+    }
+
+    pub(in crate::inbox) fn sections(&self) -> Vec<RowSection> {
+        http_request::sections(&self.parameters.rows, self.http_request.is_some())
     }
 
     /// Compares an approval with an earlier one.
@@ -309,13 +324,23 @@ impl OperationDetails {
             comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
         }
         let (marked, replaced_words) = marked.unzip();
-        let replaces_title = is_command && !title_has_wording(&policy.display_rule(operation));
+        let mut parameters = marked.unwrap_or(parameters);
+        let http_request = HttpRequest::take(operation, &mut parameters);
+        let rule = policy.display_rule(operation);
+        let heading = match &http_request {
+            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(summary)),
+            Some(HttpRequest { backend, .. }) if has_request_in_title(&rule) => {
+                let has_wording = title_has_wording(&rule, &["{request}", backend.as_str()]);
+                (!has_wording).then(|| format!("Sends a request to {backend}."))
+            }
+            Some(_) | None => None,
+        };
         Self {
             breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
             replaced_words,
-            parameters: marked.unwrap_or(parameters),
-            command_heading: replaces_title
-                .then(|| (words(&operation.action), command_heading(summary))),
+            parameters,
+            http_request,
+            introduction: heading.map(|heading| (words(&operation.action), heading)),
             unshown: Unshown::of(&operation.context),
             highlights: display::highlights(summary),
             comparison,
@@ -329,21 +354,32 @@ impl OperationDetails {
 }
 
 /// Whether a title says more than `Run {command} in {workspace}`, so that approvers must read it.
-fn title_has_wording(rule: &Rule) -> bool {
+/// `shown` are further words that the page has anyway.
+fn title_has_wording(rule: &Rule, shown: &[&str]) -> bool {
     let title = rule.title.as_ref().map_or("", Title::as_str);
     title.split([' ', ',', ':']).any(|word| {
         let field =
             word.strip_prefix('{').and_then(|word| rule.fields.get(word.strip_suffix('}')?));
         field.is_none_or(|kind| kind.as_str() != "shell")
             && !["", "Run", "for", "in", "on", "{workspace}"].contains(&word)
+            && !shown.contains(&word)
     })
 }
 
-/// The message of every rule that matches.
+fn has_request_in_title(rule: &Rule) -> bool {
+    rule.title.as_ref().is_some_and(|title| title.as_str().contains("{request}"))
+}
+
 fn command_heading(summary: &proto::Approval) -> String {
+    let warnings = command_warnings(summary);
+    if warnings.is_empty() { "Runs a shell command.".to_owned() } else { warnings }
+}
+
+/// The message of every rule that matches.
+fn command_warnings(summary: &proto::Approval) -> String {
     let warnings = summary.display.iter().flat_map(|hints| &hints.shell_warnings);
     let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
-    if messages.is_empty() { "Runs a shell command.".to_owned() } else { messages.join(" ") }
+    messages.join(" ")
 }
 
 #[cfg(test)]

@@ -48,7 +48,8 @@ pub(in crate::inbox) fn render(line: &Line, link_hosts: &[String]) -> Html {
 
 /// Each line with the number for its gutter. Of the commands on one line, only the first has it.
 pub(in crate::inbox) fn numbered(lines: &[Line]) -> Vec<(Option<usize>, &Line)> {
-    let mut previous = None;
+    // A command of a single line needs no number.
+    let mut previous = lines.iter().all(|line| line.number == Some(1)).then_some(1);
     let mut numbered = Vec::new();
     for line in lines {
         let continues = line.is_command && line.number == previous;

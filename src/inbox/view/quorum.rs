@@ -47,6 +47,7 @@ pub(in crate::inbox) fn other_approvers(
     visible_path: &[WorkspaceId],
     policy: &Policy,
     reader: &Principal,
+    reader_can_approve: bool,
 ) -> String {
     let missing = approval.missing(policy.people());
     if missing.people == missing.of_groups {
@@ -71,6 +72,9 @@ pub(in crate::inbox) fn other_approvers(
     if names.len() > MAX_NAMES {
         let others = names.split_off(MAX_NAMES - 1).len();
         names.push(format!("{others} others"));
+    }
+    if reader_can_approve && !names.is_empty() {
+        names.insert(0, "you".to_owned());
     }
     if names.is_empty() { String::new() } else { format!("Can be approved by {}.", any_of(&names)) }
 }

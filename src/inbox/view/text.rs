@@ -21,6 +21,9 @@ const CODE_END: char = '\u{4}';
 /// The maximum length of an option that stays on one line. A longer one might not fit on a phone.
 const MAX_OPTION_BYTES: usize = 16;
 
+/// The lines of a longer command run on, so that it cannot push other requests off the screen.
+const MAX_TITLE_LINES: usize = 5;
+
 /// A name for a [`sentence`].
 pub(in crate::inbox) fn name(name: &str) -> String {
     isolated(&quoted(name))
@@ -74,12 +77,19 @@ pub(in crate::inbox) fn with_options(text: &str) -> Html {
 
 /// An operation's title. A command is set as code, so it needs no quotes.
 pub(in crate::inbox) fn title(description: &Description<'_>, workspace_name: &str) -> Html {
-    let code = |source: &str| format!("{CODE_START}{}{CODE_END}", isolated(&exact_line(source)));
+    let code = |source: &str| format!("{CODE_START}{}{CODE_END}", command_lines(source));
     let title = description.title(workspace_name, Style { name, command: Some(code) });
     let html = with_options(&title).0;
     HtmlSafeOutput(
         html.replace(CODE_START, "<code class=\"command\">").replace(CODE_END, "</code>"),
     )
+}
+
+/// Marks each line break, so that it differs from the wrapping of a long line.
+fn command_lines(source: &str) -> String {
+    let escape = |line: &str| isolated(&exact_line(line).replace('↵', "\\u{21b5}"));
+    let lines: Vec<String> = source.split('\n').map(escape).collect();
+    lines.join(if lines.len() <= MAX_TITLE_LINES { "↵\n" } else { "↵ " })
 }
 
 /// Renders a name outside a sentence.
@@ -118,6 +128,11 @@ pub(in crate::inbox) fn value(text: &str) -> Html {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn command_cannot_imitate_the_mark_of_a_line_break() {
+        assert_eq!(sentence(&command_lines("a\nb↵")).0, "<bdi>a</bdi>↵\n<bdi>b\\u{21b5}</bdi>");
+    }
 
     #[test]
     fn options_are_marked_and_still_escaped() {

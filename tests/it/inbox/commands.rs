@@ -4,6 +4,7 @@ use serde_json::json;
 
 use super::{
     Site,
+    browser::{Browser, DESKTOP, PHONE},
     reading::{Reader, check},
 };
 use crate::{
@@ -36,7 +37,7 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = alice.read(&format!("/approvals/{}", id(&held))).await;
     check(&page, &["Destroys infrastructure. Drops or empties a database or a table.</h1>"], &[]);
-    assert_eq!(page.matches("data-line").count(), 1, "four commands share one line: {page}");
+    assert_eq!(page.matches("data-line").count(), 0, "four commands share one line: {page}");
     check(&page, &["<span class=\"word\">-auto-approve;</span>"], &[]);
     assert_eq!(page.matches("highlighted\"><span class=\"gutter\"").count(), 2, "{page}");
 
@@ -74,4 +75,34 @@ async fn earlier_denial_names_its_command_if_that_was_another_one() {
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
     let page = format!("/approvals/{}", id(&site.ask(run("dropdb test")).await));
     check(&alice.read(&page).await, &["previous request (<bdi>dropdb shop", "back it up"], &[]);
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn buttons_of_a_group_follow_its_commands_and_their_warnings() {
+    let Some(mut browser) = Browser::new(PHONE).await else { return };
+    let site = Site::with_policy(POLICY).await;
+    for command in ["rm -r", "git branch -D", "dropdb", "cd a\nterraform destroy -target"] {
+        for target in ["one", "two", "three"] {
+            site.ask(run(&format!("{command} {target}"))).await;
+        }
+    }
+    site.log_in(&mut browser, "alice", "/?action=run&requester=tokens:backend&select=all").await;
+    for (width, height) in [DESKTOP, PHONE] {
+        let layout = format!(
+            "await page.setViewportSize({{ width: {width}, height: {height} }});
+            const box = (selector) => page.locator(selector).boundingBox();
+            const [list, approve] = [await box('.requests'), await box('button.yes')];
+            return list.y + list.height <= approve.y"
+        );
+        assert_eq!(browser.run(&layout).await, true, "{width}");
+        browser.picture(&format!("commands-{width}")).await;
+    }
+    let shown = ["cd a↵", "Destroys infrastructure.", "Deletes files.", "Deny…"];
+    check(&browser.text().await, &shown, &["u{a}", "Too risky", "Deny all"]);
+    browser.start_denial("not these").await;
+    browser.picture("commands-denial").await;
+    browser.check().await;
+    browser.press("button", "selected").await;
+    browser.see("9 of 9 decisions recorded").await;
 }

@@ -27,8 +27,13 @@ async fn approval_that_cannot_count_is_not_offered() {
     let approval = site.request("w1", "grant").await;
     let page = format!("/approvals/{approval}");
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
-    let others = "Can be approved by <bdi>tree-approver";
-    let shown = ["0 of 2 approvals", "anyone in <bdi>approvers</bdi>", "Approve once"];
+    let others = "<bdi>tree-approver";
+    let shown = [
+        "0 of 2 approvals",
+        "Can be approved by you, ",
+        "anyone in <bdi>approvers</bdi>",
+        "Approve once",
+    ];
     check(&alice.read(&page).await, &shown, &[others]);
 
     site.process.caller("bob").await.approve(&approval).await;

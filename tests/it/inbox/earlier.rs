@@ -93,3 +93,16 @@ async fn erased_approval_says_so_and_shows_no_placeholders() {
     let row = rows(&viewer.runs(&["list", "--output", "csv"]).await.out).remove(0);
     assert!(row["context"].is_empty() && !row["erased_utc"].is_empty(), "{row:?}");
 }
+
+#[tokio::test]
+async fn operation_that_already_ran_is_not_compared_with_another() {
+    let site = Site::with_policy("\n[actions.pay]\n").await;
+    let pay = |order: u32| request_with("w1", "pay", json!({ "order": order }));
+    let bob = site.process.caller("bob").await;
+    for order in [1, 2] {
+        execute(&site.backend, &bob, pay(order)).await;
+    }
+    for view in views(&site, &id(&site.ask(pay(1)).await)).await {
+        check(&view, &["already ran"], &["Compared with"]);
+    }
+}

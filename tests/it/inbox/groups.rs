@@ -206,7 +206,7 @@ async fn group_is_decided_in_one_step_without_javascript() {
     phone.press("link", "Delete workspace 3 requests").await;
     phone.see("Skips 1 flagged").await;
     let unseen = clean_up(&site, "preview-2002").await;
-    phone.run("await page.getByLabel('Reason').fill('check the names first')").await;
+    phone.start_denial("check the names first").await;
     phone.run("await page.getByRole('button', { name: 'Deny all 3' }).press('Enter')").await;
     phone.see("3 of 3 decisions recorded").await;
     assert_eq!(
@@ -226,14 +226,19 @@ async fn enter_on_a_checkbox_decides_nothing() {
     site.log_in(&mut browser, "alice", "/").await;
     browser.press("link", "Delete workspace 3 requests").await;
     let keys = "
-        await page.getByLabel('Reason').fill('looks fine');
+        await page.locator('.deny > summary').press('Enter');
+        await page.getByLabel('Reason').fill('looks wrong');
         await page.getByLabel('Select: Delete workspace preview-1').check();
         await page.keyboard.press('Enter');
         await page.getByLabel('Select: Delete workspace preview-2').check();
+        await page.locator('.deny > summary').press('Enter');
         await page.getByRole('button', { name: 'Approve' }).press('Enter')";
     browser.run(keys).await;
     browser.see("2 of 2 decisions recorded").await;
     assert_eq!([count(&site, "APPROVED").await, count(&site, "DENIED").await], [2, 0]);
+    browser.open(&site.url("/history")).await;
+    browser.press("link", "preview-1").await;
+    check(&browser.text().await, &["Approved by alice"], &["looks wrong"]);
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ mod deciding;
 mod earlier;
 mod groups;
 mod history;
+mod http_requests;
 mod insights;
 mod night;
 mod one_screen;

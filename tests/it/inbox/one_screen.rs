@@ -78,6 +78,12 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
         let [content_end, top, bottom]: [f64; 3] =
             serde_json::from_value(phone.run(layout).await).unwrap();
         assert!(content_end <= top && bottom <= VISIBLE_AREA.1.into(), "{name}: {bottom}");
+        let command_is_largest = "return await page.evaluate(() => {
+            const size = (one) => parseFloat(getComputedStyle(one).fontSize);
+            const sizes = (selector) => [...document.querySelectorAll(selector)].map(size);
+            return Math.min(...sizes('.code .command')) > Math.max(...sizes('h1, .comment'));
+        })";
+        assert_eq!(phone.run(command_is_largest).await, true, "{name}");
         let text = phone.text().await;
         assert_eq!(text.matches(shown_once).count(), 1, "{text}");
         check(&text, &[], &["Too risky", "Not compared"]);

@@ -241,9 +241,14 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
         admin.put_workspace(workspace, parent).await.expect("put");
     }
-    let page = format!("/approvals/{}", site.request("w1", "delete_workspace").await);
+    let held = site.request("w1", "delete_workspace").await;
+    let page = format!("/approvals/{held}");
     let link = ["Download the receipt"];
-    check(&Reader::new(&site, "carol", &[]).await.read(&page).await, &link, &[]);
+    let bob = site.process.caller("bob").await;
+    let denied = bob.deny(&site.request("w1", "secret_write").await).await.id;
+    let carol = Reader::new(&site, "carol", &[]).await;
+    check(&carol.read(&format!("/approvals/{denied}")).await, &link, &[]);
+    check(&carol.read(&page).await, &["Approve once"], &link);
     site.database.move_clock("2 hours").await;
     let escalated =
         "SELECT count(*) FROM approval_authority.approvals AS a WHERE a.escalated_to = 'org'";
@@ -251,9 +256,10 @@ async fn receipt_requires_access_to_every_workspace_that_was_asked() {
         crate::poll::pause().await;
     }
     let alice = Reader::new(&site, "alice", &["approvers"]).await;
+    bob.deny(&held).await;
     check(&alice.read(&page).await, &link, &[]);
     let carol = Reader::new(&site, "carol", &[]).await;
-    check(&carol.read(&page).await, &["Delete workspace <bdi>w1</bdi>?"], &link);
+    check(&carol.read(&page).await, &["Delete workspace <bdi>w1</bdi>"], &link);
     let receipt = carol.client.get(site.url(&format!("{page}/receipt")));
     assert_eq!(carol.send(receipt).await.0, StatusCode::NOT_FOUND);
 }

@@ -149,8 +149,7 @@ async fn an_action_can_need_a_fresh_login_for_each_decision() {
     browser.open(&site.url(&format!("/approvals/{own}"))).await;
     browser.press("link", "Sign in again to deny").await;
     browser.press("link", "Log in as alice").await;
-    browser.run("await page.getByText('Deny this request').click()").await;
-    browser.run("await page.getByLabel('Reason').fill('a mistake')").await;
+    browser.start_denial("a mistake").await;
     browser.press("button", "Deny").await;
     browser.see("Denied by alice").await;
     assert_eq!(site.backend.get(&second).await.expect("there").state(), ApprovalState::Pending);

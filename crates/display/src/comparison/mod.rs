@@ -11,7 +11,7 @@ use prost_types::Timestamp;
 use super::{
     block::Block,
     diff::{self, Diff},
-    notices::Notice,
+    notices::{Notice, already_ran},
     parameters::{rule_for, with_money},
     tree::{self, Node},
 };
@@ -35,7 +35,7 @@ impl Comparison {
     /// Compares an approval with the earlier one, if that was found. Both come with their contexts.
     ///
     /// `None` if the approval was erased, or if there is nothing to compare with and no `diff` that
-    /// a reader would expect to be checked.
+    /// a reader would expect to be checked. Also `None` for most operations that already ran.
     pub fn new(
         (approval, context): (&Approval, &Context),
         earlier: Option<(&Approval, &Context)>,
@@ -77,6 +77,11 @@ impl Comparison {
         if context == earlier_context {
             let summary = "No differences".to_owned();
             return Some(Self { heading, time, summary, changes: None, warning: None });
+        }
+        // Differences from another operation would suggest that this one is new. In a series or
+        // with a `diff`, they show what running it again would undo.
+        if run.is_none() && rule.diff.is_empty() && already_ran(approval).is_some() {
+            return None;
         }
         // The lines of another operation would seem to be removed by this one. But a `diff` can
         // fold lines on the requester's word, so it is always compared.

@@ -29,8 +29,8 @@ use self::{
 };
 pub use self::{
     build::{
-        covered::without_hidden_values, gated::GatedRequest, secrets::is_secret_name,
-        source::Source,
+        covered::without_hidden_values, gated::GatedRequest, operation::GIVEN_REASON_LABEL,
+        secrets::is_secret_name, source::Source,
     },
     graphql::{GRAPHQL_FIELD, Graphql},
     grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE, UNKNOWN_METHOD},

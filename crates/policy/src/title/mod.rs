@@ -155,8 +155,10 @@ impl Title {
             });
             let request = context.get(field).filter(|_| field == REQUEST_FIELD);
             let request = request.and_then(|request| RequestLine::deserialize(request).ok());
-            let formatted =
-                request.map(|request| request.render(name, detail)).or(amount).or(command);
+            let named =
+                context.iter().filter(|(key, _)| self.placeholders().all(|it| it != key.as_str()));
+            let request = request.map(|request| request.render(named, name, detail));
+            let formatted = request.or(amount).or(command);
             title += &match (field, formatted, context.get(field)) {
                 (WORKSPACE_PLACEHOLDER, ..) => {
                     workspace(operation.workspace_id.as_str(), workspace_name, name)
@@ -363,6 +365,37 @@ mod tests {
         );
         assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.\\u{a}\" on w1");
         assert_eq!(title.fields().count(), 0, "a list must still show the body");
+    }
+
+    #[test]
+    fn named_arguments_come_first_but_stay_out_of_messages() {
+        let title = Title::try_from("{request} on {workspace}".to_owned()).expect("a title");
+        let body = r#"{"a_id":1,"b_id":2,"c_id":3,"to":"x"}"#;
+        let grpc = "application/grpc";
+        for (request, expected) in [
+            (
+                json!({"tool": "write", "arguments": r#"{"id":1}"#}),
+                ["write(file: x, id: 1)", "write(…)"],
+            ),
+            (json!({"field": "mutation drop"}), ["mutation drop(file: x)", "mutation drop"]),
+            (
+                json!({"method": "POST", "path": "/A/B", "content-type": grpc, "body": body}),
+                ["POST /A/B(to: x, a_id: 1, b_id: 2, …)", "POST /A/B(…)"],
+            ),
+            (
+                json!({"method": "PUT", "path": "/a", "query": "id=1&file=x"}),
+                ["PUT /a(file: x, id: 1)", "PUT /a(file: …, id: …)"],
+            ),
+            (json!({"method": "PUT", "path": "/a", "body": body}), ["PUT /a"; 2]),
+        ] {
+            let context = json!({"file": "x", "request": request}).to_string();
+            let context = Context::from_canonical(&context);
+            let operation = Operation { context, ..Operation::example() };
+            for (detail, expected) in [Detail::All, Detail::Message].into_iter().zip(expected) {
+                let shown = title.render(&operation, "", None, Style::PLAIN, detail);
+                assert_eq!(shown.split(" on ").next(), Some(expected));
+            }
+        }
     }
 
     #[test]

@@ -1,16 +1,22 @@
 //! `{request}` in a title. Queries, gRPC calls, GraphQL fields and tools all read as
 //! `name(path.to.field: value, …)`.
 
+use std::collections::BTreeSet;
+
 use approval_api::json;
 use approval_core::approval::Operation;
 use serde::Deserialize;
-use serde_json::value::RawValue;
+use serde_json::{
+    Value,
+    value::{RawValue, to_raw_value},
+};
 
 use super::{Detail, MAX_VALUE_CHARS, abbreviate};
 use crate::{
     context_fields,
     routes::{
-        HttpRequest, REQUEST_FIELD, field_names, read::form_fields::Field, without_hidden_values,
+        HttpRequest, REQUEST_FIELD, field_names, is_secret_name, read::form_fields::Field,
+        without_hidden_values,
     },
 };
 
@@ -48,7 +54,13 @@ impl RequestLine {
     }
 
     /// Each part is shortened separately, so that padding in one hides nothing of another.
-    pub(super) fn render(&self, name: fn(&str) -> String, detail: Detail) -> String {
+    /// `named` are the fields of the context that the title shows nowhere else.
+    pub(super) fn render<'a>(
+        &self,
+        named: impl Iterator<Item = (&'a String, &'a Value)>,
+        name: fn(&str) -> String,
+        detail: Detail,
+    ) -> String {
         let word = |text| abbreviate(text, MAX_VALUE_CHARS, name);
         let subject = match self.field.split_once(' ') {
             Some((kind, field)) => format!("{} {}", word(kind), word(field)),
@@ -58,11 +70,8 @@ impl RequestLine {
                 format!("{} {}", word(&self.method), abbreviate(&self.path, MAX_PATH_CHARS, name))
             }
         };
-        let Arguments { mut fields, has_more } = self.arguments();
-        fields.sort_by_cached_key(|(path, _)| {
-            let path = path.to_ascii_lowercase();
-            !TARGET_ENDINGS.iter().any(|ending| path.ends_with(ending))
-        });
+        let named = Arguments::from_context(named.filter(|_| detail == Detail::All));
+        let Arguments { fields, has_more } = self.arguments(&named);
         let mut shown: Vec<String> = match detail {
             Detail::All => {
                 let argument = |(path, value): &Field| {
@@ -94,7 +103,8 @@ impl RequestLine {
         if shown.is_empty() { subject } else { format!("{subject}({})", shown.join(", ")) }
     }
 
-    fn arguments(&self) -> Arguments {
+    /// Those that the policy names come first, and then those that look like a target.
+    fn arguments(&self, named: &Arguments) -> Arguments {
         let is_grpc = self.content_type.starts_with("application/grpc");
         let mut arguments = Arguments::default();
         match json::written(if is_grpc { &self.body } else { &self.arguments }.as_bytes()) {
@@ -105,6 +115,21 @@ impl RequestLine {
         for (name, value) in form_urlencoded::parse(self.query.as_bytes()).into_owned() {
             arguments.add(name, value);
         }
+        let named_fields: BTreeSet<&Field> = named.fields.iter().collect();
+        let named_values: BTreeSet<&String> = named.fields.iter().map(|(_, value)| value).collect();
+        // The gate moves named values out of a call's arguments. A query and a gRPC message keep
+        // them, perhaps under another name.
+        if !self.tool.is_empty() || !self.field.is_empty() {
+            arguments.fields.retain(|field| !named_fields.contains(field));
+            arguments.fields.extend(named.fields.iter().cloned());
+            arguments.has_more |= named.has_more;
+        }
+        arguments.fields.sort_by_cached_key(|field| {
+            let (path, value) = field;
+            let path = path.to_ascii_lowercase();
+            let is_target = TARGET_ENDINGS.iter().any(|ending| path.ends_with(ending));
+            (!named_fields.contains(field), !named_values.contains(value), !is_target)
+        });
         arguments
     }
 }
@@ -117,6 +142,21 @@ struct Arguments {
 }
 
 impl Arguments {
+    fn from_context<'a>(fields: impl Iterator<Item = (&'a String, &'a Value)>) -> Self {
+        let mut arguments = Self::default();
+        for (name, value) in fields {
+            match to_raw_value(value) {
+                Ok(value) => arguments.add_json(name.clone(), &value),
+                Err(_) => arguments.has_more = true,
+            }
+        }
+        // The gate does not hide a value that the policy reads.
+        for (_, value) in arguments.fields.iter_mut().filter(|(path, _)| is_secret_name(path)) {
+            OMITTED.clone_into(value);
+        }
+        arguments
+    }
+
     /// A long path is omitted, never shortened: its middle could be a `NOT`.
     fn add(&mut self, path: String, value: String) {
         if path.len() <= MAX_VALUE_CHARS {

@@ -141,7 +141,7 @@ async fn one_prompt_denies_a_group() {
         site.request(workspace, "drop_database").await;
     }
     phone.open(&site.url("/?action=drop_database&requester=tokens:backend")).await;
-    phone.run("await page.getByLabel('Reason').fill('not tonight')").await;
+    phone.start_denial("not tonight").await;
     phone.press("button", "Deny all 3").await;
     phone.see("3 of 3 decisions recorded").await;
     assert_eq!(site.count("used_challenges").await, 1);

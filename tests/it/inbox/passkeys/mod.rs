@@ -130,7 +130,8 @@ impl Site {
         let hash = self.backend.get(id).await.expect("an approval").request_hash;
         let approval = format!("{id} {hash}");
         let reason = "checked".to_owned();
-        vec![("approval", approval), ("decision", decision.to_owned()), ("reason", reason)]
+        let field = if decision == "approve" { "note" } else { "reason" };
+        vec![("approval", approval), ("decision", decision.to_owned()), (field, reason)]
     }
 
     async fn count(&self, rows: &str) -> i64 {

@@ -34,6 +34,9 @@ use crate::routes::{
 /// Maximum length of the request line in a reason, in characters.
 const MAX_REQUEST_LINE_CHARS: usize = 500;
 
+/// In a reason, this follows the request line and precedes the requester's own words.
+pub const GIVEN_REASON_LABEL: &str = "Not part of the approval: ";
+
 /// Context fields that are replaced by a hash if they make the context too long, in this order.
 const HASHABLE_FIELDS: [&str; 3] = [GRAPHQL_FIELD, "arguments", "body"];
 
@@ -351,7 +354,7 @@ impl GateRule {
             given.map(|given| given.as_str().map_or_else(|| given.to_string(), str::to_owned));
         let given = given.filter(|given| !is_blank(given));
         match (&given, &self.reason) {
-            (Some(given), _) => text = format!("{text}. Not part of the approval: {given}"),
+            (Some(given), _) => text = format!("{text}. {GIVEN_REASON_LABEL}{given}"),
             (None, Some(source)) if self.require_reason => {
                 return Err(format!(
                     "{} requires a reason: the request is missing {source}",
