@@ -61,6 +61,13 @@ async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
     };
     Programs::find(&config.database)?.load(archive.dump()?).context("cannot load the database")?;
     print_line!("Loaded the database from {}.", file.display());
+    if let Some(tokens) = &config.auth.tokens {
+        print_line!(
+            "If {} came from the backup, tokens that you have since deleted by hand are valid \
+             again. Delete them before you start the server.",
+            tokens.file.display()
+        );
+    }
 
     let finish = async {
         owner.store.migrate().await?;

@@ -125,7 +125,8 @@ impl<'a> Adviser<'a> {
             ),
             Some(RefusalRule::IncompleteBody) => Advice::text(
                 "The authority needs the complete body. It was too long, had no Content-Length, \
-                 or the proxy sent none. A large upload can be allowed, but not held.",
+                 or the proxy sent none. A large upload can be allowed, but not held. If a held \
+                 route also matches its path, forms and JSON must fit proxy.max_body_bytes.",
             ),
             Some(RefusalRule::InvalidOperation) => Advice::text(
                 "A value that the route or its action needs is missing, invalid or cannot be \

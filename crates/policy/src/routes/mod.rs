@@ -323,11 +323,22 @@ impl ParsedRequest<'_> {
         if gate.is_some() {
             self.grpc_call()?;
         }
-        if gate.is_some() || is_message || is_read {
-            body.check_complete(
-                request.sent,
-                is_message || gate.is_some_and(GateRule::reads_body),
-            )?;
+        if gate.is_some() || is_message {
+            let is_needed = is_message || gate.is_some_and(GateRule::reads_body);
+            body.check_complete(request.sent, is_needed)?;
+        } else if is_read {
+            let cause = if is_on_gated_path {
+                "a held route, such as a wildcard, also matches its path, and a field such as \
+                 _method could select that route"
+            } else {
+                "its body could name a held route or tool"
+            };
+            body.check_complete(request.sent, false).map_err(|refusal| match refusal {
+                Refusal::Incomplete(why) => {
+                    Refusal::Incomplete(format!("{why}. This request is not held, but {cause}"))
+                }
+                other => other,
+            })?;
         }
         let has_gates = policy.index.has_gated_tools;
         // Approvers would see invalid JSON with its secrets. A compressed body is only hashed.

@@ -45,10 +45,11 @@ impl Installation {
             None => bail!(
                 "{} contains data from PostgreSQL {wanted}, but {} is version {}; install \
                  version {wanted}, or set PG_BIN to its directory. To upgrade, back up with the \
-                 old version and restore with the new one",
+                 old version, move {} away, and restore with the new one",
                 dir.display(),
                 preferred.bin.display(),
                 preferred.major_version()?,
+                dir.display(),
             ),
         }
     }

@@ -289,3 +289,15 @@ async fn evidence_is_checked_with_the_files_of_init_while_the_server_is_stopped(
     let checked = site.ctl(&["verify", "receipt.json", "--key", &site.read("evidence.pub")]).await;
     assert_eq!(checked.code, Some(0), "{checked:?}");
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_explains_older_data_and_tokens_that_were_deleted_by_hand() {
+    let (site, _) = Installation::backed_up().await;
+    let postgres = site.dir.join("postgres");
+    fs::write(postgres.join("data/PG_VERSION"), "12\n").unwrap();
+    assert_refused(&site.run(&["restore", ARCHIVE]).await, "postgres away, and restore");
+    fs::rename(&postgres, site.dir.join("postgres.old")).unwrap();
+    let output = site.succeeds(&["restore", ARCHIVE]).await;
+    assert!(output.contains("deleted by hand are valid again"), "{output}");
+}

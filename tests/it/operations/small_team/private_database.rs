@@ -140,6 +140,7 @@ async fn serve_refuses_data_that_it_cannot_use_and_keeps_it() {
     let refused = installation.run(&["serve"]).await;
     assert_eq!(refused.code, Some(1));
     assert!(refused.err.contains("contains data from PostgreSQL 12"), "{refused:?}");
+    assert!(refused.err.contains("postgres away, and restore"), "{refused:?}");
 }
 
 /// After a logout, writes to the terminal of `serve &` fail.

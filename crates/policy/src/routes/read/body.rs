@@ -34,6 +34,8 @@ pub(crate) struct Body<'a> {
     pub(crate) multipart: Option<Multipart<'a>>,
     /// Whether we have the complete body.
     is_complete: bool,
+    /// The proxy's limit in bytes, if the body has reached it.
+    reached_limit: Option<usize>,
     /// Set if the body is ambiguous: why backends may find different fields in it.
     pub(crate) error: Option<&'static str>,
     /// The parts of a gRPC message that approvers see only as a hash.
@@ -96,7 +98,19 @@ impl<'a> Body<'a> {
         let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
         let is_complete = has_length || has_end && request.header("content-length").is_none();
         let form = form.unwrap_or_else(|| possible_values(bytes));
-        Self { kind, bytes, json, form, multipart, is_complete, error, unknown: Vec::new() }
+        let length = request.header("content-length").and_then(|text| text.parse::<usize>().ok());
+        let reached_limit = (length.unwrap_or(bytes.len()) >= max_bytes).then_some(max_bytes);
+        Self {
+            kind,
+            bytes,
+            json,
+            form,
+            multipart,
+            is_complete,
+            reached_limit,
+            error,
+            unknown: Vec::new(),
+        }
     }
 
     /// A complete body in another format, and its JSON if it could be decoded.
@@ -113,6 +127,7 @@ impl<'a> Body<'a> {
             form: Vec::new(),
             multipart: None,
             is_complete: true,
+            reached_limit: None,
             error: None,
             unknown,
         }
@@ -129,6 +144,12 @@ impl<'a> Body<'a> {
             }
             _ if self.is_complete => return Ok(()),
             _ => {
+                if let Some(limit) = self.reached_limit {
+                    return Err(Refusal::Incomplete(format!(
+                        "the authority needs the complete body, but reads at most {limit} bytes \
+                         (proxy.max_body_bytes)"
+                    )));
+                }
                 "the authority needs the complete body, but it is truncated or has no \
                  Content-Length"
             }

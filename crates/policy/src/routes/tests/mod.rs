@@ -412,3 +412,24 @@ fn a_field_with_two_values_is_refused() {
         assert_eq!(brief(&policy, repeated), "secret_write in 7", "both say the same");
     }
 }
+
+#[test]
+fn large_upload_beside_a_held_wildcard_is_told_the_limit_and_its_cause() {
+    let wildcard = gating("DELETE /{rest...}", "delete_workspace") + "workspace_id = 'all'\n";
+    let policy = with(&(allowing("POST /uploads") + &wildcard));
+    let upload = |content_type: &str| {
+        let headers = [("content-type", content_type), ("content-length", "300000")];
+        let request = HttpRequest {
+            method: "POST",
+            target: "/uploads",
+            headers: &headers,
+            body: b"a=b",
+            ..HttpRequest::default()
+        };
+        let settings = Settings { max_body_bytes: 3, ..Settings::default() };
+        format!("{:?}", policy.routes().gating(&request, &settings).0)
+    };
+    let refused = upload(FORM.1);
+    assert!(refused.contains("at most 3 bytes") && refused.contains("wildcard"), "{refused}");
+    assert_eq!(upload("application/octet-stream"), "Ungated");
+}
