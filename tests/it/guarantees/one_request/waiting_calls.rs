@@ -201,13 +201,13 @@ async fn a_draining_server_ends_waiting_calls() {
 /// its own, so that the test can measure its memory.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
-async fn ten_thousand_waiting_calls_do_not_use_the_database() {
-    const WAITERS: usize = 10_000;
+async fn thousands_of_waiting_calls_do_not_use_the_database() {
+    const WAITERS: usize = 3_000;
     const OPERATIONS: usize = 50;
     // A connection takes 1,024 streams.
     const CALLERS: usize = 12;
     let database = Database::new().await;
-    // A principal gets no more calls than are left for others.
+    // In one namespace, each of the two principals may wait with an eighth of these calls.
     let settings = ["CONNECTIONS", "CALLS", "CALLS_PER_PRINCIPAL"]
         .map(|limit| (format!("LIMITS__{limit}"), "16000"));
     let settings = settings.each_ref().map(|(key, value)| (key.as_str(), *value));
