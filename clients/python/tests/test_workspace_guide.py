@@ -34,8 +34,7 @@ def guide():
 
 @pytest.fixture
 def admin():
-    with Gate(RUN["authority"], RUN["tokens"]["admin"]) as gate:
-        yield gate
+    return Gate(RUN["authority"], RUN["tokens"]["admin"])
 
 
 def listed(admin, tenant):
