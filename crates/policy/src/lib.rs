@@ -52,7 +52,7 @@ pub mod unshown;
 
 use self::{
     backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
-    severity::Severity, title::Title,
+    display_settings::DisplayDigests, severity::Severity, title::Title,
 };
 pub use self::{
     binding::{Binding, Role},
@@ -199,6 +199,7 @@ pub struct Policy {
     actions: BTreeMap<Action, Rule>,
     /// The keys of `actions`.
     action_names: Arc<[Action]>,
+    display_digests: DisplayDigests,
     defaults: Rule,
     unlisted_actions: UnlistedActions,
     bindings: Vec<Binding>,
@@ -224,6 +225,7 @@ impl Policy {
     ) -> Self {
         Self {
             has_refusals: Self::any_refusal(&actions, &backends),
+            display_digests: DisplayDigests::new(&actions, &defaults),
             action_names: actions.keys().cloned().collect(),
             actions,
             defaults,
@@ -402,7 +404,7 @@ impl Policy {
                 Arc::new(Membership { series, title: self.message_title(operation) })
             }),
             policy_digest: self.digest.clone(),
-            display_digest: Some(rule.display_digest().into()),
+            display_digest: Some(self.display_digests.of(&operation.action).clone()),
         }
     }
 }
