@@ -10,7 +10,7 @@ const OBSTACLES = {
 const $ = (selector, parent = document) => parent.querySelector(selector);
 const words = (name) =>
   name
-    .replace(/^(APPROVAL_STATE|OPERATION_RESULT|ELIGIBILITY)_/, "")
+    .replace(/^(APPROVAL_STATE|CANCELLATION_CAUSE|OPERATION_RESULT|ELIGIBILITY)_/, "")
     .replaceAll("_", " ")
     .toLowerCase();
 
@@ -84,10 +84,11 @@ async function showPending(members) {
   for (const old of [...$("#pending").children]) if (!cards.includes(old)) old.remove();
 }
 
-function historyRow({ title, state, result, error, closeReason, verdicts = [] }) {
+function historyRow({ title, state, result, error, closeReason, cancellation, verdicts = [] }) {
   const status = words(result ?? state).replace("consumed", "running");
   const denial = verdicts.find(({ decision }) => decision === "DECISION_DENY");
-  const why = (status === "failed" ? error : (denial?.reason ?? closeReason)) ?? "";
+  const cause = words(cancellation?.cause ?? "").replace("workspace tags", "the approval settings");
+  const why = (status === "failed" ? error : (denial?.reason ?? closeReason)) ?? cause;
   const text = element("div", "", title, element("p", "muted", visible(why)));
   return element("li", "", text, element("span", `badge ${status}`, status));
 }

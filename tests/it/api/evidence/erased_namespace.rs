@@ -107,8 +107,14 @@ impl Site {
     }
 
     async fn assert_every_leaf_verifies(&self) {
-        let tree = self.until_signed().await;
-        let counts = self.audit(&self.database.store(), &tree).await.unwrap();
+        let store = self.database.store();
+        let tree = loop {
+            match store.trees(Some(&Namespace::default_namespace())).await.unwrap().pop() {
+                Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => break tree,
+                _ => crate::poll::pause().await,
+            }
+        };
+        let counts = self.audit(&store, &tree).await.unwrap();
         assert!(counts.erased > 0 && counts.without_leaf + counts.unsigned == 0, "{counts:?}");
     }
 
