@@ -13,7 +13,7 @@ use approval_api::names::{Namespace, WorkspaceId};
 use tokio_postgres::types::ToSql;
 
 use crate::{
-    Lease, StoreError,
+    Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
     workspaces::{self, Workspace, subtrees, texts},
 };
@@ -49,6 +49,27 @@ WITH RECURSIVE below (id) AS (
         WHERE w.namespace = $1 AND w.parent_id = b.id AND NOT w.is_deleted OFFSET 0
     ) AS w)
 SELECT b.id FROM below AS b LIMIT $3";
+
+impl Store {
+    /// Returns the workspaces after an id, in order of id. With `roots`, only these and the
+    /// workspaces below them.
+    pub async fn workspaces(
+        &self,
+        namespace: &Namespace,
+        after: &str,
+        roots: Option<&[WorkspaceId]>,
+        limit: usize,
+    ) -> Result<Vec<Workspace>, StoreError> {
+        let Some(roots) = roots else {
+            let lease = self.reading_connection().await?;
+            return workspaces::list(&lease, namespace, after, limit).await;
+        };
+        let tx = self.begin_snapshot().await?;
+        let page = Subtrees { on: &tx, namespace, roots }.list(after, limit).await?;
+        tx.rollback().await?;
+        Ok(page)
+    }
+}
 
 /// Some workspaces and their descendants.
 pub(crate) struct Subtrees<'a> {
@@ -96,11 +117,7 @@ impl Subtrees<'_> {
 
     /// At most `limit` live workspaces after an id, in order of id. It alternates between walking
     /// down and scanning the namespace, further each time, until either has the answer.
-    pub(crate) async fn list(
-        &self,
-        after: &str,
-        limit: usize,
-    ) -> Result<Vec<Workspace>, StoreError> {
+    async fn list(&self, after: &str, limit: usize) -> Result<Vec<Workspace>, StoreError> {
         let mut found = Vec::new();
         let mut scanned_to = after.to_owned();
         let mut max_rows = limit.max(1);

@@ -9,7 +9,6 @@ use tokio_postgres::{Row, types::ToSql};
 use super::{
     Lease, Store, StoreError,
     client::rows::{Columns, sql_limit},
-    subtrees::Subtrees,
 };
 use crate::client::rows::{column, ordinal_to_index};
 
@@ -107,25 +106,6 @@ impl Store {
                 Ok((columns.parse("id", WorkspaceId::parse)?, columns.get("display_name")?))
             })
             .collect()
-    }
-
-    /// Returns the workspaces after an id, in order of id. With `roots`, only these and the
-    /// workspaces below them.
-    pub async fn workspaces(
-        &self,
-        namespace: &Namespace,
-        after: &str,
-        roots: Option<&[WorkspaceId]>,
-        limit: usize,
-    ) -> Result<Vec<Workspace>, StoreError> {
-        let Some(roots) = roots else {
-            let lease = self.reading_connection().await?;
-            return list(&lease, namespace, after, limit).await;
-        };
-        let tx = self.begin_snapshot().await?;
-        let page = Subtrees { on: &tx, namespace, roots }.list(after, limit).await?;
-        tx.rollback().await?;
-        Ok(page)
     }
 
     /// Returns some workspaces with their ancestors, itself first. An unknown workspace has no
