@@ -13,6 +13,7 @@ use approval_client::proto::{
 };
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use serde_json::json;
 use tonic::{
@@ -232,15 +233,17 @@ impl Site {
         let mut streams = Vec::new();
         let mut before = None;
         // The first connection only warms the server up.
-        for _ in 0..=count / STREAMS_PER_CONNECTION {
-            let mut client = ApprovalServiceClient::new(self.connect().await);
-            for _ in 0..STREAMS_PER_CONNECTION {
-                let token = self.token(&format!("lead-{}", streams.len()), &workspaces);
+        for connection in 0..=count / STREAMS_PER_CONNECTION {
+            let client = ApprovalServiceClient::new(self.connect().await);
+            let open = async |number: usize| {
+                let token = self.token(&format!("lead-{connection}-{number}"), &workspaces);
                 let request = with_token(&token, WatchApprovalsRequest::default());
-                let mut stream = client.watch_approvals(request).await.unwrap().into_inner();
+                let mut stream =
+                    client.clone().watch_approvals(request).await.unwrap().into_inner();
                 stream.message().await.unwrap().expect("a bookmark");
-                streams.push(stream);
-            }
+                stream
+            };
+            streams.push(join_all((0..STREAMS_PER_CONNECTION).map(&open)).await);
             before.get_or_insert(self.bench.server_kib());
         }
         (self.bench.server_kib() - before.unwrap()) as f64 / count as f64
