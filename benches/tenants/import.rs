@@ -13,11 +13,12 @@ use futures_util::future::join_all;
 use tonic::{Code, Request, transport::Endpoint};
 
 use crate::{
-    bench::{Bench, Deployment, calls, place::Place},
+    bench::{Bench, Deployment, percentile, place::Place},
     table::Row,
 };
 
 const CALLERS: usize = 64;
+const LOAD_DURATION: Duration = Duration::from_secs(5);
 const DATABASE_ROUND_TRIP: Duration = Duration::from_millis(2);
 
 const ADMIN_BINDING: &str = r#"
@@ -78,21 +79,32 @@ struct Load {
     calls_per_second: f64,
 }
 
-/// Repeats a call from all callers for as long as the quiet tenant is measured.
+/// Repeats a call from all callers, and measures the quiet tenant's latency, including retries.
 async fn run_beside_quiet_tenant(bench: &Bench, name: &str, call: impl AsyncFn(usize)) -> Load {
     let place = Place::new(bench, name, 1, 1).await;
     let caller = bench.caller("backend").await;
     let start = Instant::now();
-    let quiet = tokio::spawn(calls::create("quiet", place, vec![caller]));
+    let quiet = tokio::spawn(async move {
+        let mut latencies: Vec<Duration> = Vec::new();
+        while start.elapsed() < LOAD_DURATION {
+            let operation = place.operation(latencies.len());
+            let asked = Instant::now();
+            while let Err(status) = caller.ask(&operation.namespace, &operation.workspace).await {
+                assert_eq!(status.code(), Code::Unavailable, "{status}");
+            }
+            latencies.push(asked.elapsed());
+        }
+        percentile(&mut latencies, 50)
+    });
     let count = Cell::new(0);
     join_all((0..CALLERS).map(|_| async {
-        while !quiet.is_finished() {
+        while start.elapsed() < LOAD_DURATION {
             call(count.replace(count.get() + 1)).await;
         }
     }))
     .await;
     Load {
         calls_per_second: count.get() as f64 / start.elapsed().as_secs_f64(),
-        quiet_median_ms: quiet.await.expect("no panic").p50.as_secs_f64() * 1000.0,
+        quiet_median_ms: quiet.await.expect("no panic").as_secs_f64() * 1000.0,
     }
 }
