@@ -82,10 +82,11 @@ macro_rules! in_chunks {
 }
 
 /// The names and unsalted hashes that no event covers. Each statement runs until it changes nothing.
-const ERASE_OTHER_ROWS: [&str; 7] = [
+const ERASE_OTHER_ROWS: [&str; 8] = [
     concat!("-- erase_rows(): of stops that have outlived their events\n", erase_stops!()),
     in_chunks!("UPDATE", "workspaces", "SET display_name = ''", "display_name <> ''"),
     in_chunks!("UPDATE", "denials", "SET denial_hash = ''", "denial_hash <> ''"),
+    in_chunks!("DELETE FROM", "lifted_denials"),
     in_chunks!("DELETE FROM", "budget_blocks"),
     in_chunks!("DELETE FROM", "first_requests"),
     in_chunks!("DELETE FROM", "series"),

@@ -255,6 +255,18 @@ async fn stops_and_uses_that_outlive_their_events_are_erased() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn lifted_denial_that_outlives_its_approval_is_erased() {
+    let Tenant { site, server: _server, private, .. } = Tenant::new().await;
+    // Retention leaves such a row if the cooldown is longer than the log's maximum age.
+    let insert = "INSERT INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, end_time)
+        VALUES ('default', '', gen_random_uuid(), 'tokens:alice', now() + interval '7 days')";
+    site.database.connect().await.batch_execute(insert).await.unwrap();
+    site.run_as_owner(&ERASE).await;
+    site.assert_erased(&private).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn audit_reports_a_stop_that_was_erased_without_its_namespace() {
     let Tenant { site, server, .. } = Tenant::new().await;
     let tree = site.until_signed().await;

@@ -310,6 +310,10 @@ fn report(
         None if consumption.by == *reporter => {}
         None => return Err(Error::RoleMissing),
         Some(recorded) if recorded == result => return Ok(None),
+        // The event would add a name and a note that no later erasure removes.
+        Some(recorded) if approval.erase_time.is_some() => {
+            return Err(Error::ResultRecorded(recorded));
+        }
         Some(OperationResult::Unknown) => {}
         Some(recorded @ (OperationResult::Succeeded | OperationResult::Failed)) => {
             return Err(Error::ResultRecorded(recorded));

@@ -403,6 +403,15 @@ fn an_unknown_result_is_settled_once() {
 }
 
 #[test]
+fn erased_approval_takes_no_further_result() {
+    let unknown = report("backend", OperationResult::Unknown);
+    let mut erased = after_all(Approval::example_in(State::Consumed), &[unknown]);
+    erased.erase_time = Some(erased.request.create_time);
+    let late = apply_in_time(&erased, &report("alice", OperationResult::Succeeded));
+    assert_eq!(late, Transition::unchanged(Err(Error::ResultRecorded(OperationResult::Unknown))));
+}
+
+#[test]
 fn event_records_actor_and_note() {
     for (state, command, actor, note) in [
         (State::Pending, approve("alice"), "alice", None),
