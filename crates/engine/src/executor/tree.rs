@@ -3,14 +3,14 @@
 //! So an import uses one connection however many calls it makes at once, and a stop waits for at
 //! most one of its transactions on each server.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{
     approval::tree::{Change, Node},
     error::Error,
 };
-use approval_store::{Store, StoreError};
+use approval_store::{Store, StoreError, batch::LockMode};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{
@@ -23,15 +23,26 @@ use crate::auth::{Scope, commit_permissions::CommitPermissions};
 /// How many namespaces change their trees at once. Calls and stops need connections too.
 const MAX_TRANSACTIONS: usize = 3;
 
+/// How many of them may wait for a lock. One turn remains, however many logs are locked.
+const MAX_LOCK_WAITS: usize = MAX_TRANSACTIONS - 1;
+
+/// The pause of a namespace that needs a lock, but may not wait for it in the database.
+const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
+
 pub(super) struct TreeQueues {
     waiting: Queues<TreeJob>,
     /// It is fair, so a namespace with a backlog queues behind the others after each transaction.
     turns: Semaphore,
+    lock_waits: Semaphore,
 }
 
 impl Default for TreeQueues {
     fn default() -> Self {
-        Self { waiting: Queues::default(), turns: Semaphore::new(MAX_TRANSACTIONS) }
+        Self {
+            waiting: Queues::default(),
+            turns: Semaphore::new(MAX_TRANSACTIONS),
+            lock_waits: Semaphore::new(MAX_LOCK_WAITS),
+        }
     }
 }
 
@@ -70,26 +81,41 @@ impl Executor {
 }
 
 async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
-    let TreeQueues { waiting, turns } = &shared.tree_changes;
+    let TreeQueues { waiting, turns, lock_waits } = &shared.tree_changes;
     let lane = Lane::Of(namespace.clone());
-    while let Ok(_turn) = turns.acquire().await {
+    while let Ok(turn) = turns.acquire().await {
         let Some(mut jobs) = waiting.take(&lane) else { return };
         jobs.retain(|job| job.permissions.call.timeout_error().is_none());
         let Some(first) = jobs.first() else { continue };
         let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
         waiting.put_back(&lane, jobs.split_off(size));
+        let lock_wait = lock_waits.try_acquire().ok();
+        let lock_mode = if lock_wait.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
+        let batch = run_batch(shared.store.clone(), namespace.clone(), jobs, lock_mode);
         // In a separate task, so that a panic fails only these callers and the queue continues.
-        match tokio::spawn(run_batch(shared.store.clone(), namespace.clone(), jobs)).await {
-            Ok(unanswered) => waiting.put_back(&lane, unanswered),
+        match tokio::spawn(batch).await {
+            Ok(unanswered) => {
+                let is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
+                waiting.put_back(&lane, unanswered);
+                if is_blocked {
+                    drop(turn);
+                    tokio::time::sleep(LOCK_RETRY_DELAY).await;
+                }
+            }
             Err(panic) => tracing::error!(%panic, "a change of the tree panicked"),
         }
     }
 }
 
 /// Runs one transaction and replies to its callers. Returns the jobs that need another.
-async fn run_batch(store: Store, namespace: Namespace, mut jobs: Vec<TreeJob>) -> Vec<TreeJob> {
+async fn run_batch(
+    store: Store,
+    namespace: Namespace,
+    mut jobs: Vec<TreeJob>,
+    lock_mode: LockMode,
+) -> Vec<TreeJob> {
     let mut results = Vec::new();
-    match attempt(&store, &namespace, &jobs, &mut results).await {
+    match attempt(&store, &namespace, &jobs, lock_mode, &mut results).await {
         Ok(()) => {}
         // A refusal may depend on an earlier change, which is in doubt.
         Err(StoreError::Unknown) => {
@@ -101,6 +127,9 @@ async fn run_batch(store: Store, namespace: Namespace, mut jobs: Vec<TreeJob>) -
         }
         Err(failure) => {
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
+            if lock_mode == LockMode::SkipLocked && matches!(failure, StoreError::Busy(_)) {
+                return jobs;
+            }
             if jobs.len() > 1 && matches!(failure, StoreError::Internal(_) | StoreError::Denied(_))
             {
                 tracing::warn!(%failure, "changes of a tree failed; running them one by one");
@@ -123,10 +152,11 @@ async fn attempt(
     store: &Store,
     namespace: &Namespace,
     jobs: &[TreeJob],
+    lock_mode: LockMode,
     results: &mut Vec<Result<Node, Error>>,
 ) -> Result<(), StoreError> {
     let changes: Vec<&Change> = jobs.iter().map(|job| &job.change).collect();
-    let mut tx = store.begin_tree_changes(namespace, &changes).await?;
+    let mut tx = store.begin_tree_changes(namespace, &changes, lock_mode).await?;
     // Held until the outcome of the commit is known, so that a reload waits for it.
     let mut commits = Vec::new();
     for TreeJob { change, scope, permissions, .. } in &jobs[..tx.change_count()] {

@@ -195,6 +195,32 @@ impl Store {
         }
     }
 
+    /// Like [`Self::lock_log`], but fails at once if another transaction holds the lock.
+    pub(crate) async fn try_lock_log<'a>(
+        &'a self,
+        namespace: &'a Namespace,
+    ) -> Result<LockedLog<'a>, StoreError> {
+        let names = [namespace.as_str()];
+        loop {
+            let tx = self.begin().await?;
+            let statement = tx.with_timeout(tx.prepare_cached(log::TRY_LOCK)).await?;
+            let locked = tx.with_timeout(log::lock_all(&tx, &statement, &names)).await?;
+            let head_and_time = tx.with_timeout(log::head_and_time(&tx, namespace)).await;
+            match head_and_time {
+                Ok(_) if locked.is_empty() => {
+                    tx.rollback().await?;
+                    return Err(StoreError::Busy("the log is locked".to_owned()));
+                }
+                Ok((head, now)) => return Ok(LockedLog { store: self, tx, namespace, head, now }),
+                Err(StoreError::NoLog) => {
+                    tx.rollback().await?;
+                    self.create_logs(&[namespace.clone()].into()).await?;
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+    }
+
     /// Whether the transaction of some events was committed.
     ///
     /// Locking the log waits until the in-doubt transaction has ended. This transaction commits,

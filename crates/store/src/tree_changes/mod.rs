@@ -69,21 +69,30 @@ pub struct TreeTransaction<'a> {
 impl Store {
     /// Locks and reads what some changes depend on. If they concern large subtrees, the transaction
     /// covers only [the first ones](TreeTransaction::change_count).
+    ///
+    /// With [`LockMode::SkipLocked`], it fails with [`StoreError::Busy`] instead of waiting.
     pub async fn begin_tree_changes<'a>(
         &'a self,
         namespace: &'a Namespace,
         changes: &[&Change],
+        lock_mode: LockMode,
     ) -> Result<TreeTransaction<'a>, StoreError> {
         let mut open = BTreeSet::new();
         for _ in 0..MAX_ATTEMPTS {
-            let log = self.lock_log(namespace, &open).await?;
+            let log = match lock_mode {
+                LockMode::Wait => self.lock_log(namespace, &open).await?,
+                LockMode::SkipLocked => self.try_lock_log(namespace).await?,
+            };
             let reads = reads::read(&log, changes).await?;
             open = reads.open.values().flatten().copied().collect();
             // Waiting now could deadlock, because a batch that has locked one of these may be
             // waiting for the log. The next attempt waits for them before it locks the log.
             if !approvals::lock_ids(&log.tx, namespace, &open, LockMode::SkipLocked).await? {
                 log.tx.rollback().await?;
-                continue;
+                match lock_mode {
+                    LockMode::Wait => continue,
+                    LockMode::SkipLocked => break,
+                }
             }
             let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
             let stops = stops::effective_or_recent(&log.tx, namespace, since).await?;

@@ -127,3 +127,44 @@ async fn every_call_works_beside_a_locked_log_a_failing_webhook_and_waits_at_the
     timeout(Duration::from_secs(60), delivered).await.expect("the webhook gets the other's events");
     assert!(stuck.try_join_next().is_none(), "acme was stuck all the time");
 }
+
+async fn put_root(platform: &mut Caller, namespace: &str) -> bool {
+    let workspace =
+        Workspace { namespace: namespace.to_owned(), id: "root".to_owned(), ..Default::default() };
+    let put = PutWorkspaceRequest { workspace: Some(workspace) };
+    platform.workspaces.put_workspace(put).await.is_ok()
+}
+
+#[tokio::test]
+async fn locked_logs_leave_a_turn_for_other_tenants_tree_changes() {
+    let database = Database::new().await;
+    let everywhere = "namespaces = [\"*\"]\nworkspaces = [\"*\"]";
+    let policy = policy_text() + &binding("admin", "backend-2", everywhere);
+    let server = ServerBuilder::new(&database.url).policy(&policy).spawn().await;
+    let mut platform = server.caller("backend-2").await;
+    let locked = ["acme", "globex", "initech", "umbrella"];
+    for namespace in locked {
+        assert!(put_root(&mut platform, namespace).await);
+    }
+    let session = database.connect().await;
+    let lock = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
+    session.batch_execute(lock).await.unwrap();
+    let mut stuck = JoinSet::new();
+    for namespace in locked {
+        let mut platform = platform.clone();
+        stuck.spawn(async move { while !put_root(&mut platform, namespace).await {} });
+    }
+    while database.waiting_for_locks().await < 2 {
+        poll::pause().await;
+    }
+
+    for _ in 0..10 {
+        assert!(put_root(&mut platform, "newcomer").await);
+        assert!(database.waiting_for_locks().await <= 2);
+    }
+    assert!(stuck.try_join_next().is_none(), "no tree changes without its log's lock");
+    session.batch_execute("ROLLBACK").await.unwrap();
+    while let Some(put) = stuck.join_next().await {
+        put.unwrap();
+    }
+}
