@@ -52,19 +52,18 @@ impl Secrets {
         let expansions = body.as_str().split("$(").skip(1).filter_map(|rest| rest.split_once(')'));
         self.expanded.extend(expansions.map(|(name, _)| name.to_owned()));
         let mut start = 0;
-        let mut may_be_in_quotes = false;
+        let mut may_be_in_command = false;
         for line in body.as_str().split('\n') {
             if let Some(Setting { name, value, is_inert }) = secret_setting(line, is_data_file) {
                 let value = body.slice(start + value.start..start + value.end);
-                if is_data_file && is_inert && !may_be_in_quotes {
+                if is_data_file && is_inert && !may_be_in_command {
                     self.assignments.push(value.span());
                 }
                 if value.is_literal() {
                     self.saved.push(Candidate { value, name: Some(name.to_owned()), depth });
                 }
             }
-            may_be_in_quotes |= !line.starts_with('#')
-                && ['"', '\''].iter().any(|quote| line.matches(*quote).count() % 2 == 1);
+            may_be_in_command |= may_continue(line);
             start += line.len() + 1;
         }
     }
@@ -77,6 +76,32 @@ impl Secrets {
         let start = value.span().start;
         self.interpreted.iter().any(|code| code.contains(&start))
     }
+}
+
+/// Whether a shell that reads the file may take the next line for a part of this one. What looks
+/// like a quoted value there could then be a command.
+fn may_continue(line: &str) -> bool {
+    let mut quote: Option<char> = None;
+    let mut previous = ' ';
+    let mut characters = line.chars();
+    while let Some(character) = characters.next() {
+        match (quote, character) {
+            (Some('\''), '\'') | (Some('"'), '"') => quote = None,
+            (Some('\''), _) => {}
+            (None, '#') if matches!(previous, ' ' | '\t') => return false,
+            (None, '\\' | '(' | '<') | (_, '`') => return true,
+            // `${NAME}` is complete.
+            (_, '{') if characters.as_str().bytes().find(|&b| !is_name_byte(b)) == Some(b'}') => {}
+            (_, '(' | '{' | '[' | '\'') if previous == '$' => return true,
+            (None, '\'' | '"') => quote = Some(character),
+            (Some(_), '\\') => {
+                characters.next();
+            }
+            _ => {}
+        }
+        previous = character;
+    }
+    quote.is_some()
 }
 
 /// The files to which `cat` or `tee` copies its input. Empty if it may go anywhere else.

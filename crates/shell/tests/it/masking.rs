@@ -185,6 +185,8 @@ fn what_may_run_or_name_a_target_stays_visible() {
         "cat > .env <<E\nTOKEN= reboot\nE",
         "cat > .env <<E\nTOKEN='rm -rf src'\nE",
         "cat > .env <<E\nA='\nTOKEN='; reboot; '\n'\nE",
+        "cat > .env <<E\nA=\"'\" B='\nTOKEN='; acme launch; '\n'\nE",
+        "cat > .env <<'E'\neval \\\nTOKEN='a; acme launch'\nE",
         "cat > .env <<E\nTOKEN=reboot\nE\n. .env; $TOKEN",
         "cat > .env <<E\ntoken=Shop.close\nE\nruby .env",
         "cat > a <<E\nUPDATE users SET\npassword=NULL\nE\npsql < a",
