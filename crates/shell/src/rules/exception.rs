@@ -38,17 +38,24 @@ impl Call<'_> {
         let required = pattern.terms.iter().filter(|term| term.kind != Kind::Absent);
         let words = required.flat_map(|term| term.alternatives.iter());
         let words: Vec<&Glob> = words.chain(pattern.programs.iter()).collect();
-        let pattern_mentions = |name: &str| {
-            words.iter().any(|word| word.split(|c: char| !c.is_alphanumeric()).any(|it| it == name))
-        };
+        let pattern_mentions = |name: &str| words.iter().any(|word| has_word(word, name));
+        let pattern_has = |option: &str| words.iter().any(|word| glob(option_name(word), option));
         let pattern_sets = |text: &str| words.iter().any(|it| it.contains('=') && glob(it, text));
         let is_variable =
             |name: &str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
-        PRODUCTION.iter().any(|&name| self.mentions.contains(name) && !pattern_mentions(name))
+        PRODUCTION.iter().any(|&name| self.may_mention(name) && !pattern_mentions(name))
+            || self.options.iter().any(|it| it.name.starts_with("--env") && !pattern_has(it.name))
             || self.operands.iter().any(|operand| {
                 operand.text.split_once('=').is_some_and(|(name, _)| is_variable(name))
                     && !pattern_sets(&operand.lowercase)
             })
+    }
+
+    /// Also finds `prod` in `prod1`, `--prod-db` and `-eprod`.
+    fn may_mention(&self, name: &str) -> bool {
+        let mut attached_values = self.options.iter().filter_map(|option| option.name.get(2..));
+        self.mentions.iter().any(|part| has_word(part, name))
+            || attached_values.any(|value| has_word(value, name))
     }
 
     fn surely_matches(&self, pattern: &Pattern, reading: Reading) -> bool {
@@ -75,6 +82,10 @@ impl Call<'_> {
         patterns.iter().any(|one| self.surely_has(one))
             && self.options.iter().filter(is_named).all(is_certain)
     }
+}
+
+fn has_word(text: &str, word: &str) -> bool {
+    text.split(|c: char| !c.is_alphabetic()).any(|part| part.eq_ignore_ascii_case(word))
 }
 
 fn option_name(pattern: &str) -> &str {

@@ -270,6 +270,8 @@ impl Walker<'_, '_> {
         }
         self.overwrite(command, source, &context)?;
         self.run(&command.words, &context)?;
+        // `kubectl config use-context prod` redirects later commands, as a variable would.
+        self.has_set_variables |= PRODUCTION.iter().any(|&name| context.mentions.contains(name));
         self.note_written_files(command, &context)
     }
 

@@ -126,6 +126,10 @@ fn exception_does_not_apply_in_another_environment() {
         "f() { rails db:reset; }; A=1 f",
         "rake db:reset DATABASE_URL=eu",
         "rails db:reset --environment=production",
+        "rails db:reset --environment=eu",
+        "rails db:reset -eproduction",
+        "rails db:reset --database=prod1",
+        "acme use prod && rails db:reset",
         "/srv/prod/bin/rails db:reset",
     ] {
         assert!(selected(&rules, line, PROJECT).contains(&"database-reset"), "{line}");
