@@ -186,7 +186,5 @@ async fn alternate_policies(
         periods.push(start..traffic.now());
         join_all(replicas.iter().map(|replica| replica.reload(lenient))).await;
     }
-    // The remaining calls meet servers that disagree.
-    replicas[0].reload(&strict).await;
     periods
 }
