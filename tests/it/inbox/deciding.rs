@@ -30,7 +30,7 @@ async fn approval_that_cannot_count_is_not_offered() {
     let others = "<bdi>tree-approver";
     let shown = [
         "0 of 2 approvals",
-        "Can be approved by you, ",
+        "Can be approved by you or",
         "anyone in <bdi>approvers</bdi>",
         "Approve once",
     ];
