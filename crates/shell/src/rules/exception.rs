@@ -7,6 +7,9 @@ use super::{
     pattern::{Call, CallOption, Reading, may_take_value},
 };
 
+/// These contain a name for production only by chance.
+const ORDINARY_STEMS: [&str; 4] = ["alive", "deliver", "liveness", "produc"];
+
 impl Call<'_> {
     /// Whether it has the program and the subcommands of a pattern, whatever follows them.
     pub(crate) fn starts_like(&self, patterns: &[Pattern]) -> bool {
@@ -43,19 +46,12 @@ impl Call<'_> {
         let pattern_sets = |text: &str| words.iter().any(|it| it.contains('=') && glob(it, text));
         let is_variable =
             |name: &str| name.bytes().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'));
-        PRODUCTION.iter().any(|&name| self.may_mention(name) && !pattern_mentions(name))
+        !self.mentions.iter().all(|part| production_words(part).all(pattern_mentions))
             || self.options.iter().any(|it| it.name.starts_with("--env") && !pattern_has(it.name))
             || self.operands.iter().any(|operand| {
                 operand.text.split_once('=').is_some_and(|(name, _)| is_variable(name))
                     && !pattern_sets(&operand.lowercase)
             })
-    }
-
-    /// Also finds `prod` in `prod1`, `--prod-db` and `-eprod`.
-    fn may_mention(&self, name: &str) -> bool {
-        let mut attached_values = self.options.iter().filter_map(|option| option.name.get(2..));
-        self.mentions.iter().any(|part| has_word(part, name))
-            || attached_values.any(|value| has_word(value, name))
     }
 
     fn surely_matches(&self, pattern: &Pattern, reading: Reading) -> bool {
@@ -82,6 +78,15 @@ impl Call<'_> {
         patterns.iter().any(|one| self.surely_has(one))
             && self.options.iter().filter(is_named).all(is_certain)
     }
+}
+
+/// The words of a lower-case text that may mean production, as in `prod1`, `prodeu` and `-eprod`.
+pub(crate) fn production_words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphabetic()).filter(|word| {
+        let rest =
+            ORDINARY_STEMS.iter().fold((*word).to_owned(), |rest, stem| rest.replace(*stem, " "));
+        word.contains("production") || PRODUCTION.iter().any(|&name| rest.contains(name))
+    })
 }
 
 fn has_word(text: &str, word: &str) -> bool {

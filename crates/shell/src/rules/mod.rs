@@ -13,6 +13,7 @@ mod verbs;
 use std::borrow::Cow::Borrowed;
 
 pub(crate) use code::{Code, Language};
+pub(crate) use exception::production_words;
 pub use format::Rule;
 use format::{Glob, Kind, List, Pattern, Term};
 pub(crate) use glob::{any_glob, find_glob, literal_words};

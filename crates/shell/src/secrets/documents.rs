@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use super::{Candidate, Secrets};
 use crate::{
-    rules::paths::is_store,
     secret_names::{Place, is_secret, is_switch},
     syntax::{Command, Redirect, Text, Word, is_name_byte},
 };
@@ -19,11 +18,13 @@ struct Setting<'a> {
 }
 
 impl Secrets {
-    /// `script` has all commands of the script, including `command`.
+    /// `script` has all commands of the script, including `command`. `is_store` recognises the
+    /// path of a data file.
     pub(crate) fn visit_saved_documents(
         &mut self,
         command: &Command,
         script: &[Command],
+        is_store: fn(&str) -> bool,
         depth: usize,
     ) {
         let files = destinations(command);

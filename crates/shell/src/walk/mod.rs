@@ -22,7 +22,11 @@ use inputs::Input;
 use crate::{
     Analysis, Location, MAX_LINE_BYTES,
     ParseError::{self, Syntax, TooComplex, TooLong},
-    rules::{PRODUCTION, Rule, RuleSet, paths::Roots},
+    rules::{
+        PRODUCTION, Rule, RuleSet,
+        paths::{Roots, is_store},
+        production_words,
+    },
     secrets::Secrets,
     syntax::{Command, MAX_DEPTH, Redirect, Script, Text, Word},
 };
@@ -164,6 +168,8 @@ impl Walker<'_, '_> {
         self.secrets.enter_script(source, context.depth);
 
         self.has_functions |= script.defines_function(source);
+        // Arithmetic such as `((A=1))` can assign, and is not among the commands.
+        self.has_set_variables |= ["((", "$["].iter().any(|&start| source.as_str().contains(start));
         let mut visited = Candidates::new();
         let mut words = script.words().peekable();
         for index in 0..=commands.len() {
@@ -196,7 +202,7 @@ impl Walker<'_, '_> {
                 && operators_before(index + 1, &commands, source) == "&&";
             self.pipe_into(command, &commands[..index], source, &mut context)?;
             if !context.may_be_other_code && !context.stdin.is_empty() {
-                self.secrets.visit_saved_documents(command, &commands, context.depth);
+                self.secrets.visit_saved_documents(command, &commands, is_store, context.depth);
             }
             self.command(command, source, context)?;
         }
@@ -271,7 +277,8 @@ impl Walker<'_, '_> {
         self.overwrite(command, source, &context)?;
         self.run(&command.words, &context)?;
         // `kubectl config use-context prod` redirects later commands, as a variable would.
-        self.has_set_variables |= PRODUCTION.iter().any(|&name| context.mentions.contains(name));
+        self.has_set_variables |= self.is_hook
+            && context.mentions.iter().any(|part| production_words(part).next().is_some());
         self.note_written_files(command, &context)
     }
 

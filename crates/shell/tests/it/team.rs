@@ -60,7 +60,7 @@ fn exception_applies_only_to_what_the_hook_selects() {
     for line in [
         "timeout 9 kubectl apply -f a --context staging",
         "make deploy-docs",
-        "kubectl -n qa apply -k a",
+        "kubectl -n qa apply -k products",
         "CI=1 ls && bundle exec rails db:reset; export A=1",
         "rake db:drop RAILS_ENV=test",
         "rake db:drop prod-copy",
@@ -129,6 +129,10 @@ fn exception_does_not_apply_in_another_environment() {
         "rails db:reset --environment=eu",
         "rails db:reset -eproduction",
         "rails db:reset --database=prod1",
+        "rails db:reset --context=prodEU",
+        "acme use euProd && rails db:reset",
+        "((A=1)); rails db:reset",
+        ": $((A++)); rails db:reset",
         "acme use prod && rails db:reset",
         "/srv/prod/bin/rails db:reset",
     ] {
