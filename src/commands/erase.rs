@@ -111,7 +111,8 @@ async fn erase_all(
             "nothing was changed: type the namespace's name, or pass --yes"
         );
     }
-    removals::record(config, vec![Removal::Namespace { namespace: namespace.clone() }]);
+    removals::try_record(config, Removal::Namespace { namespace: namespace.clone() })
+        .context("nothing was erased: database.removals_file must be writable")?;
     let erased = stop_and_erase(store, namespace).await;
     erased.context("the erasure is incomplete; run this command again")?;
     print_line!("Erased the namespace {namespace}.");

@@ -94,6 +94,13 @@ pub(super) fn record(config: &Config, removals: Vec<Removal>) {
     }
 }
 
+/// Appends to the record, for a change that must not happen unless a restore would repeat it.
+pub(super) fn try_record(config: &Config, removal: Removal) -> Result<()> {
+    let file = &config.database.removals_file;
+    append(file, &to_lines(vec![removal]))
+        .with_context(|| format!("cannot write {}", file.display()))
+}
+
 fn to_lines(removals: Vec<Removal>) -> String {
     let records =
         removals.into_iter().map(|removal| RemovalRecord { time: Timestamp::now(), removal });

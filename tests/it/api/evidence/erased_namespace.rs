@@ -158,6 +158,16 @@ async fn erasure_needs_the_owner_and_the_name() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn erasure_fails_if_a_restore_could_not_repeat_it() {
+    let Tenant { site, server, private, .. } = Tenant::new().await;
+    std::fs::create_dir(site.file("removals.jsonl")).unwrap();
+    assert_fails(&site.owner_command(&ERASE).output().await.unwrap(), "database.removals_file");
+    assert_eq!(stops(&server.caller("alice").await).await.len(), 1);
+    assert_eq!(site.stored_among(&private).await, private);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn nothing_resumes_an_erased_namespace_or_adds_a_name_to_it() {
     let Tenant { site, server, denied, open, private } = Tenant::new().await;
     site.run_as_owner(&ERASE).await;
