@@ -41,7 +41,7 @@ const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
 /// Corrects an earlier message.
 enum FollowUp {
     /// Tells a chat what became of a request.
-    Decision(Box<Notice>),
+    Decision(Box<Notice>, Source),
     /// Clears the ntfy notification with this sequence id.
     Clear(Uuid),
 }
@@ -114,10 +114,10 @@ impl EndpointWorker {
     async fn send_follow_ups(&self, channel: &Channel, mut queue: mpsc::Receiver<FollowUp>) {
         let mut follow_ups = Vec::new();
         while queue.recv_many(&mut follow_ups, MAX_NOTICES_PER_MESSAGE).await > 0 {
-            let mut notices = Vec::new();
+            let mut decisions = Vec::new();
             for follow_up in std::mem::take(&mut follow_ups) {
                 match follow_up {
-                    FollowUp::Decision(notice) => notices.push(*notice),
+                    FollowUp::Decision(notice, source) => decisions.push((*notice, source)),
                     FollowUp::Clear(sequence_id) => {
                         // An older server cannot clear, which is not an outage.
                         if let Channel::Ntfy(topic) = channel
@@ -128,6 +128,10 @@ impl EndpointWorker {
                     }
                 }
             }
+            let notices = self.refresh_decisions(decisions).await.unwrap_or_else(|error| {
+                log_retry(&error, "cannot check follow-ups for erasures, so they are dropped");
+                Vec::new()
+            });
             if notices.is_empty() {
                 continue;
             }
@@ -136,6 +140,33 @@ impl EndpointWorker {
             // More messages would use up the chat's rate limit, and requests need it.
             self.sleep_unless_draining(MIN_MESSAGE_INTERVAL).await;
         }
+    }
+
+    /// Like [`Self::refresh_erased`], for queued follow-ups.
+    async fn refresh_decisions(
+        &self,
+        decisions: Vec<(Notice, Source)>,
+    ) -> Result<Vec<Notice>, Error> {
+        if decisions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let namespaces: Vec<Namespace> =
+            decisions.iter().map(|(_, source)| source.namespace.clone()).collect();
+        let logs = self.store.logs(&namespaces).await?;
+        let policy = self.access.borrow().policy.clone();
+        let mut notices = Vec::new();
+        for ((notice, source), log) in decisions.into_iter().zip(logs) {
+            if source.erasures == log.erasures {
+                notices.push(notice);
+                continue;
+            }
+            for logged in self.store.events_after(&source.namespace, source.after, 1).await? {
+                if let Some(event) = logged.approval_event() {
+                    notices.push(Notice::of_decision(event, &logged.annotations, &policy));
+                }
+            }
+        }
+        Ok(notices)
     }
 
     async fn run_digest_loop(
@@ -362,19 +393,16 @@ impl EndpointWorker {
             && recipient.is_none_or(|person| {
                 person.gets(event, &logged.origin, &self.team.borrow(), &policy)
             });
+        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
         if !is_wanted && !is_outdated {
             if needs_follow_up {
+                let notice = Notice::of_decision(event, &logged.annotations, &policy);
                 // If the queue is full, the chat is not notified of this decision.
-                let _ = decided.try_send(FollowUp::Decision(Box::new(Notice::of_decision(
-                    event,
-                    &logged.annotations,
-                    &policy,
-                ))));
+                let _ = decided.try_send(FollowUp::Decision(Box::new(notice), source));
             }
             return Ok(());
         }
         digest.notices.insert(approval.id(), self.notice(event, logged).await?);
-        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
         digest.sources.insert(approval.id(), source);
         digest.since.get_or_insert((event.time, Instant::now()));
         Ok(())

@@ -140,6 +140,35 @@ async fn retry_omits_what_was_erased() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn queued_follow_up_omits_what_was_erased() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = chat_endpoint(&chat, "");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    let mut backend = server.caller("backend").await;
+    let denied = id(&backend.require("w1", "delete_workspace").await);
+    chat.next().await;
+    server.caller("alice").await.deny(&denied).await;
+    // After this follow-up, the next one stays in the queue for 30 s.
+    chat.next().await;
+    let approval_id = id(&backend.require("w2", "delete_workspace").await);
+    chat.next().await;
+    let uuid: uuid::Uuid = approval_id.parse().unwrap();
+    let withdraw = WithdrawApprovalRequest { approval_id, ..Default::default() };
+    backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
+    let head = database.count("SELECT max(revision) FROM approval_authority.events").await;
+    while saved_cursor(&database, "default").await < head {
+        poll::pause().await;
+    }
+    let erased = database.owners_store().erase(&Namespace::default_namespace(), uuid).await;
+    erased.unwrap().expect("erased");
+    let body = next_body(&mut chat).await;
+    assert!(body.contains("w2") && !body.contains("backend"), "{body}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
