@@ -63,8 +63,9 @@ struct Digest {
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
     sources: HashMap<Uuid, Source>,
-    /// Stops and resumes, with their times. They are sent without waiting for more events.
-    urgent: VecDeque<(Namespace, Timestamp, Message)>,
+    /// Stops and resumes, with their times and the positions before them. They are sent without
+    /// waiting for more events.
+    urgent: VecDeque<(Namespace, Timestamp, Position)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
     announced: Announced,
@@ -181,7 +182,7 @@ impl EndpointWorker {
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest, decided).await?;
             // Only one in each pass, so that many stops do not delay the requests.
-            let mut sent = self.send_urgent(&mut backoff, channel, &mut digest).await;
+            let mut sent = self.send_urgent(&mut backoff, channel, &mut digest).await?;
             if sent.is_ok() && digest.is_due(last_message) {
                 self.refresh_erased(&mut digest).await?;
                 sent = self.send_notices(&mut backoff, channel, &mut digest).await;
@@ -209,21 +210,28 @@ impl EndpointWorker {
         Ok(())
     }
 
-    /// Sends the next stop or resume, if there is one. Namespaces take turns.
+    /// Sends the next stop or resume, if there is one. Namespaces take turns. The inner error is
+    /// the delay before the next attempt.
     async fn send_urgent(
         &self,
         backoff: &mut Backoff,
         channel: &Channel,
         digest: &mut Digest,
-    ) -> Result<(), Duration> {
-        let Some((namespace, _, message)) = digest.urgent.front() else { return Ok(()) };
-        let namespace = namespace.clone();
-        let sent = self.send_message(backoff, channel, message).await;
+    ) -> Result<Result<(), Duration>, Error> {
+        let Some((namespace, _, after)) = digest.urgent.front().cloned() else { return Ok(Ok(())) };
+        // It is read for each attempt, because its names and reason may have been erased.
+        let logged = self.store.events_after(&namespace, after, 1).await?;
+        let Some(Entry::Stop(event)) = logged.first().map(|logged| &logged.entry) else {
+            return Err(Error::HistoryChanged);
+        };
+        let event = self.endpoint.visible_stop(event);
+        let message = Message::of_stop(&event, &namespace, self.public_url.as_ref());
+        let sent = self.send_message(backoff, channel, &message).await;
         if sent.is_ok() {
             digest.urgent.pop_front();
         }
         digest.urgent.make_contiguous().sort_by_key(|(log, ..)| *log == namespace);
-        sent
+        Ok(sent)
     }
 
     async fn send_notices(
@@ -360,9 +368,7 @@ impl EndpointWorker {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
                 if self.endpoint.subscribes_to_stop(logged) {
-                    let event = self.endpoint.visible_stop(event);
-                    let message = Message::of_stop(&event, namespace, self.public_url.as_ref());
-                    digest.urgent.push_back((namespace.clone(), event.time, message));
+                    digest.urgent.push_back((namespace.clone(), event.time, logged.previous()));
                 }
                 return Ok(());
             }

@@ -194,3 +194,22 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
         assert!(body.contains(expected), "{expected} is not in {body}");
     }
 }
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stop_is_read_again_before_a_retry() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    chat.rejects_text(Some(("samantha", StatusCode::SERVICE_UNAVAILABLE)));
+    let endpoint = chat_endpoint(&chat, "");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    let stop = StopRequest { reason: "samantha has left".to_owned(), ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    assert_eq!(chat.next().await.status, StatusCode::SERVICE_UNAVAILABLE);
+    let erase = "WITH erased AS (UPDATE approval_authority.events SET note = 'erased' RETURNING 1)
+        SELECT count(*) FROM erased";
+    assert_eq!(database.count(erase).await, 1);
+    let body = next_body(&mut chat).await;
+    assert!(body.contains("erased"), "{body}");
+}
