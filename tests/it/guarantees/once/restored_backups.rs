@@ -87,7 +87,7 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let why = String::from_utf8(too_early.stderr).expect("text");
     assert!(why.contains("stop the servers first") && why.contains("as service, pid"), "{why}");
     server.drain().await;
-    assert!(new_history(&restored).await.contains("cancelled: 2\n"), "and again");
+    assert!(new_history(&restored).await.contains("cancelled: 1\n"), "only the new request");
 }
 
 /// Regression: if it was killed halfway, some namespaces kept their open approvals, and
