@@ -138,8 +138,9 @@ test-checks: ## test check-architecture, check-sql and the checks before a relea
 list-checks:
 	@echo $(checks)
 
+# With the examples, libraries get the same features as for the tests, so they are compiled once.
 binary: linker
-	cargo build --workspace --locked --bins
+	cargo build --workspace --locked --bins --examples
 
 # Comes before a build, so that a missing PostgreSQL fails at once.
 postgres:

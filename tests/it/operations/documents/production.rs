@@ -23,7 +23,7 @@ fn restore(guide: &str) -> String {
         migrate.replace("OWNER_FILE", "owner_url").replace(" FILE", " approval-authority.toml");
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
-    let ask = "approvalctl require --server $first --token-file backend.token w2 secret_write";
+    let ask = "approvalctl require --server $first --token-file backend.token w2 delete_workspace";
     format!(
         "{ask}
         alice=\"--server $first --token-file alice.token w2\"
