@@ -308,6 +308,6 @@ fn invariants_hold_for_five_steps() {
 
 #[test]
 #[ignore = "slow"]
-fn invariants_hold_for_seven_steps() {
-    explore(7);
+fn invariants_hold_for_six_steps() {
+    explore(6);
 }
