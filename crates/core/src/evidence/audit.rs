@@ -335,7 +335,8 @@ impl Audit {
             });
         }
         // The hash in `denials` cannot be checked after an erasure, so a forged one would hide that
-        // the denial was retargeted. `erase` waits for the end of the cooldown, or stops everything.
+        // the denial was retargeted. `erase` waits for the end of the cooldown, or stops
+        // everything.
         let is_erased = *approval.request.operation.request_hash.as_bytes() == [0; 32];
         let cooldown_end = approval.status.cooldown_end.map(Timestamp::as_microsecond);
         if is_erased && cooldown_end > Some(self.log.time + MAX_DELAY_MICROS) {

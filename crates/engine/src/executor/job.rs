@@ -46,7 +46,7 @@ pub(super) enum Task {
     /// A call to the gate.
     Require(Box<Require>, Reply<GateOutcome>),
     /// A command on an approval that exists.
-    Command(Uuid, Command, Reply<ApprovalView>),
+    Command(Uuid, Box<Command>, Reply<ApprovalView>),
     /// From the deadlines job: expire or escalate an approval that is due.
     Deadlines(Uuid, Reply<()>),
 }
@@ -109,6 +109,13 @@ impl Job {
         }
     }
 
+    fn command(&self) -> Option<&Command> {
+        match &self.task {
+            Task::Command(_, command, _) => Some(command),
+            Task::Require(..) | Task::Deadlines(..) => None,
+        }
+    }
+
     /// Whether a call to the gate may make a new request. A call that has found an approval nearly
     /// always uses it.
     pub(super) fn may_create_request(&self) -> bool {
@@ -133,11 +140,11 @@ impl Job {
 
     /// Whether it denies an approval.
     pub(super) fn denies(&self) -> bool {
-        matches!(&self.task, Task::Command(_, Command::Decide { decision: Decision::Deny, .. }, _))
+        matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
     }
 
     pub(super) fn withdraws(&self) -> bool {
-        matches!(&self.task, Task::Command(_, Command::Withdraw { .. }, _))
+        matches!(self.command(), Some(Command::Withdraw { .. }))
     }
 
     /// Whether it reads or changes approvals other than its own.

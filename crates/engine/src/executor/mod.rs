@@ -146,7 +146,7 @@ impl Executor {
         permissions: CommitPermissions,
     ) -> Result<ApprovalView, Error> {
         let (reply, result) = Reply::new();
-        let task = Task::Command(id, command, reply);
+        let task = Task::Command(id, Box::new(command), reply);
         let never_cancelled = CancellationToken::new();
         let call = permissions.call.clone();
         self.shared.commit(job(namespace.clone(), task, permissions, never_cancelled));

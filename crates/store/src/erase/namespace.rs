@@ -81,7 +81,8 @@ macro_rules! in_chunks {
     };
 }
 
-/// The names and unsalted hashes that no event covers. Each statement runs until it changes nothing.
+/// The names and unsalted hashes that no event covers. Each statement runs until it changes
+/// nothing.
 const ERASE_OTHER_ROWS: [&str; 8] = [
     concat!("-- erase_rows(): of stops that have outlived their events\n", erase_stops!()),
     in_chunks!("UPDATE", "workspaces", "SET display_name = ''", "display_name <> ''"),

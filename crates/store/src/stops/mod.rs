@@ -147,7 +147,8 @@ impl Store {
     /// # Errors
     ///
     /// Fails with [`Error::StopNotFound`] if it is no longer active, with [`Error::Stopped`] if it
-    /// is permanent, and with [`Error::Unauthenticated`] if one of the actor's passkeys was removed.
+    /// is permanent, and with [`Error::Unauthenticated`] if one of the actor's passkeys was
+    /// removed.
     pub async fn resume(
         &self,
         stop: &Stop,

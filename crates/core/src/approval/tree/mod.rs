@@ -164,7 +164,8 @@ impl Tree {
         self.0.extend(plan.updates.iter().map(|update| (update.id.clone(), update.node.clone())));
     }
 
-    /// Whether the admin of a workspace also has the roles for the places that it leaves and enters.
+    /// Whether the admin of a workspace also has the roles for the places that it leaves and
+    /// enters.
     fn may_put(
         &self,
         id: &WorkspaceId,
