@@ -25,8 +25,7 @@ use bench::{
 
 const CLOSED_APPROVALS: usize = 1_000_000;
 
-/// The namespace that is filled: the one that `tests/it/operations/performance/plans/mod.rs` looks
-/// at.
+/// The namespace to fill. `tests/it/operations/performance/plans/mod.rs` reads the same one.
 const FULL_NAMESPACE: &str = "default";
 
 /// Closed approvals that are written at once.

@@ -1,4 +1,4 @@
-//! Measures what one tenant costs the others, and what many tenants cost compared with one.
+//! Measures how one tenant's load affects the others, and how costs grow with more tenants.
 //!
 //! `cargo bench --bench tenants -- import proofs` runs only those parts. If `BASELINE` is the path
 //! of another build of the server, the table has a column for it, too.

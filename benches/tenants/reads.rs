@@ -1,4 +1,4 @@
-//! What a lead's reads cost as the tree, the number of tenants and the lead's token grow.
+//! Measures a team lead's reads with a large tree, many tenants, or many groups in the token.
 
 use std::{
     fs,

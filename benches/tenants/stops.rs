@@ -1,4 +1,5 @@
-//! What stops cost: those of other tenants, and many in one tenant.
+//! Measures processor time when many other tenants are stopped, and memory when one tenant has
+//! many stops.
 
 use std::{path::Path, time::Duration};
 

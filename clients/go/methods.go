@@ -8,8 +8,8 @@ import (
 	pb "example.com/approvals/approvalsv1"
 )
 
-// ShownApproval identifies what an approver saw. Make it with Shown, or from the fields that their
-// browser sends back. Never fetch the approval again to fill it in.
+// ShownApproval identifies the request that an approver saw. Make it with Shown, or from the fields
+// that their browser sends back. Never fetch the approval again to fill it in.
 type ShownApproval struct {
 	// Namespace may be empty, which means "default".
 	Namespace string
@@ -31,7 +31,7 @@ const (
 	Deny    = pb.Decision_DECISION_DENY
 )
 
-// Verdict is what an approver decides.
+// Verdict is one approver's decision to approve or deny.
 type Verdict struct {
 	Decision pb.Decision
 	// Reason is required to deny. It has at most 2,000 characters.
@@ -113,7 +113,7 @@ func (g *Gate) ListStops(ctx context.Context, request *pb.ListStopsRequest) ([]*
 	return response.Stops, nil
 }
 
-// GetPolicy returns the gated actions, with what a client needs to request and display them.
+// GetPolicy returns the gated actions, with the details needed to request and display them.
 func (g *Gate) GetPolicy(ctx context.Context) (*pb.GetPolicyResponse, error) {
 	response := &pb.GetPolicyResponse{}
 	if err := g.Call(ctx, &pb.GetPolicyRequest{}, response); err != nil {
@@ -122,7 +122,7 @@ func (g *Gate) GetPolicy(ctx context.Context) (*pb.GetPolicyResponse, error) {
 	return response, nil
 }
 
-// GetStatus returns the caller's identity and roles, and what is pending or stopped for it.
+// GetStatus returns the caller's identity and roles, its pending count, and the active stops.
 func (g *Gate) GetStatus(ctx context.Context, request *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	response := &pb.GetStatusResponse{}
 	if err := g.Call(ctx, request, response); err != nil {

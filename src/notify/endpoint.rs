@@ -85,7 +85,7 @@ impl Endpoint {
     }
 
     /// Whether the endpoint gets an event. An escalation reaches people through the endpoints that
-    /// name its exact workspace. A timed one also reminds those who know of the request.
+    /// name its exact workspace. A timed one also reminds the endpoints that were already notified.
     pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
         if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
             return false;

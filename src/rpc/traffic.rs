@@ -27,10 +27,7 @@ pub(super) fn list_observed_backends(
     caller: &Caller,
     request: &v1alpha::ListObservedBackendsRequest,
 ) -> Result<v1alpha::ListObservedBackendsResponse, Error> {
-    let mut fields = FieldParser::default();
-    let Some(namespace) = fields.namespace(&request.namespace) else {
-        return Err(fields.into_error());
-    };
+    let namespace = FieldParser::run(|fields| fields.namespace(&request.namespace))?;
     if !caller.bindings().any(|binding| binding.namespaces.selects(&namespace)) {
         return Err(Error::RoleMissing);
     }

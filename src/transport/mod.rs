@@ -12,6 +12,7 @@
 //! | 1,000 calls that have not begun (`grpc_server`), and their memory ([`limits`]) | calls faster than the server can refuse them | `memory` |
 //! | 16 calls without a credential on a connection (`unauthenticated`) | floods of anonymous calls | `answers` |
 //! | `limits.calls`, `limits.calls_per_principal` ([`limits`]) | one principal that makes all the calls | `calls` |
+//! | half of those calls may wait (`wait_quota`) | one tenant whose waiting calls take all slots | `tests/it/api/permissions/stuck_tenant.rs` |
 //! | `limits.streams`, `limits.streams_per_principal`, and their connections (`quota`) | subscribers that leave no room for decisions | `streams` |
 //! | `POST`, exact media types and no `Origin` (`connect`) | web pages that use their visitor's certificate | `tests/it/api/plain_http/mod.rs` |
 //! | 512 KiB, also decompressed, and 10 s for a request (`bodies`, `connect`) | requests that never end | `calls` |

@@ -7,8 +7,8 @@ use crate::{
     rpc,
 };
 
-/// Identifies what an approver saw. Make it from the [`Approval`] that you showed, or from the
-/// fields that their browser sends back. Never fetch the approval again to fill it in.
+/// Identifies the request that an approver saw. Make it from the [`Approval`] that you showed, or
+/// from the fields that their browser sends back. Never fetch the approval again to fill it in.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShownApproval {
     /// Empty means `default`.
@@ -33,7 +33,7 @@ impl From<&Approval> for ShownApproval {
     }
 }
 
-/// What an approver decides. A reason has at most 2,000 characters.
+/// One approver's decision. A reason has at most 2,000 characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Counts towards the quorum.

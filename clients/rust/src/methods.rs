@@ -135,7 +135,7 @@ impl Gate {
         Ok(self.call(request, rpc!(ApprovalServiceClient::list_stops)).await?.stops)
     }
 
-    /// Returns the gated actions, with what a client needs to request and display them.
+    /// Returns the gated actions, with the details needed to request and display them.
     ///
     /// # Errors
     ///
@@ -144,7 +144,7 @@ impl Gate {
         self.call(proto::GetPolicyRequest {}, rpc!(ApprovalServiceClient::get_policy)).await
     }
 
-    /// Returns the caller's identity and roles, and what is pending or stopped for it.
+    /// Returns the caller's identity and roles, its pending count, and the active stops.
     ///
     /// # Errors
     ///

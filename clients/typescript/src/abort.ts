@@ -28,6 +28,6 @@ export function abortable<Value>(promise: Promise<Value>, signal: AbortSignal): 
 }
 
 /** Resolves after the delay, or as soon as the signal aborts. */
-export function pause(milliseconds: number, signal: AbortSignal): Promise<void> {
+export function pause(milliseconds: number, signal: AbortSignal | undefined): Promise<void> {
   return setTimeout(milliseconds, undefined, { signal }).catch(() => {});
 }

@@ -111,7 +111,7 @@ export function gated<Tools extends ToolSet>(
   return { tools: gatedTools as Tools, toolApproval };
 }
 
-/** What the app's own rule says about a call. The gate's rule hides it from the SDK. */
+/** Evaluates the app's own rule for a call, because the gate's rule hides it from the SDK. */
 async function appStatus(tool: Tool, rule: AppRules[string], input: unknown, call: Parameters<Rule>[1]) {
   let status = typeof rule === "function" ? await rule(input, call) : rule;
   if (!rule) {

@@ -7,8 +7,8 @@ import type { ValidOperation } from "./operation.js";
 import { type Approval, ApprovalState, Outcome, type RequireApprovalResponse } from "./proto.js";
 
 /**
- * The consumed approval, or undefined if the policy requires none. Throws `ApprovalError` for every other
- * response.
+ * The consumed approval, or undefined if the policy requires none. Throws `ApprovalError` for every
+ * other response.
  */
 export function validateResponse(
   { request, hash }: ValidOperation,

@@ -1,10 +1,10 @@
 // The gate.
 
 import { randomUUID } from "node:crypto";
-import { setTimeout as sleep } from "node:timers/promises";
 import type { MessageInitShape as Fields } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { CallOptions, Client } from "@connectrpc/connect";
+import { pause } from "./abort.js";
 import { checkOperation, fieldOf, validateResponse } from "./answer.js";
 import { Closed, InvalidOperation } from "./errors.js";
 import { Listing } from "./listing.js";
@@ -168,10 +168,10 @@ export class Gate {
         approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
       signal,
     );
-    const pause = pauseEnd - performance.now();
-    if (response.outcome === Outcome.PENDING && pause > 0) {
+    const delay = pauseEnd - performance.now();
+    if (response.outcome === Outcome.PENDING && delay > 0) {
       // An abort only ends the pause, because the answer is known.
-      await sleep(pause, undefined, { signal }).catch(() => {});
+      await pause(delay, signal);
     }
     return new Permit(this, operation, validateResponse({ request, hash }, response), response.replayed);
   }
@@ -279,7 +279,7 @@ export class Gate {
     return fieldOf(response, "stops");
   }
 
-  /** The caller's identity and roles, and what is pending or stopped for it. */
+  /** The caller's identity and roles, its pending count, and the active stops. */
   async getStatus(request: Fields<typeof proto.GetStatusRequestSchema> = {}): Promise<proto.GetStatusResponse> {
     return this.call((approvals, options) => approvals.getStatus(request, options));
   }

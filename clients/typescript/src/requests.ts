@@ -11,7 +11,7 @@ import {
   WorkspaceSchema,
 } from "./proto.js";
 
-/** What a page must keep of the approval that it shows, and send back with the verdict. */
+/** Identifies the request that an approver saw. Their page sends it back with the verdict. */
 export interface ShownApproval {
   /** Take it from the user's session. Default: "default". */
   readonly namespace?: string;

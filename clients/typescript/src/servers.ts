@@ -163,7 +163,7 @@ export class Servers {
       }
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
-      if (hasTooLargeHeaders(error)) throw unknownOutcome ?? new Refused(HEADERS_TOO_LARGE, "", options);
+      if (hasOversizedHeaders(error)) throw unknownOutcome ?? new Refused(HEADERS_TOO_LARGE, "", options);
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
         const message = `the authority refused the call: ${error.rawMessage}`;
         if (error.code === Code.InvalidArgument) throw new InvalidOperation(message, reason, options);
@@ -204,7 +204,7 @@ export function errorDetails(error: ConnectError): {
 }
 
 /** Whether the response was HTTP 431. Connect has an HTTP status only in the message. */
-export function hasTooLargeHeaders(error: ConnectError): boolean {
+export function hasOversizedHeaders(error: ConnectError): boolean {
   return error.code === Code.Unknown && error.rawMessage === "HTTP 431";
 }
 

@@ -35,7 +35,7 @@ impl PolicyChange {
 }
 
 impl Policy {
-    /// What has changed for a request. `placement` is as for [`Policy::requirement`].
+    /// How the policy has changed for a request. `placement` is as for [`Policy::requirement`].
     pub fn change_since(
         &self,
         request: &Request,

@@ -127,7 +127,7 @@ impl Store {
         roots: &[WorkspaceId],
     ) -> Result<bool, StoreError> {
         let paths = self.paths(namespace, workspaces).await?;
-        Ok(paths.values().all(|path| path.iter().any(|ancestor| roots.contains(ancestor))))
+        Ok(paths.keys().all(|id| is_below(&paths, id, roots)))
     }
 
     /// Returns a workspace with its ancestors, itself first. Roles are looked up along this path.

@@ -69,7 +69,7 @@ fn place(path: &str) -> (&'static str, &str) {
     }
 }
 
-/// The reasons without the request line, with which the gate starts that of a proxied request.
+/// The reasons without the request line, which the gate prepends for a proxied request.
 pub(super) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
     let reasons = approval_display::reasons(approval);
     if !approval.display.as_ref().is_some_and(|hints| hints.proxied) {

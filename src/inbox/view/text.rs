@@ -21,7 +21,7 @@ const CODE_END: char = '\u{4}';
 /// The maximum length of an option that stays on one line. A longer one might not fit on a phone.
 const MAX_OPTION_BYTES: usize = 16;
 
-/// The lines of a longer command run on, so that it cannot push other requests off the screen.
+/// A longer command's lines are joined, so that it cannot push other requests off the screen.
 const MAX_TITLE_LINES: usize = 5;
 
 /// A name for a [`sentence`].

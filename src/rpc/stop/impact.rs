@@ -86,7 +86,7 @@ impl ApprovalService {
         let workspace = &stop.workspace_id;
         if let Some(name) = &stop.requester {
             let named = Target::new(name, people);
-            // `users` come from all namespaces, so only those count that have asked in this one.
+            // `users` come from all namespaces, so a user counts only after a request in this one.
             let is_target = |who: &Actor, name: Option<&OnBehalfOf>| {
                 stop.users.contains(&who.principal) || named.reaches(who, name)
             };

@@ -73,10 +73,8 @@ impl EventFilter {
 
     /// The workspaces that the request or the subscriber's roles name.
     pub(super) fn named_workspaces(&self) -> Vec<WorkspaceId> {
-        match &self.read_scope.scope {
-            Scope::All => self.workspaces.clone(),
-            Scope::Subtrees(roots) => roots.iter().chain(&self.workspaces).cloned().collect(),
-        }
+        let roots = self.read_scope.scope.roots().unwrap_or_default();
+        roots.iter().chain(&self.workspaces).cloned().collect()
     }
 
     /// Whether the subscriber has asked for the first workspace of a path, and may read it.

@@ -20,7 +20,7 @@ const OTHER_REASONS: [(ErrorReason, &str); 21] = [
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
     (ErrorReason::WorkspaceHasChildren, "guarantees::changing_tree causes it"),
     (ErrorReason::TreeTooDeep, "and this one"),
-    (ErrorReason::ParentNotFound, "and this one"),
+    (ErrorReason::ParentNotFound, "api::permissions::workspaces causes it"),
     (ErrorReason::WorkspaceCycle, "and this one"),
     (ErrorReason::StopNotFound, "`resume` looks for the stop itself"),
     (ErrorReason::Draining, "each run makes a connection, and a server that drains takes none"),

@@ -27,7 +27,7 @@ async fn fails(person: &Person, arguments: &str, code: i32, why: &str) {
 }
 
 #[tokio::test]
-async fn put_keeps_what_its_options_do_not_name() {
+async fn put_keeps_omitted_fields() {
     let (_database, server) = TestServer::new().await;
     let admin = Person::of("admin", server.address);
     let viewer = server.caller("viewer").await;

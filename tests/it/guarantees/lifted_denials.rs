@@ -32,7 +32,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     let late = alice.decide(&duplicate, Decision::Deny).await.unwrap_err();
     assert_eq!(refusal(&late).1, "NOT_PENDING");
 
-    // Neither a run nor a newer denial of her own hides what Carol has lifted.
+    // Neither a run nor a newer denial of her own hides that Carol lifted Alice's denial.
     carol.approve(&ask_for(&backend, "sam").await).await;
     ask_for(&backend, "sam").await;
     database.move_clock("2 days").await;

@@ -104,8 +104,8 @@ impl Put {
     async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        // `PutWorkspace` replaces the parent and the name. An admin can list all that they may
-        // change, so a workspace that is missing here is new, or the call fails.
+        // `PutWorkspace` replaces the parent and the name. An admin can list every workspace that
+        // they may change, so one that is missing here is new, or the call fails.
         let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
         let kept = old.clone().unwrap_or_default();
         let parent = if self.no_parent { Some(String::new()) } else { self.parent };

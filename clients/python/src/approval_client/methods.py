@@ -107,7 +107,7 @@ class Methods(ABC):
         return response
 
     def get_status(self, *, namespace: str = "default") -> proto.GetStatusResponse:
-        """The caller's identity and roles, and what is pending or stopped for it."""
+        """The caller's identity and roles, its pending count, and the active stops."""
         response: proto.GetStatusResponse = self.call(proto.GetStatusRequest(namespace=namespace))
         return response
 

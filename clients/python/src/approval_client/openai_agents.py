@@ -32,7 +32,7 @@ from .tools import check_async_gate, gated_with, is_decided, message_for_model, 
 
 
 class PendingCall(TypedDict):
-    """What a call of a gated tool waits for."""
+    """The approvals that a call of a gated tool waits for."""
 
     approval: str
     """The approval's id. Empty if the call has none."""

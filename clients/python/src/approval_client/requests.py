@@ -32,7 +32,7 @@ ROOT: Final = Root.ROOT
 
 @dataclass(frozen=True, kw_only=True)
 class ShownApproval:
-    """What a page must keep of the approval that it shows, and send back with the verdict."""
+    """Identifies the request that an approver saw. Their page sends it back with the verdict."""
 
     id: str
     request_hash: str
@@ -51,8 +51,9 @@ class ApprovalFilters(TypedDict, total=False):
     states: Sequence[proto.ApprovalState]
     actions: list[str]
     person: str
-    on_behalf_of: str
     """Part of the name of a requester or an approver."""
+    on_behalf_of: str
+    """Must match exactly."""
     start_time: datetime
     end_time: datetime
     """Exclusive."""

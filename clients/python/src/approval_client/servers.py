@@ -166,7 +166,7 @@ class Attempts:
             self.has_renewed_token = True
             if self._metadata(self.request) != self.metadata:
                 return 0
-        if has_too_large_headers(error):
+        if has_oversized_headers(error):
             raise self.unknown_outcome or Refused(HEADERS_TOO_LARGE)
         is_temporary = code in TEMPORARY_CODES or (
             code == grpc.StatusCode.RESOURCE_EXHAUSTED and retry_after is not None
@@ -219,7 +219,7 @@ def error_details(error: grpc.RpcError) -> tuple[str, str, float | None]:
     return reason, state, retry_after
 
 
-def has_too_large_headers(error: grpc.RpcError) -> bool:
+def has_oversized_headers(error: grpc.RpcError) -> bool:
     """Whether the response was HTTP 431. gRPC has an HTTP status only in the message."""
     return error.code() == grpc.StatusCode.UNKNOWN and "http2 header with status: 431" in (error.details() or "")
 

@@ -32,7 +32,7 @@ class Source:
     url: str = RUN["authority"]
     request: dict = field(default_factory=dict)
     token: Callable[[int], str] = lambda attempt: TOKEN
-    # What must have happened before the caller ends the subscription.
+    # The caller ends the subscription only after this many attempts and messages.
     attempts: int = 1
     messages: int = 0
 

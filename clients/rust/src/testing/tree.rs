@@ -8,11 +8,13 @@ use std::{
 use tonic::{Code, Status};
 
 use super::{State, approvals::cancel_if_open, or_default, refusal, truncate_to_page};
-use crate::proto::{self, Approval, CancellationCause, Workspace};
+use crate::{
+    names::Tag,
+    proto::{self, Approval, CancellationCause, Workspace},
+};
 
 const MAX_NAME_CHARS: usize = 200;
 const MAX_TAGS: usize = 16;
-const MAX_TAG_BYTES: usize = 63;
 
 /// The workspaces of one namespace. Deleted ones keep their place.
 #[derive(Debug, Default)]
@@ -144,9 +146,5 @@ fn clean_name(name: &str) -> String {
 }
 
 fn are_valid(tags: &proto::WorkspaceTags) -> bool {
-    let is_valid = |tag: &String| {
-        (1..=MAX_TAG_BYTES).contains(&tag.len())
-            && tag.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '_' | '.' | '-'))
-    };
-    tags.names.len() <= MAX_TAGS && tags.names.iter().all(is_valid)
+    tags.names.len() <= MAX_TAGS && tags.names.iter().all(|tag| Tag::parse(tag).is_ok())
 }

@@ -3,8 +3,8 @@
 //! memory.
 //!
 //! [`gate`] and [`transition`] each handle one approval. The rules that span several are here: the
-//! order within a batch, what counts towards limits and budgets, what a denial closes, when an
-//! operation is blocked from budgets, what a stop has cancelled, and what a run makes stale.
+//! order within a batch, the counts for limits and budgets, budget blocks, and the effects of
+//! denials, lifted denials, stops and runs on other approvals.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -65,7 +65,7 @@ pub enum Step<'a> {
     /// A call to the gate. `inputs` were read before the batch. `new_id` is the id for the request
     /// that it may create.
     Require { call: &'a Require, inputs: Box<RequireInputs>, people: &'a People, new_id: Uuid },
-    /// A command on an existing approval. `path` is what gives its caller permission, as in
+    /// A command on an existing approval. The caller's permission comes from `path`, as in
     /// [`Verdict::path`](super::Verdict::path).
     Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.

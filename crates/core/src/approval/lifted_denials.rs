@@ -1,5 +1,6 @@
-//! Whoever lifts somebody else's denial cannot self-approve that operation until the cooldown would
-//! have ended. Otherwise one person could overrule the denial of an identical request.
+//! After lifting somebody else's denial, a person cannot self-approve that operation until the
+//! cooldown would have ended. Otherwise one person could overrule the denial of an identical
+//! request.
 
 use jiff::Timestamp;
 
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::error::Error;
 
-/// What to remember when `lifter` lifts a denial. `None` if the denial is their own.
+/// The record to store when `lifter` lifts a denial. `None` if the denial is their own.
 pub(super) fn record(denied: &Approval, lifter: &Actor) -> Option<LiftedDenial> {
     let end_time = denied.status.cooldown_end?;
     (!is_denied_by(denied, lifter)).then(|| LiftedDenial {

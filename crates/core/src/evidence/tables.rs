@@ -1,4 +1,4 @@
-//! Replays what the gate reads: the tables `stops`, `denials` and `budget_uses`, and the tags in
+//! Replays the gate's inputs: the tables `stops`, `denials` and `budget_uses`, and the tags in
 //! `workspaces`.
 //!
 //! The events say which rows must exist. Each stored row is compared with its replayed one and

@@ -44,8 +44,8 @@ pub struct Terms {
     pub listed_actions: Option<Arc<[Action]>>,
     /// Why the policy refuses the operation. If set, no call requests or uses an approval.
     pub refusal: Option<String>,
-    /// Set if it chose these terms or gave the caller its role. The gate checks that it is still
-    /// the workspace's placement.
+    /// The workspace's placement, if these terms or the caller's role depend on it. The gate checks
+    /// that it has not changed.
     pub placement: Option<Arc<Placement>>,
     /// Whether the person in `on_behalf_of` may approve.
     pub self_approval: bool,

@@ -38,7 +38,7 @@ pub struct Annotations {
     pub lifted_denials: Vec<LiftedDenial>,
 }
 
-/// A denial that was lifted by another principal than the one that denied.
+/// A denial that one principal made and another lifted.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Deserialize)]
 pub struct LiftedDenial {
     pub lifted_by: Principal,

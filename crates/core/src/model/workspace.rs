@@ -16,7 +16,7 @@ pub const MAX_TAGS: usize = 16;
 
 pub type Tags = BTreeSet<Tag>;
 
-/// What roles and conditions read about a workspace's place in the tree.
+/// A workspace's place in the tree. Roles and conditions depend on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Placement {
     /// The workspace and its ancestors, nearest first. Empty if it is not in the tree.

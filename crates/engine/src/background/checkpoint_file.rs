@@ -104,7 +104,7 @@ impl CheckpointFile {
         Ok(is_current.then_some(file))
     }
 
-    /// Replaces the file with the last checkpoint of each history, including other servers' ones.
+    /// Replaces the file with the last checkpoint of each history, from all servers.
     fn compact(&mut self, _locked: File) -> io::Result<()> {
         let mut merged = read(&self.path).map_err(io::Error::other)?;
         for (namespace, histories) in &self.checkpoints {

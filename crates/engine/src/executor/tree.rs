@@ -26,7 +26,7 @@ const MAX_TRANSACTIONS: usize = 3;
 /// How many of them may wait for a lock. One turn remains, however many logs are locked.
 const MAX_LOCK_WAITS: usize = MAX_TRANSACTIONS - 1;
 
-/// The pause of a namespace that needs a lock, but may not wait for it in the database.
+/// The retry delay of a namespace that needs a lock, but may not wait for it in the database.
 const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 pub(super) struct TreeQueues {

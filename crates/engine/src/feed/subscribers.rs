@@ -81,7 +81,7 @@ pub(super) struct Subscribers {
     last_id: SubscriberId,
     by_id: HashMap<SubscriberId, Subscriber>,
     /// Each subscriber with the hash of each of its topics. A set for each topic would take several
-    /// times the memory, and a collision only wakes a subscriber in vain.
+    /// times the memory, and a collision only causes a spurious wakeup.
     by_topic: BTreeSet<(u64, SubscriberId)>,
     hasher: RandomState,
 }

@@ -103,7 +103,7 @@ impl RequestLine {
         if shown.is_empty() { subject } else { format!("{subject}({})", shown.join(", ")) }
     }
 
-    /// Those that the policy names come first, and then those that look like a target.
+    /// Arguments that the policy names come first, followed by those that look like a target.
     fn arguments(&self, named: &Arguments) -> Arguments {
         let is_grpc = self.content_type.starts_with("application/grpc");
         let mut arguments = Arguments::default();
@@ -160,7 +160,7 @@ impl Arguments {
     /// A long path is omitted, never shortened: its middle could be a `NOT`.
     fn add(&mut self, path: String, value: String) {
         if path.len() <= MAX_VALUE_CHARS {
-            self.fields.push((path, value))
+            self.fields.push((path, value));
         } else {
             self.has_more = true;
         }

@@ -47,7 +47,7 @@ impl Secrets {
         }
     }
 
-    /// Any other file than a data file may be a program, so only single words are masked there.
+    /// Any file other than a data file may be a program, so only single words are masked there.
     fn visit_settings(&mut self, body: &Text, is_data_file: bool, depth: usize) {
         // A Makefile expands `$(NAME)`.
         let expansions = body.as_str().split("$(").skip(1).filter_map(|rest| rest.split_once(')'));
@@ -79,8 +79,8 @@ impl Secrets {
     }
 }
 
-/// Whether a shell that reads the file may take the next line for a part of this one. What looks
-/// like a quoted value there could then be a command.
+/// Whether a shell that reads the file may take the next line for a part of this one. An apparently
+/// quoted value there could then be a command.
 fn may_continue(line: &str) -> bool {
     let mut quote: Option<char> = None;
     let mut previous = ' ';

@@ -150,7 +150,7 @@ pub(crate) struct Secrets {
     candidates: Vec<Candidate>,
     /// The values in here-documents that go to a file.
     saved: Vec<Candidate>,
-    /// All that an interpreter or a database client may run, including such a file.
+    /// The spans that an interpreter or a database client may run, including such a file.
     interpreted: Vec<Range<usize>>,
     /// Each with its depth.
     scripts: Vec<(Range<usize>, usize)>,

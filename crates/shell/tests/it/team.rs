@@ -141,9 +141,9 @@ fn exception_does_not_apply_in_another_environment() {
 }
 
 #[test]
-fn pattern_with_two_readings_is_refused_with_both_spellings() {
+fn ambiguous_pattern_is_refused_with_both_suggestions() {
     for key in ["commands", "except"] {
-        for (terms, spellings) in [
+        for (terms, suggestions) in [
             ("--context prod", ["`--context=prod`", "`prod --context`"]),
             ("-n a|b ...", ["`-n=a|-n=b`", "`a|b -n`"]),
             ("!-n a", ["`!-n=a`", "`a !-n`"]),
@@ -151,7 +151,7 @@ fn pattern_with_two_readings_is_refused_with_both_spellings() {
         ] {
             let text = format!("[[rule]]\nid = 'a'\n{key} = ['kubectl exec {terms}']");
             let error = RuleSet::parse(&text).unwrap_err().to_string();
-            assert!(spellings.iter().all(|one| error.contains(one)), "{error}");
+            assert!(suggestions.iter().all(|one| error.contains(one)), "{error}");
         }
     }
 }

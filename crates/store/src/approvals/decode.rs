@@ -63,7 +63,6 @@ fn operation(columns: &Columns<'_>) -> Result<Operation, StoreError> {
         context,
         request_hash,
         denial_hash: denial_hash.unwrap_or(request_hash),
-        // It needed an approval.
         display_digest: columns.get::<Option<&str>>("display_digest")?.map(Arc::from),
         requested_by: columns.parse("requested_by", Principal::parse)?,
         on_behalf_of: match columns.get("on_behalf_of")? {
@@ -142,5 +141,5 @@ pub(crate) fn cancellation(columns: &Columns<'_>) -> Result<Option<CancelCause>,
 }
 
 pub(crate) fn last_run(columns: &Columns<'_>) -> Result<Option<Arc<Run>>, StoreError> {
-    Ok(columns.get::<Option<Json<Run>>>("last_run")?.map(|Json(run)| Arc::new(run)))
+    Ok(columns.optional_json::<Run>("last_run")?.map(Arc::new))
 }

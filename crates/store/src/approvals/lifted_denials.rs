@@ -6,7 +6,7 @@ use tokio_postgres::{Statement, types::ToSql};
 
 use crate::{Connection, client::rows::column};
 
-/// The lifted denials that bear on `approvals AS a`, as JSON; null if there are none. They all
+/// The lifted denials that apply to `approvals AS a`, as JSON; null if there are none. They all
 /// predate the request, so reading them needs no lock.
 pub(super) const COLUMN: &str = "CASE WHEN a.self_approval AND a.state = 'PENDING' THEN (
     SELECT jsonb_agg(jsonb_build_object('lifted_by', l.lifted_by, 'alias', l.alias, 'end_time', l.end_time))

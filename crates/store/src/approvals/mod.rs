@@ -198,7 +198,7 @@ pub(super) async fn read(
     Ok(read_for_verdicts(connection, statement, keys).await?.approvals)
 }
 
-/// Locked approvals, and what a verdict on them depends on.
+/// Locked approvals, and the lifted denials that restrict their self-approval.
 #[derive(Default)]
 pub(super) struct Locked {
     pub(super) approvals: BTreeMap<ApprovalKey, Approval>,

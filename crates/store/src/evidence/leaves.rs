@@ -242,7 +242,7 @@ pub(crate) fn event<'a>(
     Ok(StoredEvent { revision, leaf, private, private_hash, leaf_hash })
 }
 
-/// Reads a row of `PLAIN_EVENTS` or `USE_EVENT`.
+/// Reads a row of `PLAIN_EVENTS`, `PLAIN_EVENTS_BETWEEN` or `USE_EVENT`.
 pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError> {
     let columns = &Columns::of(row);
     let revision = columns.get::<i64>("revision")?.cast_unsigned();

@@ -271,10 +271,7 @@ impl Store {
         } else {
             tx.rollback().await?;
         }
-        open.iter()
-            .map(Columns::of)
-            .map(|row| Ok((row.parse("namespace", Namespace::parse)?, row.get("approval_id")?)))
-            .collect()
+        open.iter().map(crate::approvals::key).collect()
     }
 
     /// A namespace's log; [`Log::NONE`] if nothing was ever written there.

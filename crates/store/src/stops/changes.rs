@@ -53,7 +53,7 @@ pub struct StopChanges {
 }
 
 impl Store {
-    /// The stops that have changed since a version. The result is complete if there is none, or if
+    /// The stops that have changed since a version. The result is complete without `since`, or if
     /// the database has lost that version in a failover or a restore.
     pub async fn stop_changes(
         &self,

@@ -150,7 +150,7 @@ pub(crate) async fn add_stops_of_retries(
     Ok(())
 }
 
-/// When the attempt that a call repeats was requested. `None` if it is no retry.
+/// When the attempt that a call repeats was requested. `None` if it is not a retry.
 fn original_time(inputs: &RequireInputs) -> Option<Timestamp> {
     let consumed = inputs.consumed_with_key.as_ref().map(|approval| approval.request.create_time);
     consumed.or(inputs.allowed_with_key.map(|earlier| earlier.time))

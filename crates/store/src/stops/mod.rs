@@ -100,7 +100,7 @@ impl Store {
         rows.iter().map(|row| stop(&Columns::of(row))).collect()
     }
 
-    /// The same for all namespaces.
+    /// The active stops of all namespaces, oldest first.
     pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
         let stops = self.stop_changes(None).await?.stops.into_iter().map(|stored| stored.stop);
         Ok(stops.filter(|stop| !stop.is_resumed).collect())

@@ -67,7 +67,7 @@ pub struct TreeTransaction<'a> {
 }
 
 impl Store {
-    /// Locks and reads what some changes depend on. If they concern large subtrees, the transaction
+    /// Locks and reads the inputs of some changes. If they affect large subtrees, the transaction
     /// covers only [the first ones](TreeTransaction::change_count).
     ///
     /// With [`LockMode::SkipLocked`], it fails with [`StoreError::Busy`] instead of waiting.
@@ -111,7 +111,7 @@ impl Store {
 }
 
 impl TreeTransaction<'_> {
-    /// How many of the changes it has read for. Only these may be planned, in their order.
+    /// How many of the changes it covers. Only these may be planned, in their order.
     pub fn change_count(&self) -> usize {
         self.reads.change_count
     }

@@ -1,4 +1,4 @@
-//! Reads what some changes of a tree depend on, with the same few statements for all of them.
+//! Reads the inputs of some tree changes, with the same few statements for all of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -90,7 +90,7 @@ impl Site {
         self.owner_command(&ERASE[..4]).stdin(answer).output().await.unwrap()
     }
 
-    /// Those of some strings that occur in any table.
+    /// Returns the strings in `texts` that occur in any table.
     async fn stored_among(&self, texts: &[String]) -> Vec<String> {
         let owner = self.database.connect().await;
         let tables =

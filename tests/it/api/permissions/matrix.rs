@@ -187,8 +187,8 @@ async fn asked(caller: &Caller, workspace: &str, name: &str) -> String {
 }
 
 impl Actor {
-    /// Creates what the calls of a subject need in the workspace `here`, where it must be a
-    /// requester.
+    /// Creates the approvals and the child workspace for a subject's calls. The subject must be a
+    /// requester in the workspace `here`.
     pub(super) async fn new(server: SocketAddr, subject: String) -> Self {
         let [admin, backend, alice] =
             ["admin", "backend", "alice"].map(|name| Caller::lazy(server, name));

@@ -1,4 +1,4 @@
-//! The backend has already changed its own tree, so few calls may be refused.
+//! The backend has already changed its own tree, so the server refuses as few changes as possible.
 
 use super::*;
 

@@ -110,7 +110,7 @@ async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn retry_omits_what_was_erased() {
+async fn retry_omits_erased_data() {
     let database = Database::new().await;
     let mut receivers = [Receiver::new().await, Receiver::new().await];
     for receiver in &receivers {
@@ -140,7 +140,7 @@ async fn retry_omits_what_was_erased() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn queued_follow_up_omits_what_was_erased() {
+async fn queued_follow_up_omits_erased_data() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");

@@ -62,7 +62,7 @@ pub struct Plan {
     /// The command for every open approval in these workspaces.
     pub cancel: Option<(Command, Vec<WorkspaceId>)>,
     pub updates: Vec<NodeUpdate>,
-    /// The parent of a newly registered workspace, which has not heard of its pending requests.
+    /// The parent of a newly registered workspace. The workspace's pending requests escalate to it.
     pub escalate_to: Option<WorkspaceId>,
 }
 
@@ -343,8 +343,9 @@ impl Change {
     }
 }
 
-/// When the latest stop began that a move leaves behind. The gate no longer finds that stop, so the
-/// subtree must remember which idempotency keys it ended. Fails if such a stop is still active.
+/// The start time of the latest stop that a move leaves behind. The gate no longer finds that stop,
+/// so the subtree must remember which idempotency keys it invalidated. Fails if such a stop is
+/// still active.
 fn cutoff_after_move(paths: &MovePaths, stops: &[Arc<Stop>]) -> Result<Option<Timestamp>, Error> {
     let left_behind = stops.iter().filter(|stop| {
         paths.from.contains(&stop.workspace_id) && !paths.to.contains(&stop.workspace_id)
@@ -355,8 +356,8 @@ fn cutoff_after_move(paths: &MovePaths, stops: &[Arc<Stop>]) -> Result<Option<Ti
     }
 }
 
-/// A name never fails a call, or whoever chooses it could keep a workspace out of the tree, and so
-/// out of its team's stops.
+/// A name never fails a call. Otherwise a user could choose an invalid name to keep a workspace out
+/// of the tree, and so out of its team's stops.
 fn clean_name(name: &str) -> String {
     let characters = name.chars().map(|c| if c.is_control() { ' ' } else { c });
     if name.chars().count() <= MAX_DISPLAY_NAME_CHARS {

@@ -47,7 +47,7 @@ impl GatedRequest {
         Operation { denial_hash: self.denial_hash, ..operation }
     }
 
-    /// What the policy and the gate need to know besides the operation.
+    /// The facts that the policy and the gate need besides the operation.
     pub fn proxied(&self) -> Proxied {
         Proxied {
             is_fully_declared: self.unnamed.is_empty(),

@@ -297,6 +297,7 @@ fn case_applies_only_if_it_accounts_for_every_input() {
             .expect("valid")
         {
             Requirement::Exempt => 0,
+            Requirement::Gated(terms) if terms.refusal.is_some() => panic!("{terms:?}"),
             Requirement::Gated(terms) => terms.approvals_required,
             Requirement::Unlisted => panic!("{rest}"),
         }

@@ -55,6 +55,7 @@ fn is_allowed(sent: Sent<'_>) -> bool {
     let operation = gated.operation(Principal::parse("tokens:proxy").unwrap(), None);
     match policy.requirement(&operation, Some(&gated.proxied()), &gated.reason, None).unwrap() {
         Requirement::Exempt => true,
+        Requirement::Gated(terms) if terms.refusal.is_some() => panic!("{terms:?}"),
         Requirement::Gated(_) => false,
         Requirement::Unlisted => panic!("{sent:?}"),
     }

@@ -211,6 +211,7 @@ fn no_case_applies_to_a_path_that_a_backend_may_read_differently() {
             .requirement(&operation, Some(&request.proxied()), &request.reason, None)
             .unwrap()
         {
+            Requirement::Gated(terms) if terms.refusal.is_some() => panic!("{terms:?}"),
             Requirement::Gated(terms) => terms.approvals_required,
             Requirement::Exempt | Requirement::Unlisted => 0,
         };

@@ -1,4 +1,4 @@
-//! A read costs what the caller may see or asks for, whatever else the database holds.
+//! The cost of a read depends on the caller's scope and filter, not on the size of the database.
 
 use approval_api::{
     names::{Action, Namespace, WorkspaceId},
