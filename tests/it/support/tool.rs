@@ -1,6 +1,6 @@
 //! Third-party binaries that the tests run.
 
-use std::{fs::File, net::SocketAddr, path::Path, process::Command};
+use std::{net::SocketAddr, path::Path, process::Command};
 
 use tokio::{net::TcpStream, process::Child};
 
@@ -14,10 +14,6 @@ pub fn tool(name: &str) -> String {
         std::env::var_os("ONLY_POSTGRES").is_none(),
         "mark this test with #[ignore = \"needs {name}\"], so that only `make test-all` runs it"
     );
-    // Parallel tests would otherwise download the same tool several times.
-    let lock = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.lock"));
-    let lock = File::create(lock).unwrap();
-    lock.lock().unwrap();
     let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
     let found = script.arg(name).env("NO_SUDO", "1").output().unwrap();
     let errors = String::from_utf8_lossy(&found.stderr);
