@@ -67,15 +67,16 @@ const MAX_EMPTY_LINES: usize = 3;
 /// Whether a character in the output of [`exact`] or [`quoted`] is a marker for a hard-to-see
 /// character. Markers in the input are escaped. Render them dimmed if possible.
 pub fn is_mark(c: char) -> bool {
-    "·⇥␍¦".contains(c)
+    "·⇥␍↵¦".contains(c)
 }
 
-/// Makes a hidden character visible. Common ones get a marker: spaces, tabs, Windows line endings
-/// and the Persian non-joiner.
+/// Makes a hidden character visible. Common ones get a marker: spaces, tabs, line endings and the
+/// Persian non-joiner.
 fn push_visible(c: char, shown: &mut String) {
     match c {
         ' ' => shown.push('·'),
         '\t' => shown.push_str("⇥   "),
+        '\n' => shown.push('↵'),
         '\r' => shown.push('␍'),
         '\u{200c}' => shown.push('¦'),
         c => shown.extend(c.escape_unicode()),
@@ -220,7 +221,8 @@ mod tests {
             ("CORP\\sam", "CORP\\sam"),
             ("Sam S", "\"Sam S\""),
             ("a\"?", "\"a\\\"?\""),
-            ("a\nb", "a\\u{a}b"),
+            ("a\nb", "a↵b"),
+            ("a↵b", "a\\u{21b5}b"),
             ("w1 ", "w1·"),
             ("w\u{a0}1", "w\\u{a0}1"),
         ] {

@@ -87,7 +87,7 @@ pub(in crate::inbox) fn title(description: &Description<'_>, workspace_name: &st
 
 /// Marks each line break, so that it differs from the wrapping of a long line.
 fn command_lines(source: &str) -> String {
-    let escape = |line: &str| isolated(&exact_line(line).replace('↵', "\\u{21b5}"));
+    let escape = |line: &str| isolated(&exact_line(line));
     let lines: Vec<String> = source.split('\n').map(escape).collect();
     lines.join(if lines.len() <= MAX_TITLE_LINES { "↵\n" } else { "↵ " })
 }

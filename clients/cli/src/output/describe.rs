@@ -267,8 +267,7 @@ mod tests {
         };
         let delete = "Delete workspace w1";
         assert_eq!(asked(delete, ""), "Delete workspace w1, requested by tokens:backend");
-        for (name, shown) in [("sam", "sam"), ("Sam S", r#""Sam S""#), ("a\"?\n", r#""a\"?\u{a}""#)]
-        {
+        for (name, shown) in [("sam", "sam"), ("Sam S", r#""Sam S""#), ("a\"?\n", r#""a\"?↵""#)] {
             let expected = format!("Delete workspace w1, requested by tokens:backend for {shown}");
             assert_eq!(asked(delete, name), expected);
         }

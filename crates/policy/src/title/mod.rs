@@ -363,7 +363,7 @@ mod tests {
             padded.starts_with(&format!("DELETE {path}(x: 1")) && padded.len() < 240,
             "{padded}"
         );
-        assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.\\u{a}\" on w1");
+        assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.↵\" on w1");
         assert_eq!(title.fields().count(), 0, "a list must still show the body");
     }
 
