@@ -81,9 +81,16 @@ async fn short_request_fits_on_a_phone_with_its_buttons() {
         let command_is_largest = "return await page.evaluate(() => {
             const size = (one) => parseFloat(getComputedStyle(one).fontSize);
             const sizes = (selector) => [...document.querySelectorAll(selector)].map(size);
-            return Math.min(...sizes('.code .command')) > Math.max(...sizes('h1, .comment'));
+            const [commands, others] = [sizes('.code .command'), sizes('h1, .comment')];
+            if (commands.length === 0 || others.length === 0) return null;
+            return Math.min(...commands) > Math.max(...others);
         })";
-        assert_eq!(phone.run(command_is_largest).await, true, "{name}");
+        let has_command = !matches!(name, "refund" | "deletion");
+        assert_eq!(
+            phone.run(command_is_largest).await,
+            json!(has_command.then_some(true)),
+            "{name}"
+        );
         let text = phone.text().await;
         assert_eq!(text.matches(shown_once).count(), 1, "{text}");
         check(&text, &[], &["Too risky", "Not compared"]);
