@@ -181,7 +181,7 @@ class Watched(AsyncGate):
         self.seen.append(operation.context)
         return await super().prepare_approval(operation)
 
-    async def require(self, operation, approval_id=""):
+    async def require(self, operation, approval_id=None):
         self.seen.append(operation.context)
         return await super().require(operation, approval_id)
 

@@ -68,11 +68,11 @@ def check(case, outcomes):
 def failures_with_threads(run):
     def ask(case):
         gate = Gate(**settings(run, case))
-        key = str(uuid.uuid4()) if case.get("own_key") else ""
+        key = str(uuid.uuid4()) if case.get("own_key") else None
         outcomes = []
         for _ in range(case.get("attempts", 1)):
             try:
-                permit = gate.require(operation(case), case.get("approval_id", ""), idempotency_key=key)
+                permit = gate.require(operation(case), case.get("approval_id"), idempotency_key=key)
                 outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
                 outcomes.append(describe_outcome(held))
@@ -86,11 +86,11 @@ def failures_with_threads(run):
 def failures_with_asyncio(run):
     async def ask(case):
         gate = AsyncGate(**settings(run, case))
-        key = str(uuid.uuid4()) if case.get("own_key") else ""
+        key = str(uuid.uuid4()) if case.get("own_key") else None
         outcomes = []
         for _ in range(case.get("attempts", 1)):
             try:
-                permit = await gate.require(operation(case), case.get("approval_id", ""), idempotency_key=key)
+                permit = await gate.require(operation(case), case.get("approval_id"), idempotency_key=key)
                 outcomes.append(describe_outcome(permit))
             except ApprovalError as held:
                 outcomes.append(describe_outcome(held))

@@ -9,6 +9,7 @@ import uuid
 from contextlib import AsyncExitStack, contextmanager
 from dataclasses import replace
 from datetime import datetime, timezone
+from pathlib import Path
 
 import pytest
 
@@ -239,3 +240,43 @@ def test_token_that_is_too_large_is_no_outage():
             gate.get_status()
     with pytest.raises(SubscriptionError, match="431"):
         list(gate.subscribe(proto.WatchApprovalsRequest()))
+
+
+@pytest.mark.parametrize("kind", [FakeGate, AsyncFakeGate])
+@pytest.mark.parametrize("options", [{"approval_id": ""}, {"approval_id": "1", "idempotency_key": ""}])
+def test_empty_approval_id_or_key_is_invalid(kind, options):
+    gate = kind()
+    operation = Operation(workspace_id="w1", action="delete_workspace", on_behalf_of="sam")
+    with pytest.raises(InvalidOperation, match="is empty"):
+        asyncio.run(Awaiting(gate).require(operation, **options))
+    assert not gate.approvals
+
+
+@pytest.mark.parametrize("kind", [Gate, AsyncGate])
+def test_closing_a_gate_closes_those_derived_from_it_but_not_its_origin(kind):
+    token = Path(RUN["tokens"]["approver"]).read_text().strip()
+
+    async def receives(subscription):
+        if kind is Gate:
+            return next(iter(subscription), None) is not None
+        return await anext(aiter(subscription), None) is not None
+
+    async def scenario():
+        gate = kind(RUN["authority"], token=token)
+        user, sibling = gate.with_token(token), gate.with_token(token)
+        nested = user.with_token(token)
+        ended, running = (one.subscribe(proto.WatchApprovalsRequest()) for one in (nested, sibling))
+        await Awaiting(user).get_status()
+        await Awaiting(user).close()
+        await Awaiting(gate).get_status()
+        assert await receives(running)
+        assert not await receives(ended)
+        for closed in (user, nested, user.with_token(token)):
+            with pytest.raises(Unavailable, match="closed"):
+                await Awaiting(closed).get_status()
+        await Awaiting(gate).close()
+        assert not await receives(running)
+        with pytest.raises(Unavailable, match="closed"):
+            await Awaiting(sibling).get_status()
+
+    asyncio.run(scenario())

@@ -144,6 +144,7 @@ impl Gate {
         Responding: Future<Output = Result<tonic::Response<Response>, Status>>,
     {
         if let Some(fake) = &self.fake {
+            self.servers.check_open()?;
             return fake.respond(&request).map_err(Error::Refused);
         }
         self.servers.call(Duration::ZERO, self.servers.deadline, |_| request.clone(), send).await

@@ -81,6 +81,7 @@ impl Gate {
     ) -> Result<PrepareApprovalResponse, Error> {
         let validated = operation.validate()?;
         if let Some(fake) = &self.fake {
+            self.servers.check_open()?;
             return fake.lock().prepare(&validated).map_err(Error::Refused);
         }
         let message = validated.message.clone();
@@ -110,6 +111,7 @@ impl Gate {
         is_abandoned: impl Fn() -> bool,
     ) -> Result<RequireApprovalResponse, Error> {
         if let Some(fake) = &self.fake {
+            self.servers.check_open()?;
             return fake.lock().require(operation, idempotency_key).map_err(Error::Refused);
         }
         let message = |wait: Duration| RequireApprovalRequest {

@@ -57,6 +57,10 @@ fn connect(endpoint: &Endpoint, closed: &CancellationToken) -> Channel {
     endpoint.clone().executor(CancellableExecutor(closed.clone())).connect_lazy()
 }
 
+fn gate_closed() -> Status {
+    Status::unavailable("the gate is closed")
+}
+
 impl Servers {
     pub(super) fn new(
         endpoints: Vec<Endpoint>,
@@ -81,6 +85,10 @@ impl Servers {
     /// The same connections with another token.
     pub(super) fn with_token(&self, token: Token) -> Self {
         Self { token: Some(Arc::new(token)), closed: self.closed.child_token(), ..self.clone() }
+    }
+
+    pub(super) fn check_open(&self) -> Result<(), Error> {
+        if self.closed.is_cancelled() { Err(Error::Unavailable(gate_closed())) } else { Ok(()) }
     }
 
     /// Retries a call until it gets a response, hits a permanent error or runs out of time.
@@ -124,8 +132,7 @@ impl Servers {
             // Pinned here, so that the wrappers hold no copies of this large future.
             let attempt = pin!(timeout(attempt_timeout, attempt));
             let Some(result) = self.closed.run_until_cancelled(attempt).await else {
-                let closed = Status::unavailable("the gate is closed");
-                return Err(Error::Unavailable(unknown_outcome.unwrap_or(closed)));
+                return Err(Error::Unavailable(unknown_outcome.unwrap_or_else(gate_closed)));
             };
             let status = match result {
                 Ok(Ok(answer)) => {
@@ -167,6 +174,7 @@ impl Servers {
         Req: Namespaced,
         Fut: Future<Output = Result<Response<Resp>, Status>>,
     {
+        self.check_open()?;
         let server = self.preferred.load(Ordering::Relaxed);
         let send = |credential: Option<Credential>| {
             let mut request = self.request(message(), credential);

@@ -193,8 +193,8 @@ function parsePause(reason = ""): Pause | undefined {
   }
 }
 
-/** The approval that a tool call was paused for, if the app is now resuming it. Otherwise empty. */
-function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string): string {
+/** The approval that a tool call was paused for, if the app is now resuming it. */
+function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string): string | undefined {
   const parts = messages.flatMap(({ role, content }) =>
     role === "assistant" && typeof content !== "string" ? content : [],
   );
@@ -208,7 +208,7 @@ function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string
       part.toolCallId === toolCallId &&
       answers.some((answer) => answer.type === "tool-approval-response" && answer.approvalId === part.approvalId),
   );
-  return request?.type === "tool-approval-request" ? (parsePause(request.reason)?.approval ?? "") : "";
+  return request?.type === "tool-approval-request" ? parsePause(request.reason)?.approval || undefined : undefined;
 }
 
 /** The final result of a tool that may stream partial results. */

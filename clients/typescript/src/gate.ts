@@ -1,6 +1,7 @@
 // The gate.
 
 import { randomUUID } from "node:crypto";
+import { setMaxListeners } from "node:events";
 import type { MessageInitShape as Fields } from "@bufbuild/protobuf";
 import { durationFromMs } from "@bufbuild/protobuf/wkt";
 import type { CallOptions, Client } from "@connectrpc/connect";
@@ -35,7 +36,8 @@ const RESULTS = {
 export interface RequireOptions {
   /**
    * After a pause, the approval that you waited for. The call then consumes only that approval, and
-   * never creates a new request. If it is closed, the error is `Closed`, with its state.
+   * never creates a new request. If it is closed, the error is `Closed`, with its state. An empty
+   * id throws `InvalidOperation`.
    */
   readonly approvalId?: string | undefined;
   /**
@@ -120,6 +122,10 @@ export class Permit {
 export class Gate {
   readonly #servers: Servers;
   readonly #token: Token | undefined;
+  readonly #closing = new AbortController();
+  /** The signals of this gate and of those that it was made from. Each of them closes it. */
+  readonly #closed = [this.#closing.signal];
+  #ownsConnections = true;
 
   /**
    * A gate to the servers of one authority, which need not be running yet. Throws if a setting is
@@ -137,14 +143,19 @@ export class Gate {
     this.#servers = servers instanceof Servers ? servers : new Servers(servers, options);
     if (token !== undefined) this.#token = checked(token);
     if (tokenFile !== undefined) this.#token = fromFile(tokenFile);
+    // Every call and subscription listens while it runs.
+    setMaxListeners(0, this.#closing.signal);
   }
 
   /**
    * A gate that calls with another token, such as that of a signed-in user. It shares this gate's
-   * connections, so make one for each call, and don't close it.
+   * connections, so make one for each call. You need not close it.
    */
   withToken(token: Token): Gate {
-    return new Gate(this.#servers, undefined, { token: checked(token) });
+    const gate = new Gate(this.#servers, undefined, { token: checked(token) });
+    gate.#closed.push(...this.#closed);
+    gate.#ownsConnections = false;
+    return gate;
   }
 
   /**
@@ -157,6 +168,8 @@ export class Gate {
   async require(operation: Operation, options: RequireOptions = {}): Promise<Permit> {
     if (typeof options !== "object") throw new InvalidOperation("pass the approval's id as { approvalId }");
     const { approvalId = "", idempotencyKey, signal } = options;
+    if (options.approvalId === "") throw new InvalidOperation("approvalId is empty: pass an id, or omit it");
+    if (idempotencyKey === "") throw new InvalidOperation("idempotencyKey is empty: pass a random key, or omit it");
     if (idempotencyKey && !approvalId) throw new InvalidOperation("idempotencyKey needs an approvalId");
     const { request, hash } = requestFor(operation);
     Object.assign(request, { approvalId, idempotencyKey: idempotencyKey || randomUUID() });
@@ -166,6 +179,7 @@ export class Gate {
       this.#servers.wait,
       ({ approvals }, options, wait) =>
         approvals.requireApproval({ ...request, ...(wait > 0 && { wait: durationFromMs(wait) }) }, options),
+      this.#closed,
       signal,
     );
     const delay = pauseEnd - performance.now();
@@ -326,7 +340,7 @@ export class Gate {
     request: Fields<typeof proto.WatchApprovalsRequestSchema>,
     { signal }: { signal?: AbortSignal } = {},
   ): Subscription {
-    return new Subscription(this.#servers, this.#token, request, signal);
+    return new Subscription(this.#servers, this.#token, request, [...this.#closed, signal]);
   }
 
   /**
@@ -342,12 +356,15 @@ export class Gate {
   /**
    * Closes the connections and ends all subscriptions, including those of `withToken` gates. Calls
    * in progress and later ones throw `Unavailable`.
+   *
+   * Closing a gate from `withToken` leaves the original gate open.
    */
   close(): void {
-    this.#servers.close();
+    this.#closing.abort();
+    if (this.#ownsConnections) this.#servers.close();
   }
 
   #call<Response>(attempt: Attempt<Response>): Promise<Response> {
-    return this.#servers.call(this.#token, 0, attempt);
+    return this.#servers.call(this.#token, 0, attempt, this.#closed);
   }
 }

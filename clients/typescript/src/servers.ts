@@ -1,6 +1,5 @@
 // The servers of one authority: connections, retries and error handling.
 
-import { setMaxListeners } from "node:events";
 import { isIPv4 } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { ConnectionOptions } from "node:tls";
@@ -48,9 +47,6 @@ export type Attempt<Response> = (connection: Connection, options: CallOptions, w
 
 /** What a gate and its subscriptions share. */
 export class Servers {
-  readonly #closing = new AbortController();
-  /** Aborts when the gate is closed. */
-  readonly closed: AbortSignal = this.#closing.signal;
   readonly wait: number;
   readonly #urls: string[];
   readonly #connections: Connection[];
@@ -70,8 +66,6 @@ export class Servers {
     this.#tls = tls ?? {};
     this.#deadline = deadline * 1000;
     this.wait = wait * 1000;
-    // Every call and subscription listens while it runs.
-    setMaxListeners(0, this.closed);
     this.#connections = this.#urls.map((_, server) => this.connect(server));
   }
 
@@ -88,26 +82,26 @@ export class Servers {
     };
   }
 
-  /** Ends all calls and subscriptions, and closes their connections. */
+  /** Closes the connections that calls share. */
   close(): void {
-    this.#closing.abort();
     for (const connection of this.#connections) connection.close();
   }
 
   /**
    * Retries a call until it gets a response, hits a permanent error or runs out of time.
    *
-   * `signal` cancels the call and its retries.
+   * `closed` has the signals that close the gate. They and `signal` cancel the call and its retries.
    */
   async call<Response>(
     token: Token | undefined,
     wait: number,
     attempt: Attempt<Response>,
+    closed: readonly AbortSignal[],
     signal?: AbortSignal,
   ): Promise<Response> {
-    const controller = childController(this.closed, signal);
+    const controller = childController(...closed, signal);
     try {
-      return await this.#retry(token, wait, attempt, controller.signal);
+      return await this.#retry(token, wait, attempt, closed, controller.signal);
     } finally {
       controller.abort();
     }
@@ -117,6 +111,7 @@ export class Servers {
     token: Token | undefined,
     wait: number,
     attempt: Attempt<Response>,
+    closed: readonly AbortSignal[],
     signal: AbortSignal,
   ): Promise<Response> {
     const started = performance.now();
@@ -127,7 +122,8 @@ export class Servers {
     let hasRenewedToken = false;
     const throwIfCancelled = () => {
       if (!signal.aborted) return;
-      throw unknownOutcome ?? new Unavailable(this.closed.aborted ? "the gate is closed" : "the call was cancelled");
+      const isClosed = closed.some(({ aborted }) => aborted);
+      throw unknownOutcome ?? new Unavailable(isClosed ? "the gate is closed" : "the call was cancelled");
     };
     const currentHeaders = () =>
       withTimeout(Math.max(end - performance.now(), 1), abortable(credential(token), signal)).catch(

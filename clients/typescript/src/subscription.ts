@@ -69,7 +69,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   readonly #servers: Servers;
   readonly #token: Token | undefined;
   readonly #request: WatchApprovalsRequest;
-  readonly #signal: AbortSignal | undefined;
+  readonly #signals: readonly (AbortSignal | undefined)[];
   readonly #closing = new AbortController();
 
   /** @internal */
@@ -77,11 +77,11 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
     servers: Servers,
     token: Token | undefined,
     request: MessageInitShape<typeof WatchApprovalsRequestSchema>,
-    signal: AbortSignal | undefined,
+    signals: readonly (AbortSignal | undefined)[],
   ) {
     this.#servers = servers;
     this.#token = token;
-    this.#signal = signal;
+    this.#signals = signals;
     // A copy, because it tracks the cursor. `create` returns a message as it is.
     this.#request = clone(WatchApprovalsRequestSchema, create(WatchApprovalsRequestSchema, request));
   }
@@ -92,7 +92,7 @@ export class Subscription implements AsyncIterable<SubscriptionItem> {
   }
 
   [Symbol.asyncIterator](): AsyncGenerator<SubscriptionItem, void, void> {
-    const iteration = childController(this.#servers.closed, this.#closing.signal, this.#signal);
+    const iteration = childController(this.#closing.signal, ...this.#signals);
     const items = this.#follow(iteration);
     // A generator queues these calls behind a `next` that is waiting. Node.js streams make them
     // when they are destroyed.

@@ -24,6 +24,33 @@ test("a token for one call never falls back to the gate's own", async (t) => {
   await assert.rejects(principal(gate.withToken(randomUUID)), Refused);
 });
 
+test("closing a gate closes those derived from it, but not its origin", async (t) => {
+  const gate = new Gate(run.authority, run.tokens.backend);
+  t.after(() => gate.close());
+  const derive = (origin) => origin.withToken(token("approver"));
+  const [user, sibling] = [gate, gate].map(derive);
+  const nested = derive(user);
+  const [ended, running] = [nested, sibling].map((one) => one.subscribe({})[Symbol.asyncIterator]());
+  await ended.next();
+  user.close();
+  await gate.getStatus();
+  assert.equal((await running.next()).done, false);
+  assert.equal((await ended.next()).done, true);
+  for (const closed of [user, nested, derive(user)]) await assert.rejects(closed.getStatus(), /gate is closed/);
+  gate.close();
+  assert.equal((await running.next()).done, true);
+  await assert.rejects(sibling.getStatus(), Unavailable);
+});
+
+test("an empty approval id or key is invalid", async () => {
+  const gate = new FakeGate();
+  const operation = { workspaceId: "w1", action: "delete_workspace", onBehalfOf: "sam" };
+  for (const options of [{ approvalId: "" }, { approvalId: "1", idempotencyKey: "" }]) {
+    await assert.rejects(gate.require(operation, options), { name: "InvalidOperation", message: /is empty/ });
+  }
+  assert.deepEqual(gate.approvals, []);
+});
+
 test("secret digests", () => {
   for (const { key, namespace, workspace_id: workspaceId, secret_name: name, value, digest } of cases(
     "secret_digest.json",

@@ -64,16 +64,27 @@ class _Gate:
         self._servers = Servers(urls, token, tls=tls, allow_plaintext=allow_plaintext, deadline=deadline, wait=wait)
         self._channels: dict[asyncio.AbstractEventLoop | None, dict[int, Any]] = {}
         self._subscriptions: WeakSet[Any] = WeakSet()
-        # Guards both collections, so that `close` misses nothing.
+        # The gates that this one was made from, and the `closed` events of those made from it.
+        self._origins: tuple[_Gate, ...] = ()
+        self._derived: WeakSet[threading.Event] = WeakSet()
+        # Guards these collections, so that `close` misses nothing.
         self._lock = threading.RLock()
 
     def with_token(self: _AnyGate, token: tokens.Token) -> _AnyGate:
         """A gate that calls with another token, such as that of a signed-in user. It shares this
-        gate's connections, so make one for each call, and don't close it.
+        gate's connections, so make one for each call. You need not close it.
         """
         gate = copy.copy(self)
         gate._servers = copy.copy(self._servers)
         gate._servers.token = tokens.checked(token)
+        gate._servers.closed = threading.Event()
+        gate._origins = (self, *self._origins)
+        gate._subscriptions, gate._derived = WeakSet(), WeakSet()
+        with self._lock:
+            for origin in gate._origins:
+                origin._derived.add(gate._servers.closed)
+            if self._servers.closed.is_set():
+                gate._servers.closed.set()
         return gate
 
     def _method(self, api: Any, server: int, request: Message, loop: asyncio.AbstractEventLoop | None = None) -> Any:
@@ -90,10 +101,16 @@ class _Gate:
             path, response = METHODS[request.DESCRIPTOR.full_name]
             return channels[server].unary_unary(path, type(request).SerializeToString, response.FromString)
 
+    def _track(self, subscription: Subscription | AsyncSubscription) -> None:
+        with self._lock:
+            for gate in (self, *self._origins):
+                gate._subscriptions.add(subscription)
+
     def _mark_closed(self) -> list[Any]:
         """Refuses new calls, and returns the subscriptions to close."""
         with self._lock:
-            self._servers.closed.set()
+            for closed in (self._servers.closed, *self._derived):
+                closed.set()
             return list(self._subscriptions)
 
 
@@ -104,12 +121,18 @@ def _pause_seconds(response: proto.RequireApprovalResponse, wait: float, started
     return max(started + min(wait, 1) - time.monotonic(), 0)
 
 
-def _require_request(operation: Operation, approval_id: str, key: str) -> tuple[proto.RequireApprovalRequest, str]:
+def _require_request(
+    operation: Operation, approval_id: str | None, key: str | None
+) -> tuple[proto.RequireApprovalRequest, str]:
     """The request of one attempt, and its hash."""
+    if approval_id == "":
+        raise InvalidOperation("approval_id is empty: pass an id, or None")
+    if key == "":
+        raise InvalidOperation("idempotency_key is empty: pass a random key, or None")
     if key and not approval_id:
         raise InvalidOperation("idempotency_key needs an approval_id")
     request, request_hash = request_for(operation)
-    request.idempotency_key, request.approval_id = key or str(uuid.uuid4()), approval_id
+    request.idempotency_key, request.approval_id = key or str(uuid.uuid4()), approval_id or ""
     return request, request_hash
 
 
@@ -213,7 +236,9 @@ class Gate(_Gate, Methods):
     Unavailable, the call may still have taken effect. A `reason` has at most 2,000 characters.
     """
 
-    def require(self, operation: Operation, approval_id: str = "", *, idempotency_key: str = "") -> Permit:
+    def require(
+        self, operation: Operation, approval_id: str | None = None, *, idempotency_key: str | None = None
+    ) -> Permit:
         """Returns if the operation may be executed now, once. Otherwise it raises Pending, Denied
         or another ApprovalError.
 
@@ -222,7 +247,7 @@ class Gate(_Gate, Methods):
 
         After a pause, pass the approval that you waited for as `approval_id`. The call then
         consumes only that approval, and never creates a new request. If it is closed,
-        the error is Closed, with its state.
+        the error is Closed, with its state. An empty id raises InvalidOperation.
 
         With `approval_id`, you can pass your own `idempotency_key` of at most 128 bytes, so that a
         worker can repeat the call after a crash. It works until the result is reported, for at most
@@ -240,7 +265,7 @@ class Gate(_Gate, Methods):
         """Requests approval for an operation that you want to execute later.
 
         This alone never permits the operation: call `require` with the approval's id first. The
-        response has no approval if none is needed.
+        response has no approval if none is needed, so pass `response.approval.id or None`.
         """
         request, request_hash = request_for(operation)
         response: proto.PrepareApprovalResponse = self.call(approval_request_for(request))
@@ -257,8 +282,7 @@ class Gate(_Gate, Methods):
     def subscribe(self, request: proto.WatchApprovalsRequest) -> Subscription:
         """Streams the requested events on a dedicated connection."""
         subscription = Subscription(self._servers, request)
-        with self._lock:
-            self._subscriptions.add(subscription)
+        self._track(subscription)
         return subscription
 
     def _call(self, request: Message, wait: float) -> Any:
@@ -279,9 +303,14 @@ class Gate(_Gate, Methods):
     def close(self) -> None:
         """Closes the connections and ends all subscriptions, including those of `with_token` gates.
         Calls in progress and later ones raise Unavailable.
+
+        Closing a gate from `with_token` leaves the original gate and the connections open, so a
+        request that was already sent can still get its response.
         """
         for subscription in self._mark_closed():
             subscription.close()
+        if self._origins:
+            return
         for channel in self._channels.pop(None, {}).values():
             channel.close()
 
@@ -289,7 +318,9 @@ class Gate(_Gate, Methods):
 class AsyncGate(_Gate, AsyncMethods):
     """A gate for asyncio. One per process is enough."""
 
-    async def require(self, operation: Operation, approval_id: str = "", *, idempotency_key: str = "") -> AsyncPermit:
+    async def require(
+        self, operation: Operation, approval_id: str | None = None, *, idempotency_key: str | None = None
+    ) -> AsyncPermit:
         """Like `Gate.require`. If you cancel it, the approval may be consumed even though nothing
         was executed.
         """
@@ -317,8 +348,7 @@ class AsyncGate(_Gate, AsyncMethods):
     def subscribe(self, request: proto.WatchApprovalsRequest) -> AsyncSubscription:
         """Streams the requested events on a dedicated connection."""
         subscription = AsyncSubscription(self._servers, request)
-        with self._lock:
-            self._subscriptions.add(subscription)
+        self._track(subscription)
         return subscription
 
     async def _call(self, request: Message, wait: float) -> Any:
@@ -338,6 +368,8 @@ class AsyncGate(_Gate, AsyncMethods):
         """Like `Gate.close`, but gRPC may cancel the calls in progress."""
         for subscription in self._mark_closed():
             await subscription.close()
+        if self._origins:
+            return
         while self._channels:
             loop, channels = self._channels.popitem()
             for channel in channels.values():

@@ -33,7 +33,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
             try:
                 while True:
                     try:
-                        return gate.require(operation, approval_id)
+                        return gate.require(operation, approval_id or None)
                     except Pending as held:
                         _wait_for_approvers(_details(held)).result()
             except Closed as held:
@@ -52,7 +52,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
             try:
                 while True:
                     try:
-                        return await gate.require(operation, approval_id)
+                        return await gate.require(operation, approval_id or None)
                     except Pending as held:
                         await _wait_for_approvers_async(_details(held))
             except Closed as held:

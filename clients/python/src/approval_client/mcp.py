@@ -34,7 +34,7 @@ def gated(gate: Gate | AsyncGate, operation: Callable[..., Operation]) -> Callab
     def require(operation: Operation) -> Permit:
         assert isinstance(gate, Gate)
         try:
-            return gate.require(operation, _elicited_approval_id())
+            return gate.require(operation, _elicited_approval_id() or None)
         except Closed as held:
             if held.state != "EXPIRED":
                 raise

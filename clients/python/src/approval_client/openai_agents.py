@@ -117,7 +117,7 @@ def gated(
             return await asyncio.to_thread(function, *args, **kwargs)
 
         async def require(operation: Operation) -> AsyncPermit:
-            return await gate.require(operation, _APPROVAL.get())
+            return await gate.require(operation, _APPROVAL.get() or None)
 
         async def needs_approval(context: RunContextWrapper[Any], arguments: dict[str, Any], call_id: str) -> bool:
             """Requests approval, and returns whether the call must wait for it."""

@@ -207,9 +207,11 @@ async def is_decided(gate: AsyncGate, approval_id: str, namespace: str) -> bool:
 
 
 async def require_after_pause(gate: AsyncGate, operation: Operation, approval_id: str) -> AsyncPermit:
-    """Like `gate.require`, but requests approval again if the approval expired unused."""
+    """Like `gate.require`, but requests approval again if the approval expired unused.
+    `approval_id` is empty if the call has not paused.
+    """
     try:
-        return await gate.require(operation, approval_id)
+        return await gate.require(operation, approval_id or None)
     except Closed as held:
         if held.state != "EXPIRED":
             raise

@@ -155,6 +155,21 @@ mod tests {
     use crate::{ApprovalError, Operation, OperationResult, User, proto};
 
     #[tokio::test]
+    async fn closed_fake_is_unavailable() {
+        let fake = FakeGate::default();
+        let gate = fake.gate();
+        gate.close();
+        let deletion = Operation::new("w1", "delete", User::named("sam"));
+        let errors = [
+            format!("{:?}", gate.get_policy().await.err()),
+            format!("{:?}", gate.prepare_approval(&deletion).await.err()),
+            format!("{:?}", gate.require(deletion).await.err()),
+        ];
+        assert!(errors.iter().all(|error| error.contains("the gate is closed")), "{errors:?}");
+        assert!(fake.approvals().is_empty());
+    }
+
+    #[tokio::test]
     async fn fake_holds_approves_once_and_denies() {
         let fake = FakeGate::default();
         let gate = fake.gate();
