@@ -2,9 +2,11 @@
 //! cookies and storage. `browser/driver.mjs` runs what a test says.
 
 use std::{
+    fs::{self, File},
     io::BufRead,
-    path::Path,
-    process::{Child, Command, Stdio},
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    process::{Command, Stdio},
     sync::OnceLock,
 };
 
@@ -14,7 +16,10 @@ use tokio::{
     net::UnixStream,
 };
 
-use crate::tool::{optional_tool, tool};
+use crate::{
+    support::shared_process::{find_or_start, hold_until_run_ends},
+    tool::{optional_tool, tool},
+};
 
 pub const PHONE: (u32, u32) = (390, 844);
 pub const DESKTOP: (u32, u32) = (1280, 900);
@@ -23,21 +28,30 @@ pub const DESKTOP: (u32, u32) = (1280, 900);
 pub struct Browser(BufReader<UnixStream>);
 
 /// The socket of the driver. `None`: there is no browser.
-///
-/// The driver is never dropped. It closes the browser when its input ends with this process.
-fn driver() -> Option<&'static str> {
-    static DRIVER: OnceLock<Option<(Child, String)>> = OnceLock::new();
-    let started = DRIVER.get_or_init(|| {
+fn driver() -> Option<&'static Path> {
+    static SOCKET: OnceLock<Option<PathBuf>> = OnceLock::new();
+    let socket = SOCKET.get_or_init(|| {
         let chromium = optional_tool("chromium")?;
-        let mut command = Command::new("node");
-        command
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs"));
-        command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("started");
-        let mut lines = std::io::BufReader::new(child.stdout.take().expect("piped")).lines();
-        Some((child, lines.next().expect("the driver listens").expect("a path")))
+        Some(find_or_start("browser", || start_driver(chromium)))
     });
-    started.as_ref().map(|(_, socket)| socket.as_str())
+    socket.as_deref()
+}
+
+/// The driver closes the browser when its input ends with the run.
+#[allow(clippy::zombie_processes)] // It outlives this process.
+fn start_driver(chromium: String) -> PathBuf {
+    let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser.log");
+    let mut command = Command::new("node");
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs"));
+    command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.stderr(File::create(&log).unwrap()).process_group(0);
+    let mut child = command.spawn().expect("started");
+    hold_until_run_ends(child.stdin.take().expect("piped"));
+    let mut lines = std::io::BufReader::new(child.stdout.take().expect("piped")).lines();
+    let Some(Ok(socket)) = lines.next() else {
+        panic!("the driver did not start: {}", fs::read_to_string(&log).unwrap());
+    };
+    socket.into()
 }
 
 impl Browser {

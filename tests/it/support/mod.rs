@@ -12,6 +12,7 @@ pub mod rng;
 pub mod server;
 pub mod service;
 mod shared_cluster;
+pub mod shared_process;
 pub mod snapshot;
 pub mod tcp_proxy;
 pub mod tool;

@@ -1,13 +1,9 @@
-//! The PostgreSQL cluster that all tests of a run share. `cargo test` runs them as threads of one
-//! process, but nextest starts a process for each.
+//! The PostgreSQL cluster that all tests of a run share.
 
 use std::{
     cell::RefCell,
-    env,
-    fs::{self, File},
-    os::unix::process::{CommandExt, parent_id},
-    path::{Path, PathBuf},
-    process::{self, Command, Stdio},
+    path::PathBuf,
+    process,
     sync::{OnceLock, mpsc},
     thread,
 };
@@ -17,7 +13,10 @@ use nix::{sys::signal::kill, unistd::Pid};
 use tokio::runtime::{Builder, Runtime};
 use uuid::Uuid;
 
-use super::database::{cluster_dir, connect, deploy, installation};
+use super::{
+    database::{cluster_dir, connect, deploy, installation},
+    shared_process::{find_or_start, hold_until_run_ends},
+};
 
 /// The migrated database that the tests' databases are copied from.
 pub const TEMPLATE: &str = "migrated";
@@ -53,10 +52,7 @@ impl SharedCluster {
         static SHARED: OnceLock<SharedCluster> = OnceLock::new();
         SHARED.get_or_init(|| {
             let runtime = Builder::new_current_thread().enable_all().build().unwrap();
-            let dir = match env::var("NEXTEST_RUN_ID") {
-                Ok(run_id) => runtime.block_on(find_or_start(&run_id)),
-                Err(_) => runtime.block_on(start(process::id())),
-            };
+            let dir = find_or_start("cluster", || runtime.block_on(start()));
             let (unused_databases, names) = mpsc::channel();
             let cluster = Self { dir, unused_databases };
             let url = cluster.url("postgres");
@@ -86,27 +82,12 @@ impl SharedCluster {
     }
 }
 
-/// The first process of a nextest run starts the cluster, and records its directory for the others.
-async fn find_or_start(run_id: &str) -> PathBuf {
-    let record = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("cluster-{run_id}"));
-    let lock = File::options().create(true).append(true).open(&record).unwrap();
-    lock.lock().unwrap();
-    if lock.metadata().unwrap().len() == 0 {
-        fs::write(&record, start(parent_id()).await.to_str().unwrap()).unwrap();
-    }
-    fs::read_to_string(&record).unwrap().into()
-}
-
-/// Starts a cluster that runs as long as the process `runner`, and returns its directory.
-async fn start(runner: u32) -> PathBuf {
+/// Starts a cluster that lasts as long as the run, and returns its directory.
+async fn start() -> PathBuf {
     let dir = cluster_dir();
     let cluster = Cluster::start(&installation(), &dir, SETTINGS, Keep::Nothing).await.unwrap();
     deploy(&cluster, TEMPLATE).await;
-    let mut holder = Command::new("sh");
-    holder.arg("-c").arg(format!("while kill -0 {runner}; do sleep 1; done &"));
-    holder.stdin(Stdio::null()).stdout(cluster.detach().unwrap()).stderr(Stdio::null());
-    // nextest kills the process group of a test that times out.
-    assert!(holder.process_group(0).status().unwrap().success());
+    hold_until_run_ends(cluster.detach().unwrap());
     dir
 }
 
