@@ -1,9 +1,13 @@
 //! Building blocks for the models: calls, a stop and the search depth limit.
 
+use std::sync::LazyLock;
+
 use super::*;
 
 pub(super) fn call(required: u32, requester: &str, key: Option<&str>) -> Require {
-    let mut operation = Operation::example();
+    // Building it for every step took a tenth of a model's time.
+    static OPERATION: LazyLock<Operation> = LazyLock::new(Operation::example);
+    let mut operation = OPERATION.clone();
     operation.requested_by = example_principal(requester);
     Require {
         namespace: Namespace::default_namespace(),
