@@ -140,7 +140,7 @@ list-checks:
 
 # With the examples, libraries get the same features as for the tests, so they are compiled once.
 binary: linker
-	cargo build --workspace --locked --bins --examples
+	cargo build --workspace --locked --bins --examples $(CARGO_OPTIONS)
 
 # Comes before a build, so that a missing PostgreSQL fails at once.
 postgres:
