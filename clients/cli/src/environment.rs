@@ -1,15 +1,20 @@
 //! The operating system user, and environment variables that have no command-line option. All
 //! differences between Linux and macOS are here.
 
-use std::{env, io, path::PathBuf};
+use std::{env, fs, io, path::PathBuf};
 
 use etcetera::{BaseStrategy, base_strategy::Xdg};
-use nix::unistd;
+use nix::{sys::signal::Signal, unistd};
 
 /// The command that opens a URL in the user's browser.
 pub(crate) const URL_OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 
 const TOKEN_VARIABLE: &str = "APPROVAL_AUTHORITY_TOKEN";
+
+/// The variables with our credential. A gated program must not inherit them, or it could request
+/// and consume approvals.
+pub(crate) const CREDENTIAL_VARIABLES: [&str; 2] =
+    [TOKEN_VARIABLE, "APPROVAL_AUTHORITY_TOKEN_FILE"];
 
 /// A person's token. It is not an argument, because other users can read a process's arguments.
 pub(crate) fn token() -> Option<String> {
@@ -18,7 +23,7 @@ pub(crate) fn token() -> Option<String> {
 
 /// The variable with a person's credential, if there is one.
 pub(crate) fn credential_variable() -> Option<&'static str> {
-    [TOKEN_VARIABLE, "APPROVAL_AUTHORITY_TOKEN_FILE"].into_iter().find(|name| is_set(name))
+    CREDENTIAL_VARIABLES.into_iter().find(|name| is_set(name))
 }
 
 /// Whether this computer has a display for a browser. Over SSH, `xdg-open` would start one in the
@@ -45,6 +50,15 @@ pub(crate) fn search_path() -> Vec<PathBuf> {
 /// Directory Specification, also on macOS, as `gh` does. `None`: the user has no home.
 pub(crate) fn state_dir() -> Option<PathBuf> {
     Some(Xdg::new().ok()?.state_dir()?.join("approval-authority"))
+}
+
+/// Whether this process ignores a signal, as under `nohup`. Always false on macOS, where only
+/// unsafe code can find out.
+pub(crate) fn is_ignored(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    mask.is_some_and(|mask| mask & (1 << (signal as i32 - 1)) != 0)
 }
 
 /// The machine's name.

@@ -28,6 +28,10 @@ pub enum Exit {
     /// The approval's state has changed.
     StateChanged = 6,
     TryAgain = 7,
+    /// `run` started its command, which exited with a code other than 0.
+    CommandFailed = 8,
+    /// `run` started its command, and a signal ended it.
+    ResultUnknown = 9,
 }
 
 impl Exit {
@@ -281,7 +285,12 @@ mod tests {
         let text = include_str!("../../../docs/reference/errors.md");
         let rows = text.lines().filter_map(|line| line.strip_prefix("| "));
         let rows = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
-        let mut reached = BTreeSet::from([0, Exit::Held as u8]);
+        let mut reached = BTreeSet::from([
+            0,
+            Exit::Held as u8,
+            Exit::CommandFailed as u8,
+            Exit::ResultUnknown as u8,
+        ]);
         let mut described = BTreeSet::new();
         for row in rows {
             match row[..] {

@@ -36,6 +36,7 @@ mod output;
 mod policy;
 mod proxy;
 mod require;
+mod run;
 mod runtime;
 mod show;
 mod status;
@@ -53,7 +54,7 @@ mod workspace;
     after_help = "\
 Exit codes of commands that call the authority: 0 success or allowed; 1 failure; 2 usage error; \
 3 held for approval; 4 invalid credential; 5 refused by an approver, the policy or a missing \
-role; 6 the state has changed; 7 try again.
+role; 6 the state has changed; 7 try again. `run` adds 8 and 9.
 
 To run the server, use approval-authority.
 
@@ -98,6 +99,8 @@ enum Command {
     Stops(stop::Stops),
     /// Ask for permission to execute an operation once.
     Require(require::Require),
+    /// Run a command once it is allowed, and report its result.
+    Run(run::Run),
     /// Gate a coding agent's commands and tool calls.
     Hook(hook::Hook),
     /// Gate the tool calls of a stdio MCP server.
@@ -160,6 +163,7 @@ fn run(command: Command) -> ExitCode {
         Command::Resume(resume) => with_worker(resume.run()),
         Command::Stops(stops) => with_worker(stops.run()),
         Command::Require(require) => with_worker(require.run()),
+        Command::Run(run) => on_this_thread(run.run()),
         Command::Hook(hook) => hook.run(),
         Command::Observed(observed) => with_worker(observed.run()),
         Command::Workspace(workspace) => with_worker(workspace.run()),
@@ -187,13 +191,13 @@ fn parse(typed: &[OsString]) -> Command {
     let parsed = matches.and_then(|matches| CommandLine::from_arg_matches(&matches));
     let CommandLine { command } = parsed.unwrap_or_else(|error| {
         hook::exit_if_run_by_agent(typed, &error);
-        let is_gate = typed.get(1).is_some_and(|command| command == "require");
+        let is_gate = typed.get(1).is_some_and(|command| command == "require" || command == "run");
         let is_help_alone = typed.len() == 3 && (typed[2] == "-h" || typed[2] == "--help");
         if error.kind() == ErrorKind::DisplayHelp && is_gate && !is_help_alone {
             // `require "$WORKSPACE" ACTION && delete` must not delete a workspace whose name begins
-            // with -h.
+            // with -h, and `run` must not seem to have succeeded.
             let why = "--help cannot be combined with other arguments, so nothing was requested; \
-                 write -- before a WORKSPACE that can begin with -";
+                 with `require`, write -- before a WORKSPACE that can begin with -";
             CommandLine::command().error(ErrorKind::ArgumentConflict, why).exit()
         }
         error.exit()

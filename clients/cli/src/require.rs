@@ -44,6 +44,18 @@ Examples:
     --on-behalf-of sam
   approvalctl require -- \"$WORKSPACE\" delete_workspace && ./delete \"$WORKSPACE\"")]
 pub struct Require {
+    #[command(flatten)]
+    request: RequestArgs,
+    /// The idempotency key, to retry a call whose response was lost [default: a new key]
+    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
+    idempotency_key: Option<String>,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+/// The arguments that `require` and `run` share.
+#[derive(Args)]
+pub(super) struct RequestArgs {
     /// The workspace that the operation acts on.
     workspace: String,
     /// The kind of operation, such as delete_workspace.
@@ -53,18 +65,28 @@ pub struct Require {
     reason: String,
     /// The operation's parameters: a JSON object, or a file that contains one.
     #[arg(long, value_name = "JSON|@FILE", value_parser = context)]
-    context: Option<Value>,
+    pub(super) context: Option<Value>,
     /// The person or agent that you are acting for. They cannot approve.
     #[arg(long, value_name = "NAME")]
     on_behalf_of: Option<String>,
     /// How long to wait for a decision, such as 30m; at most 24h.
     #[arg(long, value_name = "DURATION", value_parser = crate::wait::up_to_a_day, default_value = "0s", hide_default_value = true)]
-    wait: Duration,
-    /// The idempotency key, to retry a call whose response was lost [default: a new key]
-    #[arg(long, value_name = "KEY", value_parser = NonEmptyStringValueParser::new())]
-    idempotency_key: Option<String>,
-    #[command(flatten)]
-    common: CommonArgs,
+    pub(super) wait: Duration,
+}
+
+impl RequestArgs {
+    /// An empty `namespace` is the default one.
+    pub(super) fn into_operation(self, namespace: &str) -> Result<ValidOperation, CommandFailure> {
+        let user = self.on_behalf_of.map_or_else(User::nobody, User::named);
+        let mut operation = Operation::new(self.workspace, self.action, user).reason(self.reason);
+        if let Some(context) = self.context {
+            operation = operation.context(context);
+        }
+        if !namespace.is_empty() {
+            operation = operation.namespace(namespace);
+        }
+        Ok(operation.validate()?)
+    }
 }
 
 fn context(text: &str) -> Result<Value, String> {
@@ -80,33 +102,20 @@ impl Require {
     pub(super) async fn run(self) -> Result<(), CommandFailure> {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
-        let user = self.on_behalf_of.map_or_else(User::nobody, User::named);
-        let mut operation = Operation::new(self.workspace, self.action, user).reason(self.reason);
-        if let Some(context) = self.context {
-            operation = operation.context(context);
-        }
-        if !authority.namespace.is_empty() {
-            operation = operation.namespace(authority.namespace.clone());
-        }
-        let mut validated = operation.validate()?;
+        let wait = self.request.wait;
+        let mut validated = self.request.into_operation(&authority.namespace)?;
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
         let repeat = format!("retry with --idempotency-key {key}");
-        let response = match require(&authority, &mut validated, &key, self.wait).await {
+        let response = match require(&authority, &mut validated, &key, wait).await {
             Ok(response) => response,
             Err(error) => {
-                let state = error.state();
-                let failure = authority.request_failure(error).await;
-                return Err(match (failure.exit, state) {
+                let failure = describe_error(&authority, error).await;
+                return Err(match failure.exit {
                     // An earlier call with this key may have been permitted. Only the same key can
                     // find out.
-                    (Exit::TryAgain, _) => failure.with_advice(&repeat),
-                    (Exit::StateChanged, Some(state)) => {
-                        let state = state.to_lowercase().replace("consumed", "used");
-                        let why = format!("not allowed: the request is now {}", Visible(&state));
-                        CommandFailure::new(Exit::StateChanged, why)
-                    }
+                    Exit::TryAgain => failure.with_advice(&repeat),
                     _ => failure,
                 });
             }
@@ -130,7 +139,7 @@ impl Require {
 /// After the first response, no call can create a request. Otherwise one that was withdrawn, or
 /// that another job used, would return to the approvers. All calls share the key, so a lost
 /// permission is replayed.
-async fn require(
+pub(super) async fn require(
     authority: &Authority,
     operation: &mut ValidOperation,
     key: &str,
@@ -174,6 +183,20 @@ async fn require(
     }
 }
 
+/// Explains an error of [`require`].
+pub(super) async fn describe_error(authority: &Authority, error: Error) -> CommandFailure {
+    let state = error.state();
+    let failure = authority.request_failure(error).await;
+    match (failure.exit, state) {
+        (Exit::StateChanged, Some(state)) => {
+            let state = state.to_lowercase().replace("consumed", "used");
+            let why = format!("not allowed: the request is now {}", Visible(&state));
+            CommandFailure::new(Exit::StateChanged, why)
+        }
+        _ => failure,
+    }
+}
+
 fn pending(approval: &Approval, blocked_reason: &str) -> String {
     let then = match blocked_reason {
         "" => format!("it needs approval{}", after("; ", &display::progress(approval))),
@@ -183,13 +206,13 @@ fn pending(approval: &Approval, blocked_reason: &str) -> String {
 }
 
 /// A line for each note that an approver has added.
-fn notes(approval: &Approval) -> String {
+pub(super) fn notes(approval: &Approval) -> String {
     let noted = display::approvals(approval).filter(|line| !line.reason.is_empty());
     noted.map(|line| format!("note from {}: {}\n", line.by, Visible(&line.reason))).collect()
 }
 
 /// Explains the outcome. An operation that may be executed has no failure.
-fn describe_outcome(
+pub(super) fn describe_outcome(
     answer: Answer,
     replayed: bool,
     blocked_reason: &str,

@@ -57,7 +57,10 @@ impl Program {
                     "Decide",
                     &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"],
                 ),
-                ("Gate", &["require", "hook", "mcp", "proxy", "observed", "policy", "workspace"]),
+                (
+                    "Gate",
+                    &["require", "run", "hook", "mcp", "proxy", "observed", "policy", "workspace"],
+                ),
                 ("Audit", &["list", "watch", "stats", "verify"]),
             ],
         }

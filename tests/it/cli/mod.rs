@@ -35,6 +35,7 @@ mod identifying;
 mod printing;
 mod reaching;
 mod reasons;
+mod running;
 mod signing_in;
 pub mod stats;
 mod status;

@@ -35,7 +35,10 @@ use tonic::codegen::Bytes;
 
 use self::{check::Checker, session::Session};
 use crate::{
-    authority::ConnectionArgs, environment::system_user, exit::exit_code, runtime::on_this_thread,
+    authority::ConnectionArgs,
+    environment::{CREDENTIAL_VARIABLES, system_user},
+    exit::exit_code,
+    runtime::on_this_thread,
 };
 
 mod backlog;
@@ -44,11 +47,6 @@ mod client_input;
 mod schemas;
 mod server_output;
 mod session;
-
-/// The variables with our credential. The server must not inherit them, or it could request and
-/// consume approvals.
-const CREDENTIAL_VARIABLES: [&str; 2] =
-    ["APPROVAL_AUTHORITY_TOKEN", "APPROVAL_AUTHORITY_TOKEN_FILE"];
 
 /// How long the server's output is still copied after its exit. A process that it has left behind
 /// can keep the pipe open.

@@ -1,0 +1,179 @@
+//! Finds and runs the command, and forwards signals to it.
+//!
+//! A signal should arrive once, because OpenTofu aborts without cleaning up on a second interrupt.
+//! Terminals and many CI runners signal a whole process group, so a command in our group would get
+//! both the original and our copy. It therefore gets its own group, unless there is a terminal,
+//! which only the foreground group can read. In that case, we don't forward the keyboard's signals.
+
+use std::{
+    fs::File,
+    future::poll_fn,
+    io,
+    path::{Path, PathBuf},
+    task::Poll,
+    time::Duration,
+};
+
+use approval_api::escape::quoted;
+use nix::{
+    sys::signal::{Signal, kill, killpg},
+    unistd::{AccessFlags, Pid, access, getpgrp, tcgetpgrp},
+};
+use tokio::{
+    process::{Child, Command},
+    signal::unix::{self, SignalKind},
+    task::yield_now,
+    time::timeout,
+};
+
+use crate::{
+    environment::{CREDENTIAL_VARIABLES, is_ignored, search_path},
+    exit::{CommandFailure, Exit},
+};
+
+const FORWARDED_SIGNALS: [Signal; 6] = [
+    Signal::SIGHUP,
+    Signal::SIGINT,
+    Signal::SIGQUIT,
+    Signal::SIGTERM,
+    Signal::SIGUSR1,
+    Signal::SIGUSR2,
+];
+
+/// How the command ended. The messages go to the authority, and never contain its output.
+pub(super) enum Ending {
+    NotStarted(String),
+    Succeeded,
+    Failed(String),
+    Unknown(String),
+}
+
+impl Ending {
+    pub(super) fn interrupted(signal: Signal) -> Self {
+        Self::NotStarted(format!("the command did not run: received {signal}"))
+    }
+
+    /// The command's own code is never passed on, because it could imitate "held" or "try again".
+    pub(super) fn into_exit(self) -> Result<(), CommandFailure> {
+        match self {
+            Self::NotStarted(why) => Err(CommandFailure::new(Exit::Failure, why)),
+            Self::Succeeded => Ok(()),
+            Self::Failed(why) => Err(CommandFailure::new(Exit::CommandFailed, why)),
+            Self::Unknown(why) => Err(CommandFailure::new(Exit::ResultUnknown, why)),
+        }
+    }
+}
+
+pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+
+impl Signals {
+    /// From now on, the forwarded signals no longer end this process.
+    pub(super) fn listen() -> io::Result<Self> {
+        let mut listeners = Vec::new();
+        // A handler would undo `nohup`, also for the command.
+        for signal in FORWARDED_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)) {
+            listeners.push((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
+        }
+        Ok(Self(listeners))
+    }
+
+    pub(super) async fn recv(&mut self) -> Signal {
+        poll_fn(|context| {
+            for (signal, listener) in &mut self.0 {
+                if listener.poll_recv(context).is_ready() {
+                    return Poll::Ready(*signal);
+                }
+            }
+            Poll::Pending
+        })
+        .await
+    }
+}
+
+/// Builds the command without starting it. Fails if its program is missing or not executable.
+pub(super) fn prepare(argv: &[String]) -> Result<Command, CommandFailure> {
+    let [program, arguments @ ..] = argv else {
+        return Err(CommandFailure::new(Exit::Usage, "COMMAND is missing"));
+    };
+    let Some(path) = find(program) else {
+        let why =
+            format!("{} is missing or not executable; nothing was requested", quoted(program));
+        return Err(CommandFailure::new(Exit::Usage, why));
+    };
+    let mut command = Command::new(path);
+    command.arg0(program).args(arguments);
+    for variable in CREDENTIAL_VARIABLES {
+        command.env_remove(variable);
+    }
+    Ok(command)
+}
+
+fn find(program: &str) -> Option<PathBuf> {
+    let is_executable = |path: &Path| path.is_file() && access(path, AccessFlags::X_OK).is_ok();
+    if program.contains('/') {
+        return is_executable(Path::new(program)).then(|| PathBuf::from(program));
+    }
+    // An unset `PATH` must not select a file in the working directory.
+    let directories = search_path().into_iter().filter(|path| !path.as_os_str().is_empty());
+    directories.map(|directory| directory.join(program)).find(|path| is_executable(path))
+}
+
+/// Runs the command until it exits, unless a signal has already arrived.
+pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
+    let terminal = File::open("/dev/tty").ok();
+    if terminal.is_none() {
+        command.process_group(0);
+    }
+    // The runtime notices signals only while this task is suspended.
+    yield_now().await;
+    if let Ok(signal) = timeout(Duration::ZERO, signals.recv()).await {
+        return Ending::interrupted(signal);
+    }
+    let mut child = match command.spawn() {
+        Ok(child) => child,
+        Err(error) => return Ending::NotStarted(format!("the command did not run: {error}")),
+    };
+    let status = loop {
+        tokio::select! {
+            status = child.wait() => break status,
+            signal = signals.recv() => forward(signal, &child, terminal.as_ref()),
+        }
+    };
+    match status {
+        Ok(status) => match status.code() {
+            Some(0) => Ending::Succeeded,
+            Some(code) => Ending::Failed(format!("the command failed with exit code {code}")),
+            None => Ending::Unknown(format!("the command was ended by {status}")),
+        },
+        Err(error) => Ending::Unknown(format!("cannot wait for the command: {error}")),
+    }
+}
+
+fn forward(signal: Signal, child: &Child, terminal: Option<&File>) {
+    let Some(id) = child.id() else { return };
+    let id = Pid::from_raw(id.cast_signed());
+    let is_keyboard_signal = matches!(signal, Signal::SIGINT | Signal::SIGQUIT);
+    // The command may have exited just now.
+    let _ = match terminal {
+        Some(terminal) if is_keyboard_signal && tcgetpgrp(terminal) == Ok(getpgrp()) => Ok(()),
+        Some(_) => kill(id, signal),
+        None => killpg(id, signal),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use nix::sys::signal::raise;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn signal_just_after_the_permission_prevents_the_start() {
+        // Only this signal, so that Ctrl-C still ends the other tests.
+        let listener = unix::signal(SignalKind::user_defined1()).unwrap();
+        let mut signals = Signals(vec![(Signal::SIGUSR1, listener)]);
+        raise(Signal::SIGUSR1).unwrap();
+        let ending = run(Command::new("true"), &mut signals).await;
+        assert!(matches!(ending, Ending::NotStarted(why) if why.contains("SIGUSR1")));
+    }
+}

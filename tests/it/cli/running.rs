@@ -1,0 +1,220 @@
+//! `run`.
+
+use std::{
+    ffi::OsStr,
+    fs::{self, File, Permissions},
+    net::SocketAddr,
+    os::unix::{ffi::OsStrExt, fs::PermissionsExt},
+};
+
+use approval_client::proto::{Approval, ApprovalState, OperationResult, context::context};
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use serde_json::json;
+use tokio::process::Command;
+
+use super::{Terminal, bare, isolated, run, run_with};
+use crate::{
+    clients::rust::{
+        Token,
+        fake::{Fake, approved_response},
+    },
+    harness::{Caller, TestServer},
+    program,
+};
+
+const GATED: &[&str] = &["w1", "delete_workspace"];
+const WAITING: &[&str] = &["--wait", "30m", "w1", "delete_workspace"];
+const UNGATED: &[&str] = &["w1", "list_secrets"];
+
+/// The end of a script that waits for signals. It doesn't outlive a failed test.
+const IDLE: &str = "ulimit -c 0; echo ready; while kill -0 $PPID; do sleep 0.05; done";
+
+fn job(server: SocketAddr, options: &[&str], argv: &[&str]) -> Command {
+    job_under(&["setsid"], server, options, argv)
+}
+
+/// The launcher separates the job from the developer's terminal. The process id stays the same.
+fn job_under(launcher: &[&str], server: SocketAddr, options: &[&str], argv: &[&str]) -> Command {
+    let mut command = isolated(Command::new("env"), &["--default-signal"]);
+    command.args(launcher).arg(program::ctl()).arg("run").args(options).arg("--").args(argv);
+    command.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
+    command.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests").kill_on_drop(true);
+    command
+}
+
+fn send(job: &Terminal, signal: Signal) {
+    kill(Pid::from_raw(job.child.id().unwrap().cast_signed()), signal).unwrap();
+}
+
+async fn newest(viewer: &Caller) -> Approval {
+    viewer.list(Default::default()).await.unwrap().approvals.remove(0)
+}
+
+#[tokio::test]
+async fn approval_runs_the_exact_arguments_once() {
+    let (_database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let more = ["--context", r#"{"build":7}"#, "--reason", "unused", "--on-behalf-of", "sam"];
+    let options = [GATED, &more[..]].concat();
+    let argv = ["printf", "[%s]", "$HOME; *", "", "--help", "--", "DB_PASSWORD=hunter22"];
+    let check = async |argv: &[&str], code: i32, out: &str| {
+        let ran = run(job(server.address, &options, argv)).await;
+        assert_eq!((ran.code, ran.out.as_str()), (Some(code), out), "{ran:?}");
+    };
+
+    check(&argv, 3, "").await;
+    let request = newest(&alice).await;
+    let sent = context(request.context.as_ref().unwrap()).unwrap();
+    assert_eq!(sent.as_str(), format!(r#"{{"argv":{},"build":7}}"#, json!(argv)));
+    assert_eq!((request.reason.as_str(), request.on_behalf_of.as_str()), ("unused", "sam"));
+
+    alice.approve(&request.id).await;
+    check(&argv[..3], 3, "").await;
+    check(&argv, 0, "[$HOME; *][][--help][--][DB_PASSWORD=hunter22]").await;
+    assert_eq!(alice.get(&request.id).await.unwrap().result(), OperationResult::Succeeded);
+
+    check(&argv, 3, "").await;
+    alice.deny(&newest(&alice).await.id).await;
+    check(&argv, 5, "").await;
+}
+
+#[tokio::test]
+async fn exit_code_and_result_say_how_the_command_ended() {
+    let (_database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let dir = tempfile::tempdir().unwrap();
+    let broken = dir.path().join("broken");
+    fs::write(&broken, "#!/no/such/interpreter\n").unwrap();
+    fs::set_permissions(&broken, Permissions::from_mode(0o755)).unwrap();
+    for (argv, expected, result, message) in [
+        (vec!["sh", "-c", "exit 3"], 8, OperationResult::Failed, "exit code 3"),
+        (vec!["sh", "-c", "kill -KILL $$"], 9, OperationResult::Unknown, "SIGKILL"),
+        (vec![broken.to_str().unwrap()], 1, OperationResult::Failed, "did not run"),
+    ] {
+        let mut job = Terminal::start(job(server.address, WAITING, &argv));
+        job.shows("waiting: ").await;
+        alice.approve(&newest(&alice).await.id).await;
+        let (code, screen) = job.ends().await;
+        assert_eq!((code, newest(&alice).await.result()), (Some(expected), result), "{screen}");
+        assert!(screen.contains(message), "{screen}");
+    }
+}
+
+#[tokio::test]
+async fn usage_errors_are_found_before_anybody_is_asked() {
+    let fake = Fake::new(|asked| Ok(approved_response(asked))).await;
+    let with_option = |option| job(fake.address, &[option, "w1", "delete_workspace"], &["echo"]);
+    let with_program = |program| job(fake.address, GATED, &[program]);
+    let mut not_utf8 = with_program("echo");
+    not_utf8.arg(OsStr::from_bytes(b"\xff"));
+    for (command, message) in [
+        (with_program("no-such-program"), "missing or not executable"),
+        (with_program("/etc/passwd"), "missing or not executable"),
+        (with_program("/etc"), "missing or not executable"),
+        (job(fake.address, GATED, &[]), "COMMAND"),
+        (not_utf8, "UTF-8"),
+        (with_option(r#"--context={"argv":null}"#), "cannot set"),
+        (with_option("--context=[]"), "object"),
+        (with_option("--context=-"), "JSON"),
+        (with_option("--idempotency-key=k"), "unexpected argument"),
+        (with_option("--output=json"), "unexpected argument"),
+        (with_option("--help"), "nothing was requested"),
+    ] {
+        let ran = run(command).await;
+        assert_eq!((ran.code, ran.out.as_str()), (Some(2), ""), "{message}: {ran:?}");
+        assert!(ran.err.contains(message), "{message}: {ran:?}");
+    }
+    assert!(fake.keys().is_empty());
+}
+
+#[tokio::test]
+async fn command_gets_the_streams_and_the_environment_but_not_the_token() {
+    let (_database, server) = TestServer::new().await;
+    let token = Token::of("backend");
+    let input = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&input, "input").unwrap();
+    let script = "cat; echo $0 $KEPT $APPROVAL_AUTHORITY_TOKEN $APPROVAL_AUTHORITY_TOKEN_FILE >&2";
+    let mut command = job(server.address, UNGATED, &["sh", "-c", script]);
+    command.env("KEPT", "kept").env("APPROVAL_AUTHORITY_TOKEN_FILE", token.path());
+    let ran = run_with(command, File::open(&input).unwrap()).await;
+    assert_eq!((ran.code, ran.out.as_str()), (Some(0), "input"), "{ran:?}");
+    assert_eq!(ran.err, "allowed: no approval is required\nsh kept\n");
+}
+
+#[tokio::test]
+async fn failed_report_does_not_change_the_exit_code() {
+    // The fake doesn't implement `ReportResult`.
+    let fake = Fake::new(|asked| Ok(approved_response(asked))).await;
+    for (program, code) in [("true", 0), ("false", 8)] {
+        let ran = run(job(fake.address, GATED, &[program])).await;
+        assert!(ran.code == Some(code) && ran.err.contains("cannot report"), "{ran:?}");
+    }
+}
+
+#[tokio::test]
+async fn signal_during_the_wait_leaves_the_request_open() {
+    let (_database, server) = TestServer::new().await;
+    let mut job = Terminal::start(job(server.address, WAITING, &["true"]));
+    job.shows("waiting: ").await;
+    send(&job, Signal::SIGTERM);
+    let (code, screen) = job.ends().await;
+    assert!(code == Some(1) && screen.contains("did not run"), "{code:?}: {screen}");
+    assert_eq!(newest(&server.caller("alice").await).await.state(), ApprovalState::Pending);
+}
+
+#[tokio::test]
+async fn signals_are_forwarded_to_a_separate_process_group() {
+    let (_database, server) = TestServer::new().await;
+    let script = format!(
+        r#"kill -0 -$$ || exit
+        for name in HUP INT QUIT USR1 USR2; do trap "echo got SIG$name" $name; done; {IDLE}"#
+    );
+    let mut job = Terminal::start(job(server.address, UNGATED, &["sh", "-c", &script]));
+    job.shows("ready").await;
+    for signal in
+        [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2]
+    {
+        send(&job, signal);
+        job.shows(&format!("got {signal}")).await;
+    }
+    send(&job, Signal::SIGTERM);
+    let (code, screen) = job.ends().await;
+    assert_eq!(code, Some(9), "{screen}");
+}
+
+#[tokio::test]
+async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
+    let (_database, server) = TestServer::new().await;
+    let script = format!("read line; trap 'echo interrupted' INT; trap 'exit 0' TERM; {IDLE}");
+    let command = job_under(&["setsid", "--ctty"], server.address, UNGATED, &["sh", "-c", &script]);
+    let mut job = Terminal::start(command);
+    job.types("yes\n");
+    job.shows("ready").await;
+    // Delays any copy of the signal, which could otherwise merge with the original.
+    send(&job, Signal::SIGSTOP);
+    job.types("\x03");
+    job.shows("interrupted").await;
+    send(&job, Signal::SIGCONT);
+    send(&job, Signal::SIGTERM);
+    let (code, screen) = job.ends().await;
+    assert_eq!((code, screen.matches("interrupted").count()), (Some(0), 1), "{screen}");
+}
+
+#[tokio::test]
+async fn nohup_also_protects_the_command() {
+    let (_database, server) = TestServer::new().await;
+    let argv = ["sh", "-c", "kill -HUP $PPID $$"];
+    let ran = run(job_under(&["setsid", "nohup"], server.address, UNGATED, &argv)).await;
+    assert_eq!(ran.code, Some(0), "{ran:?}");
+}
+
+#[tokio::test]
+async fn help_states_the_limits_of_the_approval() {
+    let help = run(bare(&["run", "--help"])).await.out.replace('\n', " ");
+    for warning in ["pass secrets in the environment", "neither the environment nor any files"] {
+        assert!(help.contains(warning), "{help}");
+    }
+}
