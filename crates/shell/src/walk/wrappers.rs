@@ -11,6 +11,21 @@ use crate::{
 /// The options of `ssh` that take a value.
 const SSH_VALUE_OPTIONS: &str = "BbcDEeFIiJLlmOoPpQRSWw";
 
+/// Splits the arguments of `approvalctl` into its own and the command that it runs, if any. The
+/// rules apply to that command, because the agent can choose an action that needs no approval.
+fn split_gated_command<'a, 'w>(
+    program: &str,
+    arguments: &'a [&'w Word],
+) -> (&'a [&'w Word], &'a [&'w Word]) {
+    if program == "approvalctl"
+        && arguments.first().is_some_and(|first| !matches!(first.as_str(), "require" | "hook"))
+        && let Some(dashes) = arguments.iter().position(|word| word.as_str() == "--")
+    {
+        return (&arguments[..dashes], &arguments[dashes + 1..]);
+    }
+    (arguments, &[])
+}
+
 impl Walker<'_, '_> {
     pub(super) fn look_inside(
         &mut self,
@@ -49,6 +64,10 @@ impl Walker<'_, '_> {
             _ if interprets => self.search(Wrapper::Interpreter, call, words, context),
             _ if call.matches(&LOCAL) => self.search(Wrapper::Local, call, words, context),
             program if rules::is_known(program) => {
+                let (arguments, command) = split_gated_command(program, arguments);
+                if !command.is_empty() {
+                    self.run(command, &context.deeper()?)?;
+                }
                 if !context.may_be_other_code {
                     self.secrets.note_settings(program, arguments);
                     self.secrets.visit_credentials(program, arguments, context.depth);
