@@ -20,6 +20,7 @@ dependencies:
   - mdbook-mermaid=0.17.0
   - nodejs=24.16.0
   - ntfy=2.21.0
+  - opentofu=1.11.5
   - postgresql=18.6
   - rclone=1.73.3
   - ruff=0.16.9

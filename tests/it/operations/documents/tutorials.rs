@@ -6,10 +6,7 @@ use tokio::process::Command;
 
 use super::read;
 use crate::{
-    cli::{Person, Terminal, dev::Dev},
-    database::Database,
-    program,
-    server::{ServerBuilder, policy_text},
+    cli::{Terminal, dev::Dev},
     tool::tool,
 };
 
@@ -164,45 +161,4 @@ async fn grpc_tutorial_executes_nothing_with_the_wrong_token() {
     assert_shown_in_order(&screen, &refusals);
     let services = ["approvals.v1.ApprovalService", "grpc.health.v1.Health", "grpc.reflection."];
     assert_shown_in_order(&screen, &services);
-}
-
-#[tokio::test]
-#[ignore = "needs jq"]
-async fn pipeline_applies_only_an_approved_plan() {
-    const FAKE_TERRAFORM: &str = r#"terraform() {
-        case $1 in plan) echo saved >plan ;; show) echo '1 to add' ;; apply) echo "applied $2" ;; esac
-    }"#;
-    let page = read("docs/guides/pipelines.md");
-    let script = page.split("```").find_map(|block| block.strip_prefix("sh\n")).expect("a script");
-    let database = Database::new().await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let policy = policy_text() + "\n[actions.terraform_apply]\n";
-    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
-    let alice = server.caller("alice").await;
-    let path =
-        format!("PATH='{}':$(dirname '{}'):$PATH", program::directory().display(), tool("jq"));
-    for (is_approved, expected) in [(true, 0), (false, 5)] {
-        let mut bash = Command::new("bash");
-        bash.args(["-c", &format!("{path}\n{FAKE_TERRAFORM}\n{script}")]).kill_on_drop(true);
-        bash.current_dir(dir.path()).env("AUTHOR", "sam");
-        bash.env("APPROVAL_AUTHORITY_SERVER", server.address.to_string());
-        bash.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests");
-        bash.env_remove("APPROVAL_AUTHORITY_TOKEN_FILE");
-        let mut job = Terminal::start(bash);
-        job.shows("waiting: ").await;
-        let request = alice.list(Default::default()).await.expect("a list").approvals.remove(0);
-        let shown = Person::of("alice", server.address).runs(&["show", &request.id]).await.out;
-        assert!(request.on_behalf_of == "sam" && shown.contains("1 to add"), "{shown}");
-        if is_approved {
-            alice.approve(&request.id).await
-        } else {
-            alice.deny(&request.id).await
-        };
-        let (code, screen) = job.ends().await;
-        assert_eq!(
-            (code, screen.contains("applied plan")),
-            (Some(expected), is_approved),
-            "{screen}"
-        );
-    }
 }

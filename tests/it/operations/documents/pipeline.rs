@@ -1,0 +1,166 @@
+//! Runs the job and the policy of the pipeline guide, verbatim, with OpenTofu.
+
+use std::{env, fs, path::Path};
+
+use approval_client::proto::{Approval, OperationResult};
+use tempfile::TempDir;
+use tokio::process::Command;
+
+use super::{recipe, section};
+use crate::{
+    cli::{CommandOutput, Person, Terminal, run},
+    database::Database,
+    harness::Caller,
+    program,
+    server::{ServerBuilder, TestServer, policy_text},
+    tool::tool,
+};
+
+const HEADING: &str = "Apply a plan";
+const COMMIT: &str = "3f786850e387550fdab836ed7e6dc881de23001b";
+const CONFIGURATION: &str = include_str!("pipeline.tf");
+
+struct Pipeline {
+    dir: TempDir,
+    search_path: String,
+    alice: Caller,
+    server: TestServer,
+    _database: Database,
+}
+
+impl Pipeline {
+    async fn new(configuration: &str) -> Self {
+        let [tofu, jq] = ["tofu", "jq"]
+            .map(|name| Path::new(&tool(name)).parent().unwrap().display().to_string());
+        let inherited = env::var("PATH").unwrap();
+        let search_path = format!("{}:{tofu}:{jq}:{inherited}", program::directory().display());
+        let database = Database::new().await;
+        let policy = format!("{}{}", policy_text(), recipe(HEADING));
+        let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+        let alice = server.caller("alice").await;
+        let dir = tempfile::tempdir().unwrap();
+        let pipeline = Self { dir, search_path, alice, server, _database: database };
+        pipeline.configure(configuration);
+        pipeline
+    }
+
+    fn configure(&self, configuration: &str) {
+        fs::write(self.dir.path().join("main.tf"), configuration).unwrap();
+    }
+
+    fn shell(&self, script: &str) -> Command {
+        let mut bash = Command::new("bash");
+        bash.args(["-c", script]).current_dir(self.dir.path()).kill_on_drop(true);
+        bash.env_clear().env("PATH", &self.search_path).env("HOME", self.dir.path());
+        bash.env("COMMIT", COMMIT).env("AUTHOR", "sam");
+        bash.env("APPROVAL_AUTHORITY_SERVER", self.server.address.to_string());
+        bash.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests");
+        bash
+    }
+
+    fn job(&self) -> Command {
+        let text = section(HEADING);
+        self.shell(text.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap())
+    }
+
+    /// Runs the job without waiting for a decision.
+    async fn exits_with(&self, code: i32) -> CommandOutput {
+        let mut job = self.job();
+        job.env("WAIT", "0s");
+        let ran = run(job).await;
+        assert_eq!(ran.code, Some(code), "{ran:?}");
+        ran
+    }
+
+    /// The newest comes first.
+    async fn requests(&self) -> Vec<Approval> {
+        self.alice.list(Default::default()).await.unwrap().approvals
+    }
+
+    async fn newest(&self) -> Approval {
+        self.requests().await.remove(0)
+    }
+
+    fn provisioner_runs(&self) -> usize {
+        fs::read_to_string(self.dir.path().join("runs")).unwrap_or_default().lines().count()
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn rerun_uses_a_late_approval_and_then_skips_the_empty_plan() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    let held = pipeline.exits_with(3).await;
+    assert!(held.err.contains(COMMIT), "{held:?}");
+    pipeline.alice.approve(&pipeline.newest().await.id).await;
+    pipeline.exits_with(0).await;
+    assert_eq!(pipeline.newest().await.result(), OperationResult::Succeeded);
+    pipeline.exits_with(0).await;
+    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (1, 1));
+
+    pipeline.configure(&CONFIGURATION.replace("hunter22", "hunter23"));
+    pipeline.exits_with(3).await;
+    let id = pipeline.newest().await.id;
+    let shown =
+        Person::of("alice", pipeline.server.address).runs(&["show", &id, "--full"]).await.out;
+    let is_marked = |line: &str| line.contains("!|") && line.contains("must be replaced");
+    assert!(shown.lines().any(is_marked) && !shown.contains("hunter2"), "{shown}");
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn denial_covers_a_rerun_but_not_a_changed_provisioner() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    pipeline.exits_with(3).await;
+    pipeline.alice.deny(&pipeline.newest().await.id).await;
+    pipeline.exits_with(5).await;
+    pipeline.configure(&CONFIGURATION.replace("echo applied", "echo changed"));
+    pipeline.exits_with(3).await;
+    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (2, 0));
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn stale_plan_is_not_applied() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    let mut job = Terminal::start(pipeline.job());
+    job.shows("waiting: ").await;
+    let other = run(pipeline.shell("tofu apply -auto-approve -target=terraform_data.cache")).await;
+    assert_eq!(other.code, Some(0), "{other:?}");
+    pipeline.alice.approve(&pipeline.newest().await.id).await;
+    let (code, screen) = job.ends().await;
+    assert!(code == Some(8) && screen.contains("Saved plan is stale"), "{code:?}: {screen}");
+    assert_eq!(pipeline.newest().await.result(), OperationResult::Failed);
+    assert_eq!(pipeline.provisioner_runs(), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn failed_apply_is_reported_and_needs_a_new_approval() {
+    let pipeline = Pipeline::new(&CONFIGURATION.replace(">>runs", ">>runs; false")).await;
+    pipeline.exits_with(3).await;
+    pipeline.alice.approve(&pipeline.newest().await.id).await;
+    pipeline.exits_with(8).await;
+    assert_eq!(pipeline.newest().await.result(), OperationResult::Failed);
+    pipeline.exits_with(3).await;
+    assert_eq!(pipeline.provisioner_runs(), 1);
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn plan_with_only_an_import_or_an_output_needs_approval() {
+    let import = r#"
+        resource "terraform_data" "app" {}
+        import {
+          to = terraform_data.app
+          id = "app"
+        }"#;
+    let pipeline = Pipeline::new(import).await;
+    pipeline.exits_with(3).await;
+    // jq 1.6 reads these as the same number.
+    for number in ["9007199254740992", "9007199254740993"] {
+        pipeline.configure(&format!("output \"id\" {{ value = {number} }}"));
+        pipeline.exits_with(3).await;
+    }
+    assert_eq!(pipeline.requests().await.len(), 3);
+}
