@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_core::approval::EventKind;
+use approval_core::approval::{EventKind, State};
 
 mod pipeline;
 mod production;
@@ -56,13 +56,21 @@ pub fn recipe(heading: &str) -> String {
 }
 
 #[test]
-fn the_diagram_of_states_has_every_event() {
+fn state_diagram_has_exactly_the_allowed_transitions() {
     let diagram = section("States");
-    for kind in EventKind::ALL {
-        assert!(
-            diagram.contains(kind.as_str()),
-            "{kind:?} is missing in docs/explanation/architecture.md"
-        );
+    for before in State::ALL.iter().copied().map(Some).chain([None]) {
+        for after in State::ALL {
+            let arrow = format!("{} --> {}: ", before.map_or("[*]", State::as_str), after.as_str());
+            let labels = diagram.lines().filter_map(|line| line.trim().strip_prefix(&arrow));
+            let drawn: Vec<&str> = labels.flat_map(|label| label.split([',', ' '])).collect();
+            for kind in EventKind::ALL {
+                assert_eq!(
+                    drawn.contains(&kind.as_str()),
+                    kind.allows_transition(before, *after),
+                    "{arrow}{kind:?} in docs/explanation/architecture.md"
+                );
+            }
+        }
     }
 }
 

@@ -102,6 +102,10 @@ async fn every_metric_is_documented_and_no_dashboard_or_alert_shows_another() {
     let documented = read("docs/reference/metrics.md");
     let table = reference_table(&page);
     let (prose, _) = documented.split_once(GENERATED).expect("the notice");
+    for series in page.split("approval_authority_gate_outcomes_total{outcome=\"").skip(1) {
+        let (outcome, _) = series.split_once('"').expect("a label");
+        assert!(prose.contains(&format!("`{outcome}`")), "metrics.md omits the outcome {outcome}");
+    }
     let generated = format!("{prose}{GENERATED}{table}");
     if std::env::var_os("UPDATE_DOCS").is_some() {
         std::fs::write(
