@@ -109,7 +109,7 @@ enum Command {
     Proxy(Box<proxy::ProxyArgs>),
     /// Show a backend's traffic, with suggested policy changes.
     Observed(observed::Observed),
-    /// Check, explain, draft and compare policies.
+    /// Check, explain, test, draft and compare policies.
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
     /// Create, move, list and delete workspaces.

@@ -117,6 +117,10 @@ fn every_example_is_valid() {
         for block in page(&path).split("```toml").skip(1) {
             let (mark, text) = block.split_once('\n').expect("a block");
             let (text, _) = text.split_once("```").expect("its end");
+            // Only approvalctl reads policy tests: see clients/cli/tests/policy_test.rs.
+            if text.starts_with("[[tests]]") {
+                continue;
+            }
             let errors = [
                 read(text, &[]).err(),
                 parse_policy(text).err().map(join_errors),

@@ -14,6 +14,7 @@ mod compare;
 mod config;
 mod draft;
 mod explain;
+mod test;
 
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
@@ -39,6 +40,14 @@ Examples:
   approvalctl policy explain --policy new.toml DELETE /workspaces/w1
   approvalctl policy explain POST /mcp --body @call.json")]
     Explain(Box<explain::ExplainArgs>),
+    /// Test a policy against examples with expected outcomes. Needs no server.
+    ///
+    /// Exits with 1 if a test fails or a file is invalid. docs/guides/test-a-policy.md lists the
+    /// keys of a test.
+    #[command(after_help = "\
+Examples:
+  approvalctl policy test policy.toml policy-tests.toml")]
+    Test(test::TestArgs),
     /// Print a backend for the policy that allows reads and holds writes.
     Draft(draft::DraftArgs),
     /// List past requests that a new policy would treat differently.
@@ -50,6 +59,7 @@ impl PolicyCommand {
         let done = match self {
             Self::Check { file, config } => check::check(file.as_deref(), config.as_deref()),
             Self::Explain(arguments) => explain::run(*arguments),
+            Self::Test(arguments) => test::run(&arguments),
             Self::Draft(arguments) => on_this_thread(draft::run(arguments)),
             Self::Compare(compare) => return exit_code(with_worker(compare.run())),
         };

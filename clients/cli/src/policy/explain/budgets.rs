@@ -2,24 +2,26 @@
 
 use approval_api::{escape::Sentence, money::Unit};
 use approval_core::approval::{
-    Operation,
-    budget::{Budget, Charge, Usage},
+    Operation, Terms,
+    budget::{Budget, Usage},
 };
 use approval_display::notices::balance;
 use approval_policy::Policy;
+
+use super::{Explanation, Outcome};
 
 /// Whether an operation is allowed or held, and a line for each budget. `hold` says until when it
 /// is held if no budget has room.
 pub(super) fn explain(
     policy: &Policy,
     operation: &Operation,
-    charges: &[Charge],
+    terms: Terms,
     what: &str,
     hold: &str,
-) -> String {
+) -> Explanation {
     let mut lines = String::new();
     let mut has_room = false;
-    for charge in charges {
+    for charge in &terms.charges {
         let unit = policy.budget_unit(operation, &charge.budget.name);
         lines += &format!("\n{}", describe(&charge.budget, unit.as_ref()));
         // An unused budget has room for a call, so only its sum can be exceeded.
@@ -33,14 +35,16 @@ pub(super) fn explain(
             None => has_room = true,
         }
     }
-    if !charges.is_empty() {
+    if !terms.charges.is_empty() {
         lines += "\nassuming the budget is unused";
     }
-    if has_room {
-        format!("allow: {what}, within a budget{lines}")
+    let (outcome, text) = if has_room {
+        (Outcome::Allow, format!("allow: {what}, within a budget{lines}"))
     } else {
-        format!("hold: {what}, {hold}{lines}")
-    }
+        (Outcome::Hold, format!("hold: {what}, {hold}{lines}"))
+    };
+    let is_unlisted = !policy.actions().contains_key(&operation.action);
+    Explanation { outcome, terms: Some(terms), is_unlisted, text }
 }
 
 fn describe(Budget { name, max_sum, max_calls, window }: &Budget, unit: Option<&Unit>) -> String {

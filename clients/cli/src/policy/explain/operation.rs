@@ -14,12 +14,12 @@ use approval_core::{
     error::Error,
 };
 use approval_policy::{
-    Case, CaseMatch, CaseTerms, Policy, Requirement,
+    Case, CaseMatch, CaseTerms, Policy, Requirement, groups_in,
     routes::{GatedRequest, REQUEST_FIELD},
 };
 use serde_json::Value;
 
-use super::budgets;
+use super::{Explanation, Outcome, budgets};
 
 /// The operation on the command line.
 #[derive(clap::Args)]
@@ -43,21 +43,47 @@ pub(super) struct OperationArgs {
 }
 
 impl OperationArgs {
-    /// The explanation, if the command line names an operation.
-    pub(super) fn explanation(self, policy: &Policy, tags: &[Tag]) -> Result<Option<String>> {
+    /// `None` if the command line names no operation.
+    pub(super) fn input(self) -> Result<Option<OperationInput>> {
         let (Some(action), Some(workspace_id)) = (self.action, self.workspace) else {
             return Ok(None);
         };
-        let why = |why: &dyn std::fmt::Display| anyhow!("--context {why}");
-        let members = json::parse(self.context.as_bytes()).map_err(|error| why(&error))?;
-        let members = members.as_object().cloned().ok_or_else(|| why(&"must be an object"))?;
-        let context = Context::new(members).map_err(|error| why(&error))?;
+        let context = parse_context(&self.context).map_err(|why| anyhow!("--context {why}"))?;
+        Ok(Some(OperationInput {
+            namespace: self.namespace,
+            workspace_id,
+            ancestors: self.above,
+            action,
+            context,
+        }))
+    }
+}
+
+/// The error continues a sentence that starts with the name of the option.
+pub(in crate::policy) fn parse_context(text: &str) -> Result<Context> {
+    let value = json::parse(text.as_bytes())?;
+    let fields = value.as_object().cloned().ok_or_else(|| anyhow!("must be an object"))?;
+    Ok(Context::new(fields)?)
+}
+
+pub(in crate::policy) struct OperationInput {
+    pub namespace: Namespace,
+    pub workspace_id: WorkspaceId,
+    /// Nearest first.
+    pub ancestors: Vec<WorkspaceId>,
+    pub action: Action,
+    pub context: Context,
+}
+
+impl OperationInput {
+    pub(in crate::policy) fn explain(self, policy: &Policy, tags: &[Tag]) -> Result<Explanation> {
+        let Self { namespace, workspace_id, ancestors, action, context } = self;
         let nobody = Principal::parse("tokens:nobody").map_err(|error| anyhow!(error))?;
         let operation =
             Operation::new(workspace_id.clone(), action, context, nobody, example_person(policy));
-        let path = [vec![workspace_id], self.above].concat();
+        let path = [vec![workspace_id], ancestors].concat();
         let placement = Placement { path, tags: tags.iter().cloned().collect() };
-        Ok(Some(explain(policy, &self.namespace, &operation, &placement)))
+        Ok(explain(policy, &namespace, &operation, &placement))
     }
 }
 
@@ -66,34 +92,48 @@ fn explain(
     namespace: &Namespace,
     operation: &Operation,
     placement: &Placement,
-) -> String {
+) -> Explanation {
     let Operation { action, workspace_id, .. } = operation;
     let path = &placement.path;
     let what = format!("{action} in {}", Sentence(workspace_id.as_str()));
     // Whether there is a reason does not matter here.
     let reason = Text::parse("any").unwrap_or_else(|_| Text::empty());
-    let mut text = match policy.requirement(operation, None, &reason, Some(placement)) {
+    let mut explanation = match policy.requirement(operation, None, &reason, Some(placement)) {
         Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) => {
-            return format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
+            let text = format!("refuse: {what}, because the policy refuses it: {}", Sentence(&why));
+            return Explanation::new(Outcome::Refuse, text);
         }
         Ok(Requirement::Gated(terms)) => {
+            let terms =
+                Terms { approvers_from: groups_in(&terms.approvers_from, namespace), ..terms };
             let hold =
                 format!("until {}\n{}", people(&terms), approvers(policy, namespace, action, path));
-            budgets::explain(policy, operation, &terms.charges, &what, &hold)
+            budgets::explain(policy, operation, terms, &what, &hold)
         }
-        Ok(Requirement::Exempt) => format!("allow: {what} needs no approval"),
+        Ok(Requirement::Exempt) => {
+            Explanation::new(Outcome::Allow, format!("allow: {what} needs no approval"))
+        }
         Ok(Requirement::Unlisted) => {
-            return format!("allow: {what} needs no approval, because the policy does not list it");
+            let text =
+                format!("allow: {what} needs no approval, because the policy does not list it");
+            return Explanation::unlisted(Outcome::Allow, text);
         }
         Err(Error::ActionUnknown) => {
-            return format!("refuse: {what}, because the policy does not list the action");
+            let text = format!("refuse: {what}, because the policy does not list the action");
+            return Explanation::unlisted(Outcome::Refuse, text);
         }
-        Err(error) => return format!("refuse: {what}. {}", Sentence(&error.to_string())),
+        Err(error) => {
+            let text = format!("refuse: {what}. {}", Sentence(&error.to_string()));
+            return Explanation::new(Outcome::Invalid, text);
+        }
     };
+    let text = &mut explanation.text;
     if path.len() == 1 && placement.tags.is_empty() && policy.reads_placement(action) {
         text.push_str("\nassuming the workspace has no ancestors or tags: see --below and --tags");
     }
-    text + &amounts(policy, operation) + &case_explanation(policy, operation, placement, None)
+    text.push_str(&amounts(policy, operation));
+    text.push_str(&case_explanation(policy, operation, placement, None));
+    explanation
 }
 
 /// A line for each amount of money, so that the policy's author can check its scale.
