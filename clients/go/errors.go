@@ -1,6 +1,7 @@
 package approvals
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,12 +15,13 @@ type ApprovalError interface {
 	approvalError()
 }
 
-func (*Pending) approvalError()          {}
-func (*Denied) approvalError()           {}
-func (*InvalidOperation) approvalError() {}
-func (*Refused) approvalError()          {}
-func (*Unavailable) approvalError()      {}
-func (*InvalidResponse) approvalError()  {}
+func (*Pending) approvalError()           {}
+func (*Denied) approvalError()            {}
+func (*InvalidOperation) approvalError()  {}
+func (*Refused) approvalError()           {}
+func (*Unavailable) approvalError()       {}
+func (*InvalidResponse) approvalError()   {}
+func (*SubscriptionError) approvalError() {}
 
 // Pending is the error returned while approvers decide. Retry the same operation later.
 type Pending struct {
@@ -74,7 +76,8 @@ func invalidOperation(format string, arguments ...any) error {
 }
 
 // Refused is the error after the authority refused the call, for example during an emergency stop.
-// A retry fails in the same way until someone removes the cause.
+// A retry fails in the same way until someone removes the cause. The message can contain a stop's
+// reason, so show your users only the Reason.
 type Refused struct {
 	// Reason is the authority's ErrorReason, such as "STOPPED". It is empty if the error has another
 	// source, such as a proxy. Decide by the error's type and this reason, never by the message.
@@ -95,10 +98,17 @@ type Unavailable struct {
 	// Reason is the authority's ErrorReason. It is empty if no server answered.
 	Reason  string
 	message string
+	cause   error
 }
 
 func (u *Unavailable) Error() string {
 	return "the authority is unavailable: " + u.message
+}
+
+// Is lets errors.Is find the error of your context or token source, if that ended the call. There
+// is no Unwrap, because errors.As could then mistake a token source's error for a refusal.
+func (u *Unavailable) Is(target error) bool {
+	return errors.Is(u.cause, target)
 }
 
 // InvalidResponse is the error for a response that contradicts the request or violates the API.

@@ -42,7 +42,10 @@ func (g *Gate) Close() {
 
 // PrepareApproval requests approval for an operation that you want to execute later. This alone
 // never permits the operation: call Require with the approval's ID first. The response has no
-// approval if none is needed.
+// approval if none is needed, and you must then call Require without an ID.
+//
+// A denial is not an error here, so check the approval's State. A denied approval may be another
+// user's, so pass on only the approver's reason.
 func (g *Gate) PrepareApproval(ctx context.Context, operation Operation) (*pb.PrepareApprovalResponse, error) {
 	validated, hash, err := requestFor(operation)
 	if err != nil {
@@ -66,7 +69,8 @@ func (g *Gate) PrepareApproval(ctx context.Context, operation Operation) (*pb.Pr
 type RequireOption func(*pb.RequireApprovalRequest) error
 
 // WithApprovalID consumes only this approval, and never creates a new request. Use it after a
-// pause. If the approval is closed, the error is *Refused with its State. An empty ID is invalid.
+// pause. If the approval was denied, the error is *Denied. If it is closed for another reason, the
+// error is *Refused with its State. An empty ID is invalid.
 func WithApprovalID(id string) RequireOption {
 	return func(request *pb.RequireApprovalRequest) error {
 		if id == "" {
@@ -180,6 +184,9 @@ const (
 // Run executes the operation and reports that it succeeded. It returns the error of execute. After
 // an error such as a timeout the operation may have taken effect, so the result is then Unknown. If
 // you know that it failed, call Report in execute.
+//
+// Any report invalidates the idempotency key. So a worker that retries with WithIdempotencyKey must
+// not use Run: it commits its change, and then calls Report.
 //
 // A permit works once. After Run or Report, Run executes nothing and returns *Refused with the
 // State "CONSUMED".

@@ -57,7 +57,9 @@ func (g *Gate) ListApprovals(ctx context.Context, request *pb.ListApprovalsReque
 	}}
 }
 
-// ListWorkspaces lists the workspaces in order of ID, without deleted ones.
+// ListWorkspaces lists the workspaces in order of ID, without deleted ones. A root has an empty
+// ParentId, which you must replace with Root for PutWorkspace. With a role for a subtree, the list
+// omits the parent of that subtree.
 func (g *Gate) ListWorkspaces(ctx context.Context, request *pb.ListWorkspacesRequest) *Iterator[*pb.Workspace] {
 	next := &pb.ListWorkspacesRequest{}
 	proto.Merge(next, request)

@@ -76,6 +76,12 @@ func (s *servers) close() {
 // withMetadata adds the token, and the namespace of the request, so that a proxy can route the
 // call.
 func withMetadata(ctx context.Context, token string, request proto.Message) context.Context {
+	// A backend may forward its own caller's metadata, which must not choose the identity or route.
+	if outgoing, ok := metadata.FromOutgoingContext(ctx); ok {
+		outgoing.Delete("authorization")
+		outgoing.Delete("x-approval-namespace")
+		ctx = metadata.NewOutgoingContext(ctx, outgoing)
+	}
 	if put, ok := request.(*pb.PutWorkspaceRequest); ok {
 		request = put.GetWorkspace()
 	}
@@ -92,7 +98,7 @@ func withMetadata(ctx context.Context, token string, request proto.Message) cont
 // call retries until it gets a response, hits a permanent error or runs out of time. `message`
 // builds the request for each attempt, given how long the authority may still wait for a decision.
 func (s *servers) call(
-	ctx context.Context, wait time.Duration, message func(time.Duration) proto.Message, response proto.Message,
+	callerCtx context.Context, wait time.Duration, message func(time.Duration) proto.Message, response proto.Message,
 ) error {
 	method, err := methodOf(message(wait), response)
 	if err != nil {
@@ -101,7 +107,7 @@ func (s *servers) call(
 	if s.lifetime.hasEnded() {
 		return &Unavailable{message: "the gate is closed"}
 	}
-	ctx, unbind := s.lifetime.bind(ctx)
+	ctx, unbind := s.lifetime.bind(callerCtx)
 	defer unbind()
 	ctx, cancel := context.WithTimeout(ctx, s.config.Deadline)
 	defer cancel()
@@ -114,7 +120,9 @@ func (s *servers) call(
 	for failures := 1; ; {
 		token, err := s.config.Token.current(ctx)
 		if err != nil {
-			return cmp.Or(outage, &Unavailable{message: err.Error()})
+			outage = cmp.Or(outage, &Unavailable{message: err.Error()})
+			outage.cause = err
+			return outage
 		}
 		waitLeft, left := max(time.Until(waitEnd), 0), max(time.Until(end), 0)
 		// Half of the remaining time, so that a server that never answers leaves time for the next one.
@@ -143,7 +151,7 @@ func (s *servers) call(
 		}
 		// A later "nothing was changed" is true only of its own attempt.
 		if outage == nil || outage.Reason != "OUTCOME_UNKNOWN" {
-			outage = &Unavailable{details.reason, details.message}
+			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}
 		server = (server + 1) % len(s.connections)
 		var delay time.Duration
@@ -152,6 +160,7 @@ func (s *servers) call(
 		} // Otherwise another server may be able to respond.
 		failures++
 		if !details.isTemporary || time.Until(end) <= delay || !sleep(ctx, delay) {
+			outage.cause = callerCtx.Err()
 			return outage
 		}
 	}

@@ -39,7 +39,7 @@ func (source TokenSource) current(ctx context.Context) (string, error) {
 	}
 	token, err := source(ctx)
 	if err != nil {
-		return "", fmt.Errorf("the token source failed: %v", err)
+		return "", fmt.Errorf("the token source failed: %w", err)
 	}
 	if !isToken(token) {
 		return "", errors.New("the token source did not return a token")
