@@ -362,7 +362,7 @@ The hook applies to all your projects, and refuses those commands while this ser
 
 {ctl} hook uninstall claude
 
-The policy is {dir}/policy.toml. It gates every action. org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
+The policy is {dir}/policy.toml. Unless you have changed it, it gates every action, and org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
 Ctrl-C stops the server; the data is kept."#,
         dir = dir.display(),
         environment = quoted(environment),

@@ -69,7 +69,7 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
     match erased {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
         Ok(Err(NotErased::Missing)) => {
-            bail!("the namespace {namespace} has no approval or budget use {id}")
+            bail!("the namespace {namespace} has no approval or budget use {id}; check --namespace")
         }
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial's cooldown is still active; try again later")

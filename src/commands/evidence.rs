@@ -118,7 +118,9 @@ pub(super) async fn receipt(arguments: ReceiptArgs, config: &Path) -> Result<()>
     let _database = start_existing(&config).await?;
     let store = open_store(&config)?;
     let trees = store.trees(Some(&namespace)).await?;
-    let tree = trees.first().with_context(|| format!("the namespace {namespace} has no events"))?;
+    let tree = trees
+        .first()
+        .with_context(|| format!("the namespace {namespace} has no events; check --namespace"))?;
     let receipt = store.receipt(tree, id, None).await?.with_context(|| {
         format!(
             "{id} has no signed events in the namespace {namespace}: it is unknown, less than two seconds old, older than \
