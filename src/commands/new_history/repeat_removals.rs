@@ -39,8 +39,8 @@ pub(super) async fn repeat_removals(
             }
             Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
                 Ok(()) => print_line!("Erased {id} again."),
-                Err(NotErased::InForce) => print_line!(
-                    "{id} is not erased, because its denial is active again. Lift the denial, and \
+                Err(NotErased::InForce | NotErased::RestrictsLifter) => print_line!(
+                    "{id} is not erased, because its denial is active again. After its cooldown, \
                      run `erase {id} --namespace {namespace}`."
                 ),
                 Err(NotErased::Missing | NotErased::Already) => {}

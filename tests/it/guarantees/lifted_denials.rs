@@ -1,6 +1,8 @@
 //! Lifting a denial never lets one person overrule another for their own request.
 
+use approval_api::names::Namespace;
 use approval_client::proto::{ApprovalState, Decision, Eligibility, RequireApprovalRequest};
+use approval_store::erase::NotErased;
 
 use crate::{
     database::Database,
@@ -40,6 +42,13 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     carol.deny(&own).await;
     carol.lift(&own).await.unwrap();
 
+    // Nor does an erasure.
+    let owner = database.owners_store();
+    let namespace = Namespace::default_namespace();
+    let erased = owner.erase(&namespace, sams.parse().unwrap()).await.unwrap();
+    assert_eq!(erased, Err(NotErased::RestrictsLifter));
+    assert_eq!(owner.erase(&namespace, own.parse().unwrap()).await.unwrap(), Ok(()));
+
     let own = ask_for(&backend, "carol").await;
     let view = carol.get(&own).await.unwrap().reader_view.unwrap();
     assert_eq!(view.approve(), Eligibility::LiftedByCaller);
@@ -50,6 +59,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
 
     database.move_clock("4 days").await;
     assert_eq!(carol.approve(&own).await.state(), ApprovalState::Approved);
+    assert_eq!(owner.erase(&namespace, sams.parse().unwrap()).await.unwrap(), Ok(()));
 }
 
 #[tokio::test]

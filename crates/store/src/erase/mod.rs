@@ -25,6 +25,8 @@ pub enum NotErased {
     Missing,
     /// It is open, or its denial still refuses the same request.
     InForce,
+    /// Its denial was lifted, and the lifter's name still keeps them from self-approving.
+    RestrictsLifter,
     /// It was already erased.
     Already,
 }
@@ -35,6 +37,12 @@ UPDATE approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1"
 const LOCK: &str = "-- lock_to_erase(): whether the approval still decides something, and whether it was erased
 SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force, a.erase_time IS NOT NULL AS is_erased
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
+
+/// Not a part of `LOCK`, whose snapshot would miss a lift that commits while it waits.
+const RESTRICTED_LIFTER: &str =
+    "-- restricted_lifter(): of a denial whose cooldown would not have ended yet
+SELECT l.approval_id FROM approval_authority.lifted_denials AS l
+WHERE l.namespace = $1 AND l.approval_id = $2 AND l.end_time > approval_authority.clock()";
 
 /// The names, reasons and signatures of some verdicts are erased. Decisions and times stay.
 macro_rules! erased_verdicts {
@@ -115,7 +123,10 @@ impl Store {
             None => return erase_use(tx, name, id).await,
             Some((true, _)) => Some(NotErased::InForce),
             Some((false, true)) => Some(NotErased::Already),
-            Some((false, false)) => None,
+            Some((false, false)) => {
+                let lifters = tx.rows(RESTRICTED_LIFTER, &[&name, &id]).await?;
+                (!lifters.is_empty()).then_some(NotErased::RestrictsLifter)
+            }
         };
         if let Some(refusal) = refusal {
             tx.rollback().await?;
