@@ -10,6 +10,19 @@ use super::{
 /// These contain a name for production only by chance.
 const ORDINARY_STEMS: [&str; 4] = ["alive", "deliver", "liveness", "produc"];
 
+/// In common programs, the options of a group choose the same target, so each can override another.
+const OPTION_ALIASES: [&[&str]; 9] = [
+    &["-a", "--app"],
+    &["-d", "--dbname"],
+    &["-D", "--database"],
+    &["-e", "--env", "--environment"],
+    &["-g", "--resource-group"],
+    &["-h", "-H", "--host"],
+    &["-n", "--namespace", "-A", "--all-namespaces"],
+    &["-R", "--repo"],
+    &["-s", "--server", "--stack", "--stage"],
+];
+
 impl Call<'_> {
     /// Whether it has the program and the subcommands of a pattern, whatever follows them.
     pub(crate) fn starts_like(&self, patterns: &[Pattern]) -> bool {
@@ -31,7 +44,23 @@ impl Call<'_> {
         patterns.iter().any(|pattern| {
             let is_confined = pattern.terms.iter().any(confines);
             let reading = if is_confined { Reading::Subcommands } else { Reading::Complete };
-            self.surely_matches(pattern, reading) && !self.has_other_environment(pattern)
+            self.surely_matches(pattern, reading)
+                && !self.has_other_environment(pattern)
+                && !self.has_unlisted_alias(pattern)
+        })
+    }
+
+    /// Whether it may override an option's value under a name that the pattern lacks, as
+    /// `--namespace eu` overrides `-n=staging`.
+    fn has_unlisted_alias(&self, pattern: &Pattern) -> bool {
+        let terms = pattern.terms.iter().filter(|term| term.kind == Kind::Option);
+        let listed: Vec<&Glob> = terms.flat_map(|term| term.alternatives.iter()).collect();
+        let is_listed = |name: &str| listed.iter().any(|one| glob(option_name(one), name));
+        let has_fixed_value =
+            |name: &str| listed.iter().any(|one| one.contains('=') && glob(option_name(one), name));
+        OPTION_ALIASES.iter().any(|names| {
+            names.iter().any(|&name| has_fixed_value(name))
+                && names.iter().any(|&name| !is_listed(name) && self.may_have(name))
         })
     }
 

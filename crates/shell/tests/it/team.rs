@@ -105,6 +105,28 @@ fn exception_covers_one_command_and_nothing_that_resembles_it() {
 }
 
 #[test]
+fn exception_does_not_apply_if_an_alias_overrides_its_option() {
+    for (option, arguments, is_held) in [
+        ("-n=qa", "-n qa", false),
+        ("-n=qa", "-n qa --namespace eu", true),
+        ("-n=qa", "-n qa -A", true),
+        ("--namespace=qa", "--namespace qa", false),
+        ("--namespace=qa", "--namespace qa -neu", true),
+        ("-n=qa|--namespace=qa", "--namespace qa", false),
+    ] {
+        let text =
+            format!("[[rule]]\nid = 'kubernetes-apply'\nexcept = ['kubectl apply {option} ...']");
+        let rules = RuleSet::parse(&text).unwrap();
+        let line = format!("kubectl apply -f a {arguments}");
+        assert_eq!(
+            selected(&rules, &line, PROJECT).contains(&"kubernetes-apply"),
+            is_held,
+            "{option}: {line}"
+        );
+    }
+}
+
+#[test]
 fn exception_does_not_apply_in_another_environment() {
     let rules = RuleSet::parse(RULES).unwrap();
     for line in [
