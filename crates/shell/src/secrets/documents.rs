@@ -40,11 +40,14 @@ impl Secrets {
             _ => return,
         };
         let is_data_file = files.iter().all(|file| is_store(file.as_str()));
+        let mut bodies = Vec::new();
         for (redirect, body) in source.redirects.iter().rev().skip(source.inherited_redirects) {
             if *redirect == Redirect::Document {
                 self.visit_settings(&body.text, is_data_file, depth);
+                bodies.push(body.text.span());
             }
         }
+        self.saved_files.note_write(&files, bodies);
     }
 
     /// Any file other than a data file may be a program, so only single words are masked there.

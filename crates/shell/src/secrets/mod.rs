@@ -6,10 +6,14 @@
 
 mod documents;
 mod patterns;
+mod saved_files;
 
 use std::{collections::BTreeSet, ops::Range};
 
-use self::patterns::{credential, header_value, is_secret_option, prefixed_tokens};
+use self::{
+    patterns::{credential, header_value, is_secret_option, prefixed_tokens},
+    saved_files::SavedFiles,
+};
 use crate::{
     secret_names::{Place, is_secret, is_switch},
     syntax::{Text, Word, expanded_names, is_name_byte},
@@ -150,6 +154,7 @@ pub(crate) struct Secrets {
     candidates: Vec<Candidate>,
     /// The values in here-documents that go to a file.
     saved: Vec<Candidate>,
+    pub(crate) saved_files: SavedFiles,
     /// The spans that an interpreter or a database client may run, including such a file.
     interpreted: Vec<Range<usize>>,
     /// Each with its depth.
@@ -286,12 +291,20 @@ impl Secrets {
 
     pub(crate) fn maskable(&self) -> impl Iterator<Item = &Text> {
         let saved = self.saved.iter().filter(|candidate| !self.is_interpreted(&candidate.value));
-        let maskable =
-            self.candidates.iter().chain(saved).filter(|candidate| self.may_mask(candidate));
+        let read_back = self.saved_files.bodies_read_back();
+        let maskable = self
+            .candidates
+            .iter()
+            .chain(saved)
+            .filter(move |candidate| self.may_mask(candidate, &read_back));
         maskable.map(|candidate| &candidate.value)
     }
 
-    fn may_mask(&self, Candidate { value, name, depth }: &Candidate) -> bool {
+    fn may_mask(
+        &self,
+        Candidate { value, name, depth }: &Candidate,
+        read_back: &[Range<usize>],
+    ) -> bool {
         let span = value.span();
         let text = value.as_str();
         let overlaps = |other: &Range<usize>| other.start < span.end && span.start < other.end;
@@ -303,8 +316,9 @@ impl Secrets {
         let is_expanded =
             variable.is_some_and(|name| self.expands_indirectly || self.expanded.contains(name));
         // Bash runs a substitution even in a quoted value if it evaluates that as a number.
-        let may_run =
-            text.contains("$(") || text.contains('`') || variable.is_some() && is_in(&self.code);
+        let may_run = text.contains("$(")
+            || text.contains('`')
+            || variable.is_some() && (is_in(&self.code) || is_in(read_back));
         if is_parsed_again || is_expanded || may_run || is_in(&self.visible) {
             return false;
         }
@@ -316,6 +330,6 @@ impl Secrets {
         let is_data = is_in(&self.assignments) || variable.is_none() && is_in(&self.settings);
         // No list has every way to read a variable, so a dangerous command is never a secret.
         let is_dangerous = || crate::analyze(text).is_ok_and(|all| !all.matches.is_empty());
-        is_one_word || is_data && !is_dangerous()
+        is_one_word || is_data && !is_in(read_back) && !is_dangerous()
     }
 }

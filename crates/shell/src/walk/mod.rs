@@ -204,6 +204,7 @@ impl Walker<'_, '_> {
             if !context.may_be_other_code && !context.stdin.is_empty() {
                 self.secrets.visit_saved_documents(command, &commands, is_store, context.depth);
             }
+            self.secrets.saved_files.note_reads(command, &commands, context.depth);
             self.command(command, source, context)?;
         }
         Ok(())

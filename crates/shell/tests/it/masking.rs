@@ -88,6 +88,28 @@ fn secrets_of_a_document_that_goes_to_a_file_are_masked() {
 }
 
 #[test]
+fn saved_value_stays_visible_if_the_line_may_run_it() {
+    for (before, after, is_visible) in [
+        ("", "env $(cat .env)", true),
+        ("", "eval $(xargs < .env)", true),
+        ("", "source .env; cut -d= -f2 ./.env | sh", true),
+        ("", "grep . .env | xargs env", true),
+        ("", "cat .env > b; xargs -a b env", true),
+        ("", "awk -F= '{system($2)}' .env", true),
+        ("F=.env; ", "xargs -a $F env", true),
+        ("f() { xargs -a .env env; }; ", "f", true),
+        ("cp .env .env.old; ", "npm start", false),
+        ("", "sudo chmod 600 .env; cat .env; echo .env >> .gitignore", false),
+        ("", "node --env-file=.env a.js", false),
+    ] {
+        for value in ["acme", "'a; acme launch'"] {
+            let line = format!("{before}cat > .env <<E\nTOKEN={value}\nE\n{after}");
+            assert_eq!(shown(&line, "").0.contains("acme"), is_visible, "{line}");
+        }
+    }
+}
+
+#[test]
 fn only_the_innermost_word_is_masked() {
     for (line, expected) in [
         ("sh -c 'TOKEN=a; rm -rf src'", "sh -c 'TOKEN=█; rm -rf src'"),
