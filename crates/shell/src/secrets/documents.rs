@@ -144,8 +144,18 @@ fn secret_setting(line: &str, is_data_file: bool) -> Option<Setting<'_>> {
     let start = line.len() - rest.len() + usize::from(quote.is_some());
     let special = if quote.is_some() { "\\" } else { "\\;&|<>()'\"" };
     let has_secret = name.bytes().all(|byte| is_name_byte(byte) || b"-.".contains(&byte))
-        && (is_secret(Place::Command, name) || is_secret(Place::Body, name))
+        && (is_secret(Place::Command, name)
+            || is_secret(Place::Body, name)
+            || is_data_file && is_abbreviated_password(name, value))
         && !is_switch(value);
     let is_inert = !value.contains(|c: char| special.contains(c));
     has_secret.then_some(Setting { name, value: start..start + value.len(), is_inert })
+}
+
+/// Recognises `DB_PASS`, but not `CACHE_BYPASS`. A URL or a path is a target, as in `PROXY_PASS`.
+fn is_abbreviated_password(name: &str, value: &str) -> bool {
+    let last_word = name.rsplit(['_', '-', '.']).next().unwrap_or(name);
+    ["pass", "passwd", "pw", "pwd"].iter().any(|word| last_word.eq_ignore_ascii_case(word))
+        && !value.contains("://")
+        && !value.starts_with('/')
 }

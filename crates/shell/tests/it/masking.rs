@@ -80,6 +80,8 @@ fn secrets_of_a_document_that_goes_to_a_file_are_masked() {
         ("cat <<E | sudo tee .env\nTOKEN=█\nE", "abc"),
         ("cat > .env <<E\nTOKEN=█\nE\nsource .env", "abc"),
         ("cat > .env <<E\nTOKEN=█\nE\nnode --env-file=.env a.js", "abc"),
+        ("cat > .env <<E\nDB_PASS=█\nMYSQL_PWD=█\nCACHE_BYPASS=all\nE", "abc"),
+        ("cat > .env <<E\nldap.passwd=█\nPROXY_PASS=http://eu\nPWD=/srv\nE", "abc"),
         ("cat > credentials <<E\naws_secret_access_key = █\nE", "a/b"),
         ("cat > a.sh <<E\nTOKEN=█ reboot\nE", "abc"),
     ] {
