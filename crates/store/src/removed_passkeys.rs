@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tokio_postgres::Row;
 use uuid::Uuid;
 
-use super::{Lease, Store, StoreError, client::rows::Columns};
+use super::{Lease, Store, StoreError, client::rows::Columns, lock_mode::LockMode};
 
 const REMOVED: &str = "-- removed_passkeys(): an unknown one counts as removed
 SELECT q.id FROM unnest($1::uuid[]) AS q (id) WHERE NOT EXISTS (
@@ -46,7 +46,8 @@ impl Store {
         // A batch that began before the removal can still commit a verdict. Each holds its log's
         // lock, and all later ones see the removal.
         for namespace in self.namespaces().await? {
-            self.lock_log(&namespace, &Default::default()).await?.tx.rollback().await?;
+            let log = self.lock_log(&namespace, &Default::default(), LockMode::Wait).await?;
+            log.tx.rollback().await?;
         }
         self.open_with_verdict(&approving_verdicts(removed), &["PENDING", "APPROVED"]).await
     }

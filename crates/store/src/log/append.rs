@@ -155,70 +155,71 @@ pub(crate) struct LockedLog<'a> {
 }
 
 impl LockedLog<'_> {
+    /// Numbers and seals the events that follow the head.
+    pub(crate) fn next_events<'e>(
+        &self,
+        entries: &'e [(Namespace, Entry)],
+    ) -> Result<NewEvents<'e>, StoreError> {
+        NewEvents::new(&self.tx, entries, [(self.namespace.clone(), self.head)].into())
+    }
+
     /// Appends the event, and commits.
     pub(crate) async fn commit(self, entry: Entry) -> Result<(), StoreError> {
         let Self { store, tx, namespace, head, .. } = self;
         let entries = [(namespace.clone(), entry)];
-        let events = NewEvents::new(&tx, &entries, [(namespace.clone(), head)].into())?;
-        tx.with_timeout(async { events.append(&tx, &tx.prepare_cached(APPEND).await?).await })
-            .await?;
-        tx.commit().await?;
-        store.announcer().announce(namespace);
-        Ok(())
+        store.commit_events(tx, [(namespace.clone(), head)].into(), &entries).await
     }
 }
 
 impl Store {
     /// Locks a log, and creates it first if there is none. [`StoreError::Busy`] if another
-    /// transaction holds the lock for too long.
+    /// transaction holds the lock for too long, or at all with [`LockMode::SkipLocked`].
     ///
-    /// It locks `approvals` first, as a batch does, because the other order could deadlock.
+    /// It waits for `approvals` first, as a batch does, because the other order could deadlock.
     pub(crate) async fn lock_log<'a>(
         &'a self,
         namespace: &'a Namespace,
         approvals: &BTreeSet<Uuid>,
+        lock_mode: LockMode,
     ) -> Result<LockedLog<'a>, StoreError> {
         loop {
             let tx = self.begin().await?;
             lock_ids(&tx, namespace, approvals, LockMode::Wait).await?;
-            match tx.with_timeout(log::lock(&tx, namespace)).await {
-                Ok(()) => {
-                    let (head, now) = tx.with_timeout(log::head_and_time(&tx, namespace)).await?;
+            let locked = log::lock_and_read_heads(&tx, &[namespace.as_str()], lock_mode).await;
+            match locked {
+                Ok((heads, now)) => {
+                    let head = *heads.get(namespace).ok_or(StoreError::NoLog)?;
                     return Ok(LockedLog { store: self, tx, namespace, head, now });
                 }
                 Err(StoreError::NoLog) => {
                     tx.rollback().await?;
                     self.create_logs(&[namespace.clone()].into()).await?;
                 }
+                Err(busy @ StoreError::Busy(_)) => {
+                    // Dropping the transaction would close its connection.
+                    tx.rollback().await?;
+                    return Err(busy);
+                }
                 Err(failure) => return Err(failure),
             }
         }
     }
 
-    /// Like [`Self::lock_log`], but fails at once if another transaction holds the lock.
-    pub(crate) async fn try_lock_log<'a>(
-        &'a self,
-        namespace: &'a Namespace,
-    ) -> Result<LockedLog<'a>, StoreError> {
-        let names = [namespace.as_str()];
-        loop {
-            let tx = self.begin().await?;
-            let statement = tx.with_timeout(tx.prepare_cached(log::TRY_LOCK)).await?;
-            let locked = tx.with_timeout(log::lock_all(&tx, &statement, &names)).await?;
-            let head_and_time = tx.with_timeout(log::head_and_time(&tx, namespace)).await;
-            match head_and_time {
-                Ok(_) if locked.is_empty() => {
-                    tx.rollback().await?;
-                    return Err(StoreError::Busy("the log is locked".to_owned()));
-                }
-                Ok((head, now)) => return Ok(LockedLog { store: self, tx, namespace, head, now }),
-                Err(StoreError::NoLog) => {
-                    tx.rollback().await?;
-                    self.create_logs(&[namespace.clone()].into()).await?;
-                }
-                Err(failure) => return Err(failure),
-            }
+    /// Appends events, and commits. `heads` has the last revision of each log that `tx` has locked.
+    pub(crate) async fn commit_events(
+        &self,
+        tx: Transaction,
+        heads: BTreeMap<Namespace, i64>,
+        entries: &[(Namespace, Entry)],
+    ) -> Result<(), StoreError> {
+        let events = NewEvents::new(&tx, entries, heads)?;
+        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
+        tx.with_timeout(events.append(&tx, &append)).await?;
+        tx.commit().await?;
+        for (namespace, _) in entries {
+            self.announcer().announce(namespace);
         }
+        Ok(())
     }
 
     /// Whether the transaction of some events was committed.

@@ -14,6 +14,7 @@ use super::{
         rows::{Columns, column, ordinal_to_index},
         transaction::Transaction,
     },
+    lock_mode::LockMode,
     schema::check_durability,
 };
 
@@ -187,7 +188,7 @@ pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreEr
 }
 
 /// Like [`lock`] for several logs. It sorts them, so that two such calls cannot deadlock.
-pub(super) async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreError> {
+async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreError> {
     let mut sorted = namespaces.to_vec();
     sorted.sort_unstable();
     let statement = tx.prepare_cached(LOCK).await?;
@@ -213,14 +214,36 @@ pub(super) async fn heads_and_time(
     Ok((heads, now, is_stopped))
 }
 
-/// The last revision of a log that is locked, and the time.
-pub(super) async fn head_and_time(
+/// Locks some logs, and reads their last revisions and the time, in one round trip. Unless it gets
+/// every lock, it fails with [`StoreError::NoLog`] or [`StoreError::Busy`].
+pub(super) async fn lock_and_read_heads(
     tx: &Transaction,
-    namespace: &Namespace,
-) -> Result<(i64, Timestamp), StoreError> {
-    let statement = tx.prepare_cached(HEADS_AND_TIME).await?;
-    let (heads, now, _) = heads_and_time(tx, &statement, &[namespace.as_str()]).await?;
-    heads.get(namespace).map(|head| (*head, now)).ok_or(StoreError::NoLog)
+    namespaces: &[&str],
+    lock_mode: LockMode,
+) -> Result<(BTreeMap<Namespace, i64>, Timestamp), StoreError> {
+    let mut sorted = namespaces.to_vec();
+    sorted.sort_unstable();
+    let lock_logs = match lock_mode {
+        LockMode::Wait => LOCK,
+        LockMode::SkipLocked => TRY_LOCK,
+    };
+    let lock_logs = tx.with_timeout(tx.prepare_cached(lock_logs)).await?;
+    let read_heads = tx.with_timeout(tx.prepare_cached(HEADS_AND_TIME)).await?;
+    // Not `try_join!`: a lock timeout fails both statements, and only the first error says why.
+    let (locked, read) = tokio::join!(
+        biased;
+        tx.with_timeout(lock_all(tx, &lock_logs, &sorted)),
+        tx.with_timeout(heads_and_time(tx, &read_heads, &sorted)),
+    );
+    let has_all_locks = locked?.len() == sorted.len();
+    let (heads, now, _) = read?;
+    if has_all_locks {
+        Ok((heads, now))
+    } else if lock_mode == LockMode::SkipLocked && heads.len() == sorted.len() {
+        Err(StoreError::Busy("the log is locked".to_owned()))
+    } else {
+        Err(StoreError::NoLog)
+    }
 }
 
 /// A namespace's log, as this connection sees it.

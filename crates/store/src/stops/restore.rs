@@ -1,26 +1,18 @@
 //! Creates and resumes the stops of a restore, for many namespaces in each transaction.
 
-use std::collections::BTreeMap;
-
 use approval_api::names::{Namespace, Principal, Text};
 use approval_core::approval::{
     Entry,
     stop::{Stop, StopEvent},
 };
-use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
 
 use super::stop;
 use crate::{
     Store, StoreError,
-    client::{
-        rows::{Columns, column},
-        transaction::Transaction,
-    },
-    log::{
-        self, MAX_LOGS_PER_TRANSACTION,
-        append::{APPEND, NewEvents},
-    },
+    client::rows::{Columns, column},
+    lock_mode::LockMode,
+    log::{self, MAX_LOGS_PER_TRANSACTION},
 };
 
 /// As with any stop, its time is not before that of the newest approval.
@@ -54,7 +46,8 @@ impl Store {
         for namespaces in namespaces.chunks(MAX_LOGS_PER_TRANSACTION) {
             self.create_logs(&namespaces.iter().cloned().collect()).await?;
             let names = column(namespaces, Namespace::as_str);
-            let (tx, heads, now) = self.lock_logs(&names).await?;
+            let tx = self.begin().await?;
+            let (heads, now) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
             let parameters: [&(dyn ToSql + Sync); 4] =
                 [&names, &reason.as_str(), &owner.as_str(), &now];
             let mut entries = Vec::new();
@@ -62,7 +55,7 @@ impl Store {
                 let created = stop(&Columns::of(row))?;
                 entries.push((created.namespace.clone(), Entry::Stop(created.event())));
             }
-            self.commit_stop_events(tx, heads, &entries).await?;
+            self.commit_events(tx, heads, &entries).await?;
         }
         Ok(())
     }
@@ -79,7 +72,8 @@ impl Store {
         for stops in stops.chunks(MAX_LOGS_PER_TRANSACTION) {
             let names = column(stops, |stop| stop.namespace.as_str());
             let ids = column(stops, |stop| stop.id);
-            let (tx, heads, time) = self.lock_logs(&names).await?;
+            let tx = self.begin().await?;
+            let (heads, time) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
             let mut entries = Vec::new();
             for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
                 let resumed = stop(&Columns::of(row))?;
@@ -88,38 +82,9 @@ impl Store {
                 let event = StopEvent { resumes: true, actor, reason, time, ..resumed.event() };
                 entries.push((resumed.namespace, Entry::Stop(event)));
             }
-            self.commit_stop_events(tx, heads, &entries).await?;
+            self.commit_events(tx, heads, &entries).await?;
             count += entries.len();
         }
         Ok(count)
-    }
-
-    /// Returns the transaction, the last revision of each log, and the time.
-    async fn lock_logs(
-        &self,
-        namespaces: &[&str],
-    ) -> Result<(Transaction, BTreeMap<Namespace, i64>, Timestamp), StoreError> {
-        let tx = self.begin().await?;
-        tx.with_timeout(log::lock_each(&tx, namespaces)).await?;
-        let statement = tx.with_timeout(tx.prepare_cached(log::HEADS_AND_TIME)).await?;
-        let (heads, now, _) =
-            tx.with_timeout(log::heads_and_time(&tx, &statement, namespaces)).await?;
-        Ok((tx, heads, now))
-    }
-
-    async fn commit_stop_events(
-        &self,
-        tx: Transaction,
-        heads: BTreeMap<Namespace, i64>,
-        entries: &[(Namespace, Entry)],
-    ) -> Result<(), StoreError> {
-        let events = NewEvents::new(&tx, entries, heads)?;
-        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
-        tx.with_timeout(events.append(&tx, &append)).await?;
-        tx.commit().await?;
-        for (namespace, _) in entries {
-            self.announcer().announce(namespace);
-        }
-        Ok(())
     }
 }

@@ -29,7 +29,7 @@ use crate::{
     Store, StoreError, approvals,
     batch::{self, LockMode, series},
     client::rows::column,
-    log::append::{LockedLog, NewEvents},
+    log::append::{APPEND, LockedLog},
     stops,
 };
 
@@ -79,11 +79,13 @@ impl Store {
     ) -> Result<TreeTransaction<'a>, StoreError> {
         let mut open = BTreeSet::new();
         for _ in 0..MAX_ATTEMPTS {
-            let log = match lock_mode {
-                LockMode::Wait => self.lock_log(namespace, &open).await?,
-                LockMode::SkipLocked => self.try_lock_log(namespace).await?,
-            };
-            let reads = reads::read(&log, changes).await?;
+            let log = self.lock_log(namespace, &open, lock_mode).await?;
+            let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
+            let (stops, reads) = tokio::try_join!(
+                biased;
+                stops::effective_or_recent(&log.tx, namespace, since),
+                reads::read(&log, changes),
+            )?;
             open = reads.open.values().flatten().copied().collect();
             // Waiting now could deadlock, because a batch that has locked one of these may be
             // waiting for the log. The next attempt waits for them before it locks the log.
@@ -94,8 +96,6 @@ impl Store {
                     LockMode::SkipLocked => break,
                 }
             }
-            let since = log.now.checked_sub(REPLAY_WINDOW).map_err(StoreError::corrupt)?;
-            let stops = stops::effective_or_recent(&log.tx, namespace, since).await?;
             return Ok(TreeTransaction {
                 store: self,
                 log,
@@ -232,15 +232,26 @@ impl TreeTransaction<'_> {
             &column(&rows, |(_, revision)| *revision),
             &column(&rows, |(node, _)| Json(&node.tags)),
         ];
-        self.log.tx.rows(WRITE_NODES, parameters).await?;
         let entries = mem::take(&mut self.unwritten_events);
-        self.write(&Changes { entries, ..Changes::default() }).await
+        let events = self.log.next_events(&entries)?;
+        let tx = &self.log.tx;
+        let write_nodes = tx.with_timeout(tx.prepare_cached(WRITE_NODES)).await?;
+        let append = tx.with_timeout(tx.prepare_cached(APPEND)).await?;
+        let writes = async {
+            tokio::try_join!(
+                biased;
+                tx.execute(&write_nodes, parameters),
+                events.append(tx, &append),
+            )
+        };
+        tx.pipelined(writes).await?;
+        self.log.head += entries.len() as i64;
+        Ok(())
     }
 
     async fn write(&mut self, changes: &Changes) -> Result<(), StoreError> {
         let tx = &self.log.tx;
-        let heads = [(self.log.namespace.clone(), self.log.head)].into();
-        let events = NewEvents::new(tx, &changes.entries, heads)?;
+        let events = self.log.next_events(&changes.entries)?;
         tx.pipelined(batch::prepare_writes(tx, &events, changes, &[]).await?).await?;
         self.log.head += changes.entries.len() as i64;
         Ok(())
