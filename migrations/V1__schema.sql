@@ -786,7 +786,7 @@ CREATE TABLE approval_authority.stop_changes (
     stop_id   uuid   NOT NULL,
     CONSTRAINT stop_changes_pkey PRIMARY KEY (number)
 );
-COMMENT ON TABLE approval_authority.stop_changes IS 'Each change of a stop or of the principals that it reaches. Servers poll it to update their caches';
+COMMENT ON TABLE approval_authority.stop_changes IS 'The recent changes of stops and of the principals that they reach. Servers poll it to update their caches';
 COMMENT ON COLUMN approval_authority.stop_changes.number IS 'Counts from 1 across all namespaces, in commit order';
 COMMENT ON COLUMN approval_authority.stop_changes.tag IS 'Random, because a number is used again if a failover loses its change';
 COMMENT ON COLUMN approval_authority.stop_changes.namespace IS 'The namespace of the stop';
@@ -1384,6 +1384,10 @@ DECLARE
 BEGIN
     PERFORM pg_advisory_xact_lock(1937010544);
     SELECT coalesce(max(c.number), 0) INTO newest FROM approval_authority.stop_changes AS c;
+    -- A server whose last change is deleted reads all stops again.
+    IF newest % 1000 = 0 THEN
+        DELETE FROM approval_authority.stop_changes AS c WHERE c.number <= newest - 10000;
+    END IF;
     IF TG_TABLE_NAME = 'stops' THEN
         INSERT INTO approval_authority.stop_changes (number, namespace, stop_id) VALUES (newest + 1, NEW.namespace, NEW.id);
     ELSE
@@ -1394,7 +1398,7 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.record_stop_change() IS 'Appends to stop_changes';
+COMMENT ON FUNCTION approval_authority.record_stop_change() IS 'Appends to stop_changes, and prunes it to about 10,000 rows';
 CREATE CONSTRAINT TRIGGER stops_recorded AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();

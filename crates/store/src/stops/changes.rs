@@ -54,7 +54,7 @@ pub struct StopChanges {
 
 impl Store {
     /// The stops that have changed since a version. The result is complete without `since`, or if
-    /// the database has lost that version in a failover or a restore.
+    /// the database has pruned that version, or lost it in a failover or a restore.
     pub async fn stop_changes(
         &self,
         since: Option<StopsVersion>,

@@ -89,6 +89,24 @@ async fn cache_starts_over_when_the_database_has_lost_changes() {
 }
 
 #[tokio::test]
+async fn cache_misses_no_stop_whose_change_was_pruned() {
+    let (database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let cache = cache_of(&database);
+    stop(&alice, "w1", "").await.unwrap();
+    assert_eq!(read(&cache).await.len(), 1);
+    stop(&alice, "w2", "").await.unwrap();
+    until_swept(&database).await;
+    let skip_ahead = "INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
+        SELECT 11000, namespace, id FROM approval_authority.stops WHERE workspace_id = 'w1'";
+    database.connect().await.batch_execute(skip_ahead).await.unwrap();
+    stop(&alice, "w3", "").await.unwrap();
+    let oldest = "SELECT min(number) FROM approval_authority.stop_changes";
+    assert_eq!(database.count(oldest).await, 11_000);
+    assert_eq!(read(&cache).await.len(), 3);
+}
+
+#[tokio::test]
 async fn calls_of_one_batch_share_their_stops() {
     let (database, server) = TestServer::new().await;
     let call = call();
