@@ -25,6 +25,7 @@ use super::{
     delivery::{Backoff, SendError},
     endpoint::Channel,
     message::{Message, Notice},
+    source::{Source, reread_erased},
     worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
 };
 
@@ -46,15 +47,6 @@ enum FollowUp {
     Clear(Uuid),
 }
 
-/// The event that a notice was made from.
-struct Source {
-    namespace: Namespace,
-    /// The position before the event.
-    after: Position,
-    /// The number of erasures in the log when the event was read.
-    erasures: i64,
-}
-
 /// The events since the last message.
 #[derive(Default)]
 struct Digest {
@@ -63,9 +55,8 @@ struct Digest {
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
     sources: HashMap<Uuid, Source>,
-    /// Stops and resumes, with their times and the positions before them. They are sent without
-    /// waiting for more events.
-    urgent: VecDeque<(Namespace, Timestamp, Position)>,
+    /// Stops and resumes, with their times. They are sent without waiting for more events.
+    urgent: VecDeque<(Source, Timestamp)>,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
     announced: Announced,
@@ -91,7 +82,8 @@ impl Digest {
 
     /// Removes the positions of the logs that have no unsent stop or resume.
     fn take_positions(&mut self) -> Vec<(Namespace, Position)> {
-        let unsent: HashSet<&Namespace> = self.urgent.iter().map(|(log, ..)| log).collect();
+        let unsent: HashSet<&Namespace> =
+            self.urgent.iter().map(|(source, _)| &source.namespace).collect();
         self.positions.extract_if(|log, _| !unsent.contains(log)).collect()
     }
 }
@@ -148,24 +140,13 @@ impl EndpointWorker {
         &self,
         decisions: Vec<(Notice, Source)>,
     ) -> Result<Vec<Notice>, Error> {
-        if decisions.is_empty() {
-            return Ok(Vec::new());
-        }
-        let namespaces: Vec<Namespace> =
-            decisions.iter().map(|(_, source)| source.namespace.clone()).collect();
-        let logs = self.store.logs(&namespaces).await?;
+        let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
+        let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
         let policy = self.access.borrow().policy.clone();
-        let mut notices = Vec::new();
-        for ((notice, source), log) in decisions.into_iter().zip(logs) {
-            if source.erasures == log.erasures {
-                notices.push(notice);
-                continue;
-            }
-            for logged in self.store.events_after(&source.namespace, source.after, 1).await? {
-                if let Some(event) = logged.approval_event() {
-                    notices.push(Notice::of_decision(event, &logged.annotations, &policy));
-                }
-            }
+        for (notice, logged) in notices.iter_mut().zip(events) {
+            let Some(logged) = logged else { continue };
+            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+            *notice = Notice::of_decision(event, &logged.annotations, &policy);
         }
         Ok(notices)
     }
@@ -218,10 +199,11 @@ impl EndpointWorker {
         channel: &Channel,
         digest: &mut Digest,
     ) -> Result<Result<(), Duration>, Error> {
-        let Some((namespace, _, after)) = digest.urgent.front().cloned() else { return Ok(Ok(())) };
+        let Some((source, _)) = digest.urgent.front() else { return Ok(Ok(())) };
+        let namespace = source.namespace.clone();
         // It is read for each attempt, because its names and reason may have been erased.
-        let logged = self.store.events_after(&namespace, after, 1).await?;
-        let Some(Entry::Stop(event)) = logged.first().map(|logged| &logged.entry) else {
+        let logged = source.read(&self.store).await?;
+        let Entry::Stop(event) = &logged.entry else {
             return Err(Error::HistoryChanged);
         };
         let event = self.endpoint.visible_stop(event);
@@ -230,7 +212,7 @@ impl EndpointWorker {
         if sent.is_ok() {
             digest.urgent.pop_front();
         }
-        digest.urgent.make_contiguous().sort_by_key(|(log, ..)| *log == namespace);
+        digest.urgent.make_contiguous().sort_by_key(|(source, _)| source.namespace == namespace);
         Ok(sent)
     }
 
@@ -260,20 +242,10 @@ impl EndpointWorker {
 
     /// Reads the events of notices again if anything in their logs was erased meanwhile.
     async fn refresh_erased(&self, digest: &mut Digest) -> Result<(), Error> {
-        let namespaces: Vec<Namespace> =
-            digest.sources.values().map(|source| source.namespace.clone()).collect();
-        let logs = self.store.logs(&namespaces).await?;
-        for ((id, source), log) in digest.sources.iter_mut().zip(logs) {
-            if source.erasures == log.erasures {
-                continue;
-            }
-            source.erasures = log.erasures;
-            digest.notices.remove(id);
-            for logged in self.store.events_after(&source.namespace, source.after, 1).await? {
-                if let Some(event) = logged.approval_event() {
-                    digest.notices.insert(*id, self.notice(event, &logged).await?);
-                }
-            }
+        let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
+        for logged in events.into_iter().flatten() {
+            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+            digest.notices.insert(event.approval.id(), self.notice(event, &logged).await?);
         }
         Ok(())
     }
@@ -351,7 +323,7 @@ impl EndpointWorker {
     }
 
     fn report_oldest_event(&self, digest: &Digest) {
-        let stops = digest.urgent.iter().map(|(_, time, _)| *time);
+        let stops = digest.urgent.iter().map(|(_, time)| *time);
         let oldest = stops.chain(digest.since.map(|(time, _)| time)).min();
         self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
     }
@@ -364,11 +336,12 @@ impl EndpointWorker {
         logged: &LoggedEvent,
         decided: &mpsc::Sender<FollowUp>,
     ) -> Result<(), Error> {
+        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
         let event = match &logged.entry {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
                 if self.endpoint.subscribes_to_stop(logged) {
-                    digest.urgent.push_back((namespace.clone(), event.time, logged.previous()));
+                    digest.urgent.push_back((source, event.time));
                 }
                 return Ok(());
             }
@@ -399,7 +372,6 @@ impl EndpointWorker {
             && recipient.is_none_or(|person| {
                 person.gets(event, &logged.origin, &self.team.borrow(), &policy)
             });
-        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
         if !is_wanted && !is_outdated {
             if needs_follow_up {
                 let notice = Notice::of_decision(event, &logged.annotations, &policy);

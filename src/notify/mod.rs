@@ -41,6 +41,7 @@ mod ntfy;
 mod recipient;
 mod schedule;
 mod slack;
+mod source;
 mod teams;
 mod topics;
 mod webhook;
