@@ -21,6 +21,9 @@ const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
 /// The longest delay that a receiver can ask for.
 const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 
+/// After this many failures, with 15 to 31 s of backoff, an error may not be temporary after all.
+const FAILURES_UNTIL_FALLBACK: usize = 5;
+
 /// Why a receiver did not accept a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SendError {
@@ -39,6 +42,18 @@ pub enum SendError {
 impl SendError {
     pub(super) fn retryable(why: impl fmt::Display) -> Self {
         Self::Retryable { why: why.to_string(), delay: None }
+    }
+
+    /// Whether the receiver might accept a different message now. `elapsed` is the duration of the
+    /// attempt. A timeout does not count, because the receiver may have recovered during it.
+    pub(super) fn may_be_due_to_content(&self, earlier_failures: usize, elapsed: Duration) -> bool {
+        match self {
+            Self::Refused(_) => true,
+            Self::Retryable { delay: None, .. } => {
+                earlier_failures >= FAILURES_UNTIL_FALLBACK && elapsed < SEND_TIMEOUT
+            }
+            Self::Retryable { delay: Some(_), .. } | Self::Gone => false,
+        }
     }
 }
 
@@ -134,7 +149,10 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
 
 /// The backoff across consecutive failures.
 #[derive(Debug)]
-pub(super) struct Backoff(ExponentialBackoff);
+pub(super) struct Backoff {
+    delays: ExponentialBackoff,
+    pub(super) failures: usize,
+}
 
 impl Default for Backoff {
     fn default() -> Self {
@@ -144,7 +162,7 @@ impl Default for Backoff {
             .with_max_delay(MAX_RETRY_DELAY / 2)
             .with_jitter()
             .without_max_times();
-        Self(builder.build())
+        Self { delays: builder.build(), failures: 0 }
     }
 }
 
@@ -152,7 +170,8 @@ impl Backoff {
     /// The delay after another failure. It has jitter, so that endpoints that fail together do not
     /// retry together.
     pub(super) fn next_delay(&mut self, failure: &SendError) -> Duration {
-        let usual = self.0.next().unwrap_or(MAX_RETRY_DELAY);
+        self.failures += 1;
+        let usual = self.delays.next().unwrap_or(MAX_RETRY_DELAY);
         let asked = match failure {
             // Pause until another server takes over or an operator requests a replay.
             SendError::Gone => return Duration::MAX,
@@ -177,6 +196,20 @@ mod tests {
             let why = format!("{:#}", ReceiverUrl::parse(bad).expect_err(bad));
             assert!(!why.contains("s3cret"), "{why}");
         }
+    }
+
+    #[test]
+    fn temporary_error_is_blamed_on_the_content_only_if_it_persists() {
+        let mut backoff = Backoff::default();
+        let failure = SendError::retryable("500");
+        for _ in 0..FAILURES_UNTIL_FALLBACK {
+            assert!(!failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
+            backoff.next_delay(&failure);
+        }
+        assert!(failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
+        assert!(!failure.may_be_due_to_content(backoff.failures, SEND_TIMEOUT));
+        let limited = SendError::Retryable { why: "429".to_owned(), delay: Some(MIN_RETRY_DELAY) };
+        assert!(!limited.may_be_due_to_content(backoff.failures, Duration::ZERO));
     }
 
     #[test]

@@ -22,7 +22,7 @@ use uuid::Uuid;
 
 use super::{
     announced::Announced,
-    delivery::{Backoff, SendError},
+    delivery::Backoff,
     endpoint::Channel,
     message::{Message, Notice},
     source::{Source, reread_erased},
@@ -250,28 +250,36 @@ impl EndpointWorker {
         Ok(())
     }
 
-    /// Makes one attempt to send a message. If the receiver rejects it, requester input may be the
-    /// cause. People then get only our fixed text and the link, so that later messages are not
-    /// blocked.
+    /// Makes one attempt to send a message. If its content may be why that fails, people get one of
+    /// its [fallbacks](Message::fallbacks), so that later messages are not blocked.
     async fn send_message(
         &self,
         backoff: &mut Backoff,
         channel: &Channel,
         message: &Message,
     ) -> Result<(), Duration> {
+        let earlier_failures = backoff.failures;
         let sending = async {
-            let why = match channel.send(message).await {
-                Err(SendError::Refused(why)) => why,
-                sent => return sent,
-            };
-            channel.send(&message.without_user_text()).await?;
-            let endpoint = &self.endpoint.name;
-            tracing::warn!(
-                why,
-                endpoint,
-                "a message was rejected, so it was resent without user-supplied text"
-            );
-            Ok(())
+            let start = Instant::now();
+            let Err(mut failure) = channel.send(message).await else { return Ok(()) };
+            let why = failure.to_string();
+            for fallback in message.fallbacks() {
+                if !failure.may_be_due_to_content(earlier_failures, start.elapsed()) {
+                    break;
+                }
+                match channel.send(&fallback).await {
+                    Ok(()) => {
+                        tracing::warn!(
+                            why,
+                            endpoint = self.endpoint.name,
+                            "a message was rejected, so it was resent without user-supplied text"
+                        );
+                        return Ok(());
+                    }
+                    Err(next) => failure = next,
+                }
+            }
+            Err(failure)
         };
         self.attempt(backoff, sending).await
     }

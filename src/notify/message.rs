@@ -320,13 +320,18 @@ impl Message {
         }
     }
 
-    /// The same message without requester input, for a receiver that rejects it.
-    pub(super) fn without_user_text(&self) -> Self {
-        Self {
+    /// Shorter versions for a receiver that rejects it: first without requester input, and then
+    /// also without the link, which contains a namespace's name.
+    pub(super) fn fallbacks(&self) -> Vec<Self> {
+        let fixed = Self {
             subject: self.fixed_subject.clone(),
             details: Vec::new(),
             notices: Vec::new(),
             ..self.clone()
+        };
+        match self.link {
+            Some(_) => vec![fixed.clone(), Self { link: None, ..fixed }],
+            None => vec![fixed],
         }
     }
 

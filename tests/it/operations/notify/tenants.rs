@@ -4,7 +4,7 @@ use approval_api::names::Namespace;
 use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
 use axum::http::StatusCode;
 
-use super::{Endpoint, Receiver, programs::until_followed};
+use super::{Endpoint, INBOX, Receiver, programs::until_followed};
 use crate::{
     database::Database,
     harness::{Caller, id, request},
@@ -212,4 +212,29 @@ async fn stop_is_read_again_before_a_retry() {
     assert_eq!(database.count(erase).await, 1);
     let body = next_body(&mut chat).await;
     assert!(body.contains("erased"), "{body}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    chat.rejects_text(Some(("acme", StatusCode::FORBIDDEN)));
+    let endpoint = chat_endpoint(&chat, "");
+    let config = [INBOX, &endpoint.config].concat();
+    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    until_followed(&database, "chat").await;
+    let stop = StopRequest {
+        namespace: "acme".to_owned(),
+        reason: "a drill".to_owned(),
+        ..Default::default()
+    };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    for expected in [StatusCode::FORBIDDEN, StatusCode::FORBIDDEN, StatusCode::OK] {
+        let received = chat.next().await;
+        assert_eq!(received.status, expected, "{}", received.json());
+    }
+    require(&server.caller("backend").await, "other", "unrelated").await;
+    let body = next_body(&mut chat).await;
+    assert!(body.contains("unrelated"), "{body}");
 }
