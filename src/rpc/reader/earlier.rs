@@ -11,11 +11,8 @@ use uuid::Uuid;
 
 use crate::{
     proto::policy::presentation,
-    rpc::{ApprovalService, read::ApprovalQuery, scope::is_in_scope},
+    rpc::{ApprovalService, scope::is_in_scope},
 };
-
-/// How many earlier requests are searched for the requester's previous one.
-const MAX_EARLIER_REQUESTS: usize = 20;
 
 impl ApprovalService {
     /// The notices about a pending request that quote or compare another approval.
@@ -53,16 +50,15 @@ impl ApprovalService {
         caller: &Caller,
         approval: &Approval,
     ) -> Result<Option<ApprovalView>, Error> {
-        if approval.state() != State::Pending || approval.request.recent_denials == 0 {
+        if approval.state() != State::Pending
+            || approval.request.recent_denials == 0
+            || !self.may_list_workspace(caller, approval).await?
+        {
             return Ok(None);
         }
-        let operation = &approval.request.operation;
-        let earlier = self.earlier(caller, approval).await?;
-        let previous = earlier.into_iter().find(|one| {
-            let other = &one.request.operation;
-            other.requested_by == operation.requested_by
-                && other.on_behalf_of == operation.on_behalf_of
-        });
+        let store = self.store.for_reader(&caller.principal);
+        let id = store.previous_request(&approval.request).await?;
+        let previous = self.earlier_if_visible(caller, approval, id).await?;
         Ok(previous.filter(|previous| previous.allows_retry()))
     }
 
@@ -73,10 +69,23 @@ impl ApprovalService {
         caller: &Caller,
         approval: &ApprovalView,
     ) -> Result<Option<ApprovalView>, Error> {
-        let id = match approval.request.series {
-            Some(_) => approval.annotations.last_run.as_ref().and_then(|run| run.approval_id),
-            None => self.last_approved(caller, approval).await?,
+        let id = if approval.request.series.is_some() {
+            approval.annotations.last_run.as_ref().and_then(|run| run.approval_id)
+        } else if self.may_list_workspace(caller, approval).await? {
+            let store = self.store.for_reader(&caller.principal);
+            store.last_approved_before(&approval.request).await?
+        } else {
+            None
         };
+        self.earlier_if_visible(caller, approval, id).await
+    }
+
+    async fn earlier_if_visible(
+        &self,
+        caller: &Caller,
+        approval: &Approval,
+        id: Option<Uuid>,
+    ) -> Result<Option<ApprovalView>, Error> {
         let Some(id) = id else { return Ok(None) };
         match self.visible(caller, &approval.request.namespace, id).await {
             Ok(earlier) => Ok(Some(earlier)),
@@ -86,44 +95,19 @@ impl ApprovalService {
         }
     }
 
-    /// `None` unless the caller may list the workspace. Even a requester's own approval would
+    /// Searching a workspace's history needs this permission. Even a requester's own approval would
     /// reveal that nobody else has had one since.
-    async fn last_approved(
+    async fn may_list_workspace(
         &self,
         caller: &Caller,
         approval: &Approval,
-    ) -> Result<Option<Uuid>, Error> {
+    ) -> Result<bool, Error> {
         let request = &approval.request;
         let namespace = &request.namespace;
         let store = self.store.for_reader(&caller.principal);
         let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else {
-            return Ok(None);
+            return Ok(false);
         };
-        if !is_in_scope(&scope, &store, namespace, &request.operation.workspace_id).await? {
-            return Ok(None);
-        }
-        Ok(store.last_approved_before(request).await?)
-    }
-
-    /// The earlier requests for the same workspace and action, newest first.
-    async fn earlier(
-        &self,
-        caller: &Caller,
-        approval: &Approval,
-    ) -> Result<Vec<ApprovalView>, Error> {
-        let request = &approval.request;
-        let search = ApprovalQuery {
-            workspaces: vec![request.operation.workspace_id.clone()],
-            actions: vec![request.operation.action.clone()],
-            ..ApprovalQuery::default()
-        };
-        let caller = caller.calling(Rpc::ListApprovals);
-        let before = Some(request.id);
-        match self.find(&caller, &request.namespace, search, before, MAX_EARLIER_REQUESTS).await {
-            Ok(page) => Ok(page.approvals),
-            // A requester sees only its own approval.
-            Err(Error::RoleMissing) => Ok(Vec::new()),
-            Err(error) => Err(error),
-        }
+        is_in_scope(&scope, &store, namespace, &request.operation.workspace_id).await
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::HashMap;
 
-use approval_api::{digest::RequestHash, names::Namespace};
+use approval_api::{
+    digest::RequestHash,
+    names::{Namespace, OnBehalfOf},
+};
 use approval_core::approval::{OperationResult, Request};
 use jiff::Timestamp;
 use tokio_postgres::types::ToSql;
@@ -53,6 +56,15 @@ UNION ALL
     WHERE o.action = $3 AND o.approval_id < $4)
 ORDER BY id DESC LIMIT 1";
 
+/// It stops at the first match. No index has the requester, because every request would pay for it.
+const PREVIOUS_REQUEST: &str = "-- previous_request(): of a requester, for an action in a workspace
+SELECT a.id FROM (
+    SELECT a.id, a.action, a.requested_by, a.on_behalf_of FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.workspace_id = $2 AND a.id < $4
+    ORDER BY a.namespace DESC, a.workspace_id DESC, a.id DESC LIMIT 500
+) AS a
+WHERE a.action = $3 AND a.requested_by = $5 AND a.on_behalf_of = $6 ORDER BY a.id DESC LIMIT 1";
+
 /// The runs of one operation, by any requester.
 #[derive(Clone, Copy, Debug)]
 pub struct EarlierRuns {
@@ -78,6 +90,24 @@ impl Store {
         ];
         let lease = self.reading_connection().await?;
         let rows = lease.rows(LAST_APPROVED, &parameters).await?;
+        rows.first().map(|row| Columns::of(row).get("id")).transpose()
+    }
+
+    /// The requester's previous request for the same workspace and action, if it is among the 500
+    /// before this one in the workspace.
+    pub async fn previous_request(&self, request: &Request) -> Result<Option<Uuid>, StoreError> {
+        let operation = &request.operation;
+        let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", OnBehalfOf::as_str);
+        let parameters: [&(dyn ToSql + Sync); 6] = [
+            &request.namespace.as_str(),
+            &operation.workspace_id.as_str(),
+            &operation.action.as_str(),
+            &request.id,
+            &operation.requested_by.as_str(),
+            &on_behalf_of,
+        ];
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(PREVIOUS_REQUEST, &parameters).await?;
         rows.first().map(|row| Columns::of(row).get("id")).transpose()
     }
 

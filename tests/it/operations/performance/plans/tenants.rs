@@ -12,7 +12,7 @@ use approval_store::{
 use uuid::Uuid;
 
 use super::{INSERT_SMALL_NAMESPACES, NO_AUTOVACUUM, auto_explain::explain};
-use crate::database::Database;
+use crate::{database::Database, service::principal};
 
 /// `large` has 5,000 children. `small` has three, and 210 that are deleted.
 const INSERT_TREE: &str = "
@@ -95,17 +95,21 @@ async fn history_of_a_team_with_many_tombstones_begins_on_the_first_page() {
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn last_approved_request_is_found_without_a_scan() {
+async fn earlier_requests_are_found_without_a_scan() {
     let database = large_tenant().await;
-    for (action, expected) in [("deploy", Some(Uuid::from_u128(1))), ("scale", None)] {
+    for (action, approved, previous) in [("deploy", Some(1), Some(12_000)), ("scale", None, None)] {
         let newest = Approval::example().with_request(|request| {
             request.namespace = Namespace::default_namespace();
             request.id = Uuid::max();
             request.operation.workspace_id = WorkspaceId::parse("l1").unwrap();
             request.operation.action = Action::parse(action).unwrap();
+            request.operation.requested_by = principal("backend");
+            request.operation.on_behalf_of = None;
         });
         let read = async |store: Store| store.last_approved_before(&newest.request).await;
-        assert_eq!(cheaply(&database, read).await.unwrap(), expected);
+        assert_eq!(cheaply(&database, read).await.unwrap(), approved.map(Uuid::from_u128));
+        let read = async |store: Store| store.previous_request(&newest.request).await;
+        assert_eq!(cheaply(&database, read).await.unwrap(), previous.map(Uuid::from_u128));
         database.connect().await.batch_execute("ANALYZE").await.expect("analyzed");
     }
 }

@@ -91,6 +91,7 @@ pub async fn use_all(database: &Database, server: &TestServer, of_subtree: Watch
     let approval =
         database.store().approval(&default, held.parse().unwrap()).await.unwrap().unwrap();
     database.store().last_approved_before(&approval.request).await.expect("looked up");
+    database.store().previous_request(&approval.request).await.expect("looked up");
     for mut caller in [viewer.clone(), server.caller("tree-approver").await] {
         let request = approval_api::proto::v1alpha::GetStatsRequest::default();
         caller.reports.get_stats(request).await.expect("counted");
