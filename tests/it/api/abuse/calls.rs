@@ -16,6 +16,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, TestServer, id, refusal, request},
+    proxy::reverse_proxy::waiting::until_waiting,
     server::{LIMITS, ServerBuilder},
 };
 
@@ -98,6 +99,27 @@ async fn call_beyond_the_waiting_quota_is_answered_without_a_wait() {
         alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
     }
     assert_eq!(calls.join_next().await.unwrap().unwrap().unwrap().outcome(), Outcome::Approved);
+}
+
+#[tokio::test]
+async fn disconnect_frees_the_slots_of_a_waiting_call() {
+    let database = Database::new().await;
+    let config = "[limits]\ncalls_per_principal = 2\n";
+    let mut server = ServerBuilder::new(&database.url).config(config).spawn().await;
+    let metrics = server.admin().await;
+    let wait = Some(prost_types::Duration { seconds: 60, nanos: 0 });
+    // A leaked waiting slot would fail the second round, and a leaked call slot the third.
+    for workspace in ["w1", "w2", "w3"] {
+        let backend = server.caller("backend").await;
+        let call = RequireApprovalRequest { wait, ..request(workspace, "delete_workspace") };
+        tokio::select! {
+            answer = backend.ask(call) => panic!("{workspace} did not wait: {answer:?}"),
+            () = until_waiting(metrics, 1) => {}
+        }
+        drop(backend);
+        let freed = tokio::time::timeout(Duration::from_secs(50), until_waiting(metrics, 0)).await;
+        freed.expect("the slot is free before the wait is over");
+    }
 }
 
 /// A cancelled call counts until its statement in the database has ended. Otherwise cancelled calls
