@@ -81,9 +81,6 @@ pub enum Answer {
     Gate(Result<GateOutcome, Error>),
     /// For the other steps: the approval afterwards.
     Command(Result<ApprovalView, Error>),
-    /// The call would create a request, but its inputs [lack the
-    /// counts](RequireInputs::lacks_counts). It changed nothing, and must be retried.
-    NeedsCounts,
 }
 
 /// An operation of a namespace, by its denial hash.
@@ -115,11 +112,11 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
     let mut batch = Batch { state: snapshot, changes: Changes::default() };
     let mut steps: Vec<(usize, Step<'_>)> = steps.into_iter().enumerate().collect();
     steps.sort_by_key(|(_, step)| !matches!(step, Step::Require { .. }));
-    let mut answers: Vec<Answer> = steps.iter().map(|_| Answer::NeedsCounts).collect();
+    let mut answers = BTreeMap::new();
     for (index, step) in steps {
-        answers[index] = match step {
+        let answer = match step {
             Step::Require { call, inputs, people, new_id } => {
-                batch.apply_call(call, *inputs, people, new_id)
+                Answer::Gate(batch.apply_call(call, *inputs, people, new_id))
             }
             Step::Command { key, command, path, people } => {
                 Answer::Command(batch.apply_command(&key, command, path, people))
@@ -127,8 +124,9 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
             Step::Escalate { key, parent } => Answer::Command(batch.escalate(&key, parent)),
         };
+        answers.insert(index, answer);
     }
-    (answers, batch.finish(&series_before))
+    (answers.into_values().collect(), batch.finish(&series_before))
 }
 
 /// The state after the steps so far, and their changes.
@@ -144,7 +142,7 @@ impl Batch {
         mut inputs: RequireInputs,
         people: &People,
         new_id: Uuid,
-    ) -> Answer {
+    ) -> Result<GateOutcome, Error> {
         self.cancel_stopped_for_others(call, &inputs.stops, people);
         if let Some(open) = &inputs.open {
             self.void_removed_passkeys(&open.key(), people);
@@ -152,11 +150,6 @@ impl Batch {
         self.update_inputs(call, &mut inputs);
         let Transition { events, answer } =
             gate::evaluate(call, &inputs, people, new_id, self.state.now);
-        let read_counts = events.iter().any(Event::is_request)
-            || matches!(answer, Err(Error::TooManyPending { .. }));
-        if read_counts && inputs.lacks_counts {
-            return Answer::NeedsCounts;
-        }
         // A lost approval may be from before a reload, and so unknown to the series.
         let is_continued = |event: &Event| event.is_request() || event.approval.has_lost_approval();
         if let Some(membership) = &call.terms.series
@@ -193,7 +186,7 @@ impl Batch {
             )
             | Err(_) => {}
         }
-        Answer::Gate(answer)
+        answer
     }
 
     /// Cancels other requesters' stopped approvals for the call's operation, so that no budget

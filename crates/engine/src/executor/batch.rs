@@ -203,11 +203,6 @@ async fn begin(
         withdrawn: keys(Job::withdraws),
         with_path: keys(Job::needs_path),
         calls: jobs.iter().filter_map(Job::call).collect(),
-        consuming: (0..)
-            .zip(jobs.iter().filter(|job| job.call().is_some()))
-            .filter(|(_, job)| !job.may_create_request())
-            .map(|(index, _)| index)
-            .collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
     };

@@ -27,9 +27,6 @@ pub(super) struct Job {
     pub(super) permissions: CommitPermissions,
     /// The approvals that a call to the gate found in its lookup. Its batch locks these.
     pub(super) found: Vec<ApprovalKey>,
-    /// Whether the batch must read the counts for a new request, even though the lookup found an
-    /// approval.
-    pub(super) needs_counts: bool,
     pub(super) was_looked_up: bool,
     /// How often a batch has sent the call back to a lookup.
     pub(super) retries: u32,
@@ -114,12 +111,6 @@ impl Job {
             Task::Command(_, command, _) => Some(command),
             Task::Require(..) | Task::Deadlines(..) => None,
         }
-    }
-
-    /// Whether a call to the gate may make a new request. A call that has found an approval nearly
-    /// always uses it.
-    pub(super) fn may_create_request(&self) -> bool {
-        self.found.is_empty() || self.needs_counts
     }
 
     /// The approval that the command names, if it does.
@@ -211,16 +202,10 @@ impl Job {
                 }
                 reply.prepare(result);
             }
-            (Task::Require(..), Answer::NeedsCounts) => {
-                // The approval from its lookup cannot be used any more.
-                self.needs_counts = true;
-                self.effect = Effect::LookUpAgain;
-                self.permissions.call.roll_back();
-            }
             (Task::Command(.., reply), Answer::Command(result)) => reply.prepare(result),
             (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),
             (Task::Require(..), Answer::Command(_))
-            | (Task::Command(..) | Task::Deadlines(..), Answer::Gate(_) | Answer::NeedsCounts) => {
+            | (Task::Command(..) | Task::Deadlines(..), Answer::Gate(_)) => {
                 self.refuse(Error::internal("a command received another command's reply"));
             }
         }

@@ -182,7 +182,6 @@ fn job(
         task,
         permissions,
         found: Vec::new(),
-        needs_counts: false,
         was_looked_up: false,
         retries: 0,
         trace,

@@ -2,7 +2,7 @@
 //! match it, and the counts for a new request.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::HashMap,
     sync::{Arc, LazyLock},
 };
 
@@ -296,23 +296,16 @@ pub(crate) struct RequestCounts {
     recent_denials: u32,
 }
 
-/// The inputs of some calls. `counts` covers all calls except those at the indexes in `consuming`.
+/// The inputs of some calls. `counts` has one element for each call.
 pub(crate) fn inputs(
     looked_up: &[Row],
     stops: Vec<(usize, Arc<Stop>)>,
     counts: Vec<RequestCounts>,
-    calls: usize,
-    consuming: &BTreeSet<usize>,
 ) -> Result<Vec<RequireInputs>, StoreError> {
-    let mut counts = counts.into_iter();
-    let mut found = Vec::with_capacity(calls);
-    for index in 0..calls {
-        let counts = if consuming.contains(&index) { None } else { counts.next() };
-        let counts = counts.map(|RequestCounts { parent, pending, recent_denials }| {
-            RequireInputs { parent, pending, recent_denials, ..RequireInputs::default() }
-        });
-        found.push(counts.unwrap_or(RequireInputs { lacks_counts: true, ..Default::default() }));
-    }
+    let found = counts.into_iter().map(|RequestCounts { parent, pending, recent_denials }| {
+        RequireInputs { parent, pending, recent_denials, ..RequireInputs::default() }
+    });
+    let mut found: Vec<RequireInputs> = found.collect();
     for row in looked_up {
         let index = call_index(row, found.len())?;
         fill(&mut found[index], row)?;

@@ -48,9 +48,6 @@ pub struct Subjects<'a> {
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
     pub calls: Vec<&'a Require>,
-    /// The indexes of those among them that will probably use an approval. The counts for new
-    /// requests are not read for them.
-    pub consuming: BTreeSet<usize>,
     /// The approvals that their lookups have found.
     pub found: BTreeSet<ApprovalKey>,
     /// The passkeys that the commands depend on.
@@ -228,9 +225,6 @@ impl Store {
         let [lock_approvals, lock_logs, heads] =
             prepare(&tx, [lock_approvals, lock_logs, log::HEADS_AND_TIME]).await?;
         let [lookup, counts] = prepare(&tx, [&lookup::LOOKUP, lookup::REQUEST_COUNTS]).await?;
-        let new = subjects.calls.iter().enumerate();
-        let new = new.filter(|(index, _)| !subjects.consuming.contains(index));
-        let new: Vec<&Require> = new.map(|(_, call)| *call).collect();
         // Read the time last: an approval that was counted as pending must not have expired
         // before it.
         let pipeline = async {
@@ -240,7 +234,7 @@ impl Store {
                 approvals::read_for_verdicts(&tx, &lock_approvals, to_lock),
                 log::lock_for_batch(&tx, &lock_logs, &namespaces),
                 lookup::look_up(&tx, &lookup, &subjects.calls),
-                lookup::request_counts(&tx, &counts, &new),
+                lookup::request_counts(&tx, &counts, &subjects.calls),
                 log::heads_and_time(&tx, &heads, &namespaces),
             )
         };
@@ -254,9 +248,7 @@ impl Store {
         heads.retain(|namespace, _| locked_logs.contains(namespace));
         let stops =
             if is_stopped { stops::of_calls(&tx, &subjects.calls).await? } else { Vec::new() };
-        let calls = subjects.calls.len();
-        let consuming = &subjects.consuming;
-        let inputs = lookup::inputs(&looked_up, stops, counts, calls, consuming)?;
+        let inputs = lookup::inputs(&looked_up, stops, counts)?;
         let snapshot = Snapshot {
             approvals: locked.approvals,
             lifted_denials: locked.lifted_denials,

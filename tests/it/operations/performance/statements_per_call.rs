@@ -134,7 +134,7 @@ async fn statements_per_call_do_not_regress() {
     assert_eq!(statements.since().await, decided, "who may decide everything needs no lookup");
 
     backend.require("w1", "delete_workspace").await;
-    let consumed = [&locks[..], &["-- look_up()", HEADS_AND_TIME], &changed].concat();
+    let consumed = [&locks[..], &inputs, &changed].concat();
     assert_eq!(statements.since().await, consumed, "this server has seen the approval");
 
     // Each transaction waits for the disk, so calls that arrive together must share them.

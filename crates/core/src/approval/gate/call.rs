@@ -151,9 +151,6 @@ pub struct RequireInputs {
     pub pending: u32,
     /// Denials of the same workspace and action in the last 24 hours.
     pub recent_denials: u32,
-    /// Whether `parent`, `pending` and `recent_denials` were not read, because the call was
-    /// expected to consume an approval.
-    pub lacks_counts: bool,
     /// The usage of each budget in [`Terms::charges`]. A budget without one allows nothing.
     pub usages: Vec<Usage>,
     /// The use of a budget by this caller with the same idempotency key.
