@@ -531,6 +531,9 @@ CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, 
 COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace, with or without tombstones';
 CREATE INDEX workspaces_live_idx ON approval_authority.workspaces (namespace, id) WHERE NOT is_deleted;
 COMMENT ON INDEX approval_authority.workspaces_live_idx IS 'Lists a namespace without reading its tombstones';
+CREATE INDEX workspaces_restricted_idx ON approval_authority.workspaces (namespace, id)
+    WHERE is_deleted OR replay_cutoff IS NOT NULL;
+COMMENT ON INDEX approval_authority.workspaces_restricted_idx IS 'Finds the few workspaces that refuse requests or replays, for every call to the gate';
 CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespace, revision) WHERE is_deleted;
 COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS 'Finds the tombstones that retention may remove';
 
@@ -1312,7 +1315,7 @@ DELETE FROM approval_authority.logs;
 --
 -- The tree determines who may decide, so each change of it must have an event of its own. A new name
 -- and a later cutoff need none, because they allow nothing.
-CREATE FUNCTION approval_authority.check_move() RETURNS trigger
+CREATE FUNCTION approval_authority.check_workspace() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -1342,10 +1345,10 @@ BEGIN
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_move() IS 'Checks that a new event records the change of a workspace';
+COMMENT ON FUNCTION approval_authority.check_workspace() IS 'Checks that a new event records the change of a workspace';
 CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
-    FOR EACH ROW EXECUTE FUNCTION approval_authority.check_move();
+    FOR EACH ROW EXECUTE FUNCTION approval_authority.check_workspace();
 
 CREATE FUNCTION approval_authority.check_stop() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp

@@ -29,7 +29,7 @@ DROP FUNCTION approval_authority.adjust_budget_totals();
 DROP FUNCTION approval_authority.record_budget_use();
 DROP FUNCTION approval_authority.record_stop_change();
 DROP FUNCTION approval_authority.check_stop();
-DROP FUNCTION approval_authority.check_move();
+DROP FUNCTION approval_authority.check_workspace();
 DROP FUNCTION approval_authority.check_revisions();
 DROP FUNCTION approval_authority.check_reasons();
 DROP FUNCTION approval_authority.check_verdicts();

@@ -215,10 +215,14 @@ fn names(prefix: &str, columns: impl Iterator<Item = &'static Column>) -> String
     Vec::from_iter(columns.map(|column| format!("{prefix}{}", column.name))).join(", ")
 }
 
-/// Such as `$4::text[], $5::integer[]`, if `first` is 4.
-fn placeholders(first: usize, columns: impl Iterator<Item = &'static Column>) -> String {
-    let each =
-        columns.zip(first..).map(|(column, number)| format!("${number}::{}[]", column.sql_type));
+/// Such as `unnest($4::text[]), unnest($5::integer[])`, if `first` is 4.
+///
+/// This is for a select list. In `FROM`, PostgreSQL would first copy each array into a tuple store,
+/// which takes three times as long.
+fn unnested(first: usize, columns: impl Iterator<Item = &'static Column>) -> String {
+    let each = columns
+        .zip(first..)
+        .map(|(column, number)| format!("unnest(${number}::{}[])", column.sql_type));
     Vec::from_iter(each).join(", ")
 }
 
@@ -296,23 +300,24 @@ pub(crate) use text_bytes;
 
 pub(crate) static INSERT: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", inserted());
-    let arrays = placeholders(1, inserted());
+    let arrays = unnested(1, inserted());
     format!(
         "-- insert_approvals()
 INSERT INTO approval_authority.approvals ({columns})
-SELECT {columns} FROM unnest({arrays}) AS n ({columns})"
+SELECT {arrays}"
     )
 });
 
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
     let values = names("n.", updated());
-    let arrays = placeholders(4, updated());
+    let arrays = unnested(4, updated());
     format!(
         "-- update_approvals(): all of them from the version that was read, or it fails with a division by zero
 WITH updated AS (
     UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
-    FROM unnest($1::text[], $2::uuid[], $3::integer[], {arrays}) AS n (namespace, id, version_read, {columns})
+    FROM (SELECT unnest($1::text[]), unnest($2::uuid[]), unnest($3::integer[]), {arrays})
+        AS n (namespace, id, version_read, {columns})
     WHERE a.namespace = n.namespace AND a.id = n.id AND a.version = n.version_read RETURNING a.id
 )
 SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"

@@ -44,18 +44,18 @@ CROSS JOIN LATERAL (
     WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id AND o.request_hash = q.request_hash
         AND o.requested_by = q.requested_by AND o.on_behalf_of = q.on_behalf_of
     UNION ALL
-    SELECT 'denial', (
-        SELECT d.approval_id FROM approval_authority.denials AS d
+    (SELECT 'denial', d.approval_id, NULL, NULL FROM approval_authority.denials AS d
         WHERE d.namespace = q.namespace AND d.denial_hash = q.denial_hash
-        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1), NULL, NULL
+        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1)
     UNION ALL
     SELECT 'key', k.id, NULL, NULL FROM approval_authority.approvals AS k
-    WHERE k.namespace = q.namespace AND k.requested_by = q.requested_by AND k.consumed_key = q.key
+    WHERE q.key IS NOT NULL AND k.namespace = q.namespace AND k.requested_by = q.requested_by AND k.consumed_key = q.key
     UNION ALL
     SELECT 'named', q.named, NULL, NULL WHERE q.named IS NOT NULL
     UNION ALL
     SELECT 'use', NULL, u.use_time, u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
-    FROM approval_authority.budget_uses AS u WHERE u.namespace = q.namespace AND u.principal = q.requested_by AND u.key = q.key
+    FROM approval_authority.budget_uses AS u
+    WHERE q.key IS NOT NULL AND u.namespace = q.namespace AND u.principal = q.requested_by AND u.key = q.key
     UNION ALL
     SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
     WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash

@@ -100,6 +100,16 @@ pub(crate) fn column<'a, R, T>(rows: &'a [R], value: impl Fn(&'a R) -> T) -> Vec
     rows.iter().map(value).collect()
 }
 
+/// Like [`column()`], without the nulls at the end. `unnest` pads it to the length of the other
+/// columns.
+pub(crate) fn sparse_column<'a, R, T>(
+    rows: &'a [R],
+    value: impl Fn(&'a R) -> Option<T>,
+) -> Vec<Option<T>> {
+    let length = rows.iter().rposition(|row| value(row).is_some()).map_or(0, |last| last + 1);
+    column(&rows[..length], value)
+}
+
 pub(crate) fn milliseconds(duration: SignedDuration) -> i64 {
     // Policies allow a year at most.
     i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)

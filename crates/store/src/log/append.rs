@@ -18,38 +18,33 @@ use crate::{
     Connection, Store, StoreError,
     approvals::lock_ids,
     client::{
-        rows::{Columns, column},
+        rows::{Columns, column, sparse_column},
         transaction::Transaction,
     },
     lock_mode::LockMode,
     log,
 };
 
-/// The columns of an event, apart from its batch.
-macro_rules! event {
-    () => {
-        "namespace, revision, type, workspace_id, actor, note, event_time, salt, leaf_hash,
-    approval_id, version, state, verdicts, expire_time, decide_time, consume_time, consumed_by, cooldown_end, result,
-    stale_time, parent_id, moved_from, stop_id, requester, budget_use, stop_aliases, passkeys, cancellation, move_paths, tags"
-    };
-}
-
-pub(crate) const APPEND: &str = concat!(
-    "-- append_events()
-INSERT INTO approval_authority.events (batch_id, ",
-    event!(),
-    ")
-SELECT $1, ",
-    event!(),
-    "
-FROM unnest($2::text[], $3::bigint[], $4::text[], $5::text[], $6::text[], $7::text[], $8::timestamptz[], $9::bytea[], $10::bytea[],
-    $11::uuid[], $12::integer[], $13::text[], $14::jsonb[], $15::timestamptz[], $16::timestamptz[], $17::timestamptz[], $18::text[],
-    $19::timestamptz[], $20::text[], $21::timestamptz[], $22::text[], $23::text[], $24::uuid[], $25::text[], $26::jsonb[], $27::jsonb[],
-    $28::jsonb[], $29::jsonb[], $30::jsonb[], $31::jsonb[]
-) AS n (",
-    event!(),
-    ")"
-);
+/// `unnest` is faster in the select list than in `FROM`, where PostgreSQL first copies each array.
+pub(crate) const APPEND: &str = "-- append_events()
+INSERT INTO approval_authority.events (batch_id,
+    namespace, revision, type, workspace_id,
+    actor, note, event_time, salt,
+    leaf_hash, approval_id, version, state,
+    verdicts, expire_time, decide_time, consume_time,
+    consumed_by, cooldown_end, result, stale_time,
+    parent_id, moved_from, stop_id, requester,
+    budget_use, stop_aliases, passkeys, cancellation,
+    move_paths, tags)
+SELECT $1,
+    unnest($2::text[]), unnest($3::bigint[]), unnest($4::text[]), unnest($5::text[]),
+    unnest($6::text[]), unnest($7::text[]), unnest($8::timestamptz[]), unnest($9::bytea[]),
+    unnest($10::bytea[]), unnest($11::uuid[]), unnest($12::integer[]), unnest($13::text[]),
+    unnest($14::jsonb[]), unnest($15::timestamptz[]), unnest($16::timestamptz[]), unnest($17::timestamptz[]),
+    unnest($18::text[]), unnest($19::timestamptz[]), unnest($20::text[]), unnest($21::timestamptz[]),
+    unnest($22::text[]), unnest($23::text[]), unnest($24::uuid[]), unnest($25::text[]),
+    unnest($26::jsonb[]), unnest($27::jsonb[]), unnest($28::jsonb[]), unnest($29::jsonb[]),
+    unnest($30::jsonb[]), unnest($31::jsonb[])";
 
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
@@ -111,7 +106,7 @@ impl<'a> NewEvents<'a> {
             &column(&plain, |event| event.r#type),
             &column(&plain, |event| event.workspace_id),
             &column(&plain, |event| event.actor),
-            &column(&plain, |event| event.note),
+            &sparse_column(&plain, |event| event.note),
             &column(&plain, |event| event.event_time),
             &column(seals, |seal| &seal.salt[..]),
             &column(seals, |seal| &seal.leaf_hash[..]),
@@ -120,22 +115,24 @@ impl<'a> NewEvents<'a> {
             &column(&statuses, |s| s.map(|s| s.state.as_str())),
             &column(&statuses, |s| s.map(|s| Json(&s.verdicts))),
             &column(&statuses, |s| s.map(|s| s.expire_time)),
-            &column(&statuses, |s| s.and_then(|s| s.decide_time)),
-            &column(&consumptions, |c| c.map(|c| c.time)),
-            &column(&consumptions, |c| c.map(|c| c.by.as_str())),
-            &column(&statuses, |s| s.and_then(|s| s.cooldown_end)),
-            &column(&statuses, |s| s.and_then(|s| s.result).map(OperationResult::as_str)),
-            &column(&statuses, |s| s.and_then(|s| s.stale_time)),
-            &column(&plain, |event| event.parent_id),
-            &column(&plain, |event| event.moved_from),
-            &column(&plain, |event| event.stop_id),
-            &column(&plain, |event| event.requester),
-            &column(&plain, |event| event.budget_use.as_ref().map(Json)),
-            &column(&plain, |event| event.stop_aliases.as_ref().map(Json)),
-            &column(&plain, |event| event.passkeys.as_ref().map(Json)),
-            &column(&approvals, |approval| approval.and_then(Approval::cancellation).map(Json)),
-            &column(entries, |(_, entry)| entry.move_paths().map(Json)),
-            &column(&plain, |event| event.tags.as_ref().map(Json)),
+            &sparse_column(&statuses, |s| s.and_then(|s| s.decide_time)),
+            &sparse_column(&consumptions, |c| c.map(|c| c.time)),
+            &sparse_column(&consumptions, |c| c.map(|c| c.by.as_str())),
+            &sparse_column(&statuses, |s| s.and_then(|s| s.cooldown_end)),
+            &sparse_column(&statuses, |s| s.and_then(|s| s.result).map(OperationResult::as_str)),
+            &sparse_column(&statuses, |s| s.and_then(|s| s.stale_time)),
+            &sparse_column(&plain, |event| event.parent_id),
+            &sparse_column(&plain, |event| event.moved_from),
+            &sparse_column(&plain, |event| event.stop_id),
+            &sparse_column(&plain, |event| event.requester),
+            &sparse_column(&plain, |event| event.budget_use.as_ref().map(Json)),
+            &sparse_column(&plain, |event| event.stop_aliases.as_ref().map(Json)),
+            &sparse_column(&plain, |event| event.passkeys.as_ref().map(Json)),
+            &sparse_column(&approvals, |approval| {
+                approval.and_then(Approval::cancellation).map(Json)
+            }),
+            &sparse_column(entries, |(_, entry)| entry.move_paths().map(Json)),
+            &sparse_column(&plain, |event| event.tags.as_ref().map(Json)),
         ];
         connection.execute(statement, parameters).await?;
         Ok(())
