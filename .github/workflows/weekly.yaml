@@ -16,6 +16,7 @@ jobs:
         command:
           - make agent-test
           - make failover
+          - make mutants
           - make bench
           # The query plans, on ten million approvals.
           - export BENCH_DATABASE=/tmp/full && make bench ARGS="-- full 10000000" && make test ARGS=no_statement_reads_too_much_of_millions

@@ -77,7 +77,7 @@ enum Command {
     Login(login::Login),
     /// Delete the stored login.
     Logout(login::Logout),
-    /// Show the server, your roles, and what is pending or stopped.
+    /// Show the server, your roles, pending requests and stops.
     Status(status::Status),
     /// List pending requests, most urgent first. High severity comes first, then the least time
     /// left.

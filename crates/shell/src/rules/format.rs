@@ -108,7 +108,7 @@ impl Reader {
         let words: Vec<&str> = terms.split_whitespace().collect();
         let terms = self.terms(terms)?;
         check_option_values(&words, &terms)
-            .map_err(|advice| format!("`{text}` has two readings: {advice}"))?;
+            .map_err(|advice| format!("`{text}` is ambiguous: {advice}"))?;
         Ok(Pattern { programs, terms })
     }
 
