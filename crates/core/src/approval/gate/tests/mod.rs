@@ -13,8 +13,13 @@ use crate::{
     test_util::example_principal,
 };
 
+mod budgets;
+mod calls;
 mod named_approvals;
 mod refusals;
+mod retries;
+mod series;
+mod stops;
 mod stricter_terms;
 
 const NEW_ID: Uuid = Uuid::from_u128(2);

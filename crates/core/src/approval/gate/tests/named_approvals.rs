@@ -62,3 +62,16 @@ fn a_call_that_follows_an_approval_neither_consumes_nor_requests() {
         assert_eq!(outcome(ended), Transition::unchanged(Err(Error::NotApproved(state))));
     }
 }
+
+#[test]
+fn any_requester_of_the_same_operation_may_name_a_denial_during_its_cooldown() {
+    let inputs = RequireInputs { named: Some(denied()), ..no_inputs() };
+    let retry_after = SignedDuration::from_secs(1);
+    let now = cooldown_end() - retry_after;
+    let answer = |call: &Require| evaluate(call, &inputs, &People::default(), NEW_ID, now).answer;
+    let mut stranger = Require::example().by("stranger");
+    stranger.consumes = Consumes::Only(denied().id());
+    assert_eq!(answer(&stranger), Ok(GateOutcome::Denied { approval: denied(), retry_after }));
+    stranger.operation.denial_hash = RequestHash::from_bytes(&[7; 32]).unwrap();
+    assert_eq!(answer(&stranger), Err(Error::ApprovalNotFound));
+}
