@@ -164,4 +164,22 @@ mod tests {
             assert_eq!(counts, expected, "{required} {groups:?}");
         }
     }
+
+    #[test]
+    fn eligible_approvers_are_distinct_people_other_than_the_requester() {
+        let approval = Approval::example().with_request(|request| request.approvals_required = 3);
+        for (logins, expected) in [
+            (vec!["tokens:backend"], 0),
+            (vec!["tokens:alice", "corp:alice"], 1),
+            (vec!["tokens:alice", "tokens:backend", "tokens:bob"], 2),
+            // The count stops at the quorum.
+            (vec!["tokens:alice", "tokens:bob", "tokens:carol", "tokens:dave"], 3),
+        ] {
+            let approvers = logins
+                .iter()
+                .map(|login| Actor { principal: Principal::parse(login).unwrap(), alias: None });
+            let count = approval.count_eligible(approvers, &People::default());
+            assert_eq!(count, expected, "{logins:?}");
+        }
+    }
 }

@@ -85,7 +85,7 @@ fn denial_closes_open_approvals_for_the_same_operation() {
     assert_eq!(close_duplicate(&elsewhere, &denial, elsewhere.last_moment()), None);
 }
 
-fn deny_and_allow_retry(approver: &str) -> Command {
+pub(super) fn deny_and_allow_retry(approver: &str) -> Command {
     let mut command = deny(approver);
     if let Command::Decide { allow_retry, .. } = &mut command {
         *allow_retry = true;
@@ -144,5 +144,30 @@ fn own_denial_can_be_lifted_unless_the_denier_is_the_requester_or_distrusted() {
         let outcome = apply(&denied, None, &command, &[], &people, denied.deadline());
         assert_eq!(outcome.events.len(), usize::from(expected.is_none()), "{command:?}");
         assert_eq!(outcome.answer.err(), expected, "{command:?}");
+    }
+}
+
+#[test]
+fn requester_can_repeat_their_own_denial() {
+    let denied = after_all(Approval::example(), &[deny("backend")]);
+    let again = apply_in_time(&denied, &deny("backend"));
+    assert_eq!(again, Transition::unchanged(Ok(denied)));
+}
+
+#[test]
+fn denying_a_cancelled_request_succeeds_only_as_a_repeat_of_the_denial_that_cancelled_it() {
+    let id = Uuid::from_u128(9);
+    for (cause, command, succeeds) in [
+        (CancelCause::Denial(id), deny("alice"), true),
+        (CancelCause::Denial(id), deny_and_allow_retry("alice"), false),
+        (CancelCause::Denial(id), deny("bob"), false),
+        (CancelCause::Stop(id), deny("alice"), false),
+    ] {
+        let by = Some(example_principal("alice"));
+        let cancelled = after_all(Approval::example(), &[Command::Cancel { cause, by }]);
+        let outcome = apply_in_time(&cancelled, &command);
+        let answer =
+            if succeeds { Ok(cancelled) } else { Err(Error::NotPending(State::Cancelled)) };
+        assert_eq!(outcome, Transition::unchanged(answer), "{command:?} after {cause:?}");
     }
 }

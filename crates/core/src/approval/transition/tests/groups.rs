@@ -1,6 +1,7 @@
 //! Approvals that must come from groups.
 
 use super::*;
+use crate::approval::quorum::Missing;
 
 /// An approval by a login that is in these groups.
 fn approve_in(login: &str, groups: &[&str]) -> Command {
@@ -50,5 +51,38 @@ fn a_person_counts_for_every_group_that_they_have_shown() {
     for group in groups {
         let approved = after_all(reviewed.clone(), &[approve_in("tokens:bob", &[group])]);
         assert_eq!(approved.state(), State::Approved, "{group}");
+    }
+}
+
+const FINANCE: &str = "corp:finance";
+const SECURITY: &str = "corp:security";
+
+fn principals(names: &[&str]) -> Vec<Principal> {
+    names.iter().map(|name| Principal::parse(name).unwrap()).collect()
+}
+
+fn requiring_both_groups(approvals_required: u32) -> Approval {
+    requiring(approvals_required)
+        .with_request(|request| request.approvers_from = principals(&[FINANCE, SECURITY]).into())
+}
+
+#[test]
+fn approver_does_not_inherit_the_groups_of_an_earlier_approver() {
+    let verdicts = [approve_in("tokens:alice", &[FINANCE, SECURITY]), approve("bob")];
+    assert_eq!(after_all(requiring_both_groups(2), &verdicts).state(), State::Pending);
+}
+
+#[test]
+fn group_is_missing_if_another_of_its_members_would_help() {
+    for (groups_of_alice, of_groups, groups) in [
+        (vec![], 2, vec![FINANCE, SECURITY]),
+        (vec![FINANCE], 1, vec![SECURITY]),
+        // She can represent either group, but not both.
+        (vec![FINANCE, SECURITY], 1, vec![FINANCE, SECURITY]),
+    ] {
+        let reviewed =
+            after_all(requiring_both_groups(3), &[approve_in("tokens:alice", &groups_of_alice)]);
+        let expected = Missing { people: 2, of_groups, groups: principals(&groups) };
+        assert_eq!(reviewed.missing(&People::default()), expected, "{groups_of_alice:?}");
     }
 }

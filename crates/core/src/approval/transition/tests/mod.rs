@@ -10,8 +10,10 @@ use crate::{
     test_util::example_principal,
 };
 
+mod commands;
 mod denials;
 mod groups;
+mod stale;
 mod table;
 
 fn text(words: &str) -> Text {

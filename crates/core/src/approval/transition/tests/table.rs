@@ -150,3 +150,13 @@ fn every_event_increments_the_version_and_keeps_the_request() {
         }
     }
 }
+
+#[test]
+fn escalation_stays_scheduled_only_while_the_request_is_pending() {
+    let reviewed = after_all(requiring(2), &[approve("alice")]);
+    assert_eq!(reviewed.status.escalate_time, Some(reviewed.request.create_time + 1.hour()));
+    for command in [approve("bob"), deny("bob"), withdraw("backend")] {
+        let settled = apply_in_time(&reviewed, &command).answer.unwrap();
+        assert_eq!(settled.status.escalate_time, None, "{command:?}");
+    }
+}
