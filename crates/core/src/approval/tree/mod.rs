@@ -369,3 +369,5 @@ fn clean_name(name: &str) -> String {
 
 #[cfg(test)]
 mod fuzz_tests;
+#[cfg(test)]
+mod tests;
