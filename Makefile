@@ -52,9 +52,8 @@ fixtures: postgres binary ## record this version's database and files in tests/f
 agent-test: linker ## run the tests that need large downloads: CrewAI, smolagents, Mastra, Temporal, and the coding agents
 	scripts/test all large_agents_are_gated
 
-# The limit of 4 GB ends a mutant that allocates in an endless loop.
 mutants: linker ## check that the unit tests notice changes to the core's rules; ARGS=--iterate repeats only the survivors
-	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target && ulimit -d 4000000 && CARGO_INCREMENTAL=1 \
+	mutants=$$(scripts/tool cargo-mutants) && mkdir -p target && CARGO_INCREMENTAL=1 \
 	"$${mutants:?install cargo-mutants}" mutants --package approval-core --output target $(ARGS)
 
 bench: postgres linker ## run the benchmarks; compare figures only within one run
