@@ -309,11 +309,10 @@ impl Tree {
             }
         }
         let next_level = |level: &Vec<WorkspaceId>| {
-            let next: Vec<WorkspaceId> =
-                level.iter().filter_map(|id| children.remove(id)).flatten().collect();
-            (!next.is_empty()).then_some(next)
+            Some(level.iter().filter_map(|id| children.remove(id)).flatten().collect())
         };
-        iter::successors(Some(vec![root.clone()]), next_level).collect()
+        let levels = iter::successors(Some(vec![root.clone()]), next_level);
+        levels.take_while(|level| !level.is_empty()).collect()
     }
 }
 
