@@ -35,8 +35,8 @@ it was denied.
 
 Examples:
   approvalctl run --wait 30m w1 delete_workspace -- ./delete w1
-  approvalctl run --context @context.json prod terraform_apply \\
-    -- tofu apply plan")]
+  approvalctl run --context '{\"commit\": \"4f8a21c\"}' prod deploy \\
+    -- ./deploy prod")]
 pub(super) struct Run {
     #[command(flatten)]
     request: RequestArgs,
