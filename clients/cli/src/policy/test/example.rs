@@ -124,7 +124,7 @@ impl Example {
         }
     }
 
-    /// The expected and the actual value of each expectation that is not met.
+    /// Returns the expected and the actual value of each failed expectation.
     pub(super) fn differences(&self, actual: &Explanation) -> Vec<(String, String)> {
         if self.expect != actual.outcome {
             return vec![(self.expect.as_str().to_owned(), actual.outcome.as_str().to_owned())];
