@@ -22,7 +22,9 @@ DIGEST_KEY = (DATA / "digest.key").read_bytes()
 async def sample_data(_: FastAPI):
     for tenant in "acme", "globex":
         owner = tenants.sign_up(SignUp(tenant=tenant, name="olivia"))
-        for member in Member(name="omar", is_owner=True), Member(name="lena", leads="team"), Member(name="sam"):
+        for name in "omar", "oscar":
+            tenants.add_member(owner, Member(name=name, is_owner=True))
+        for member in Member(name="lena", leads="team"), Member(name="sam"):
             tenants.add_member(owner, member)
     yield
 

@@ -2,8 +2,8 @@
 PRAGMA journal_mode = WAL;
 
 CREATE TABLE tenants (
-    id             TEXT PRIMARY KEY,
-    is_single_user INTEGER NOT NULL
+    id  TEXT PRIMARY KEY,
+    tag TEXT  -- single-user, small-team, or NULL for the strictest terms
 );
 
 CREATE TABLE users (

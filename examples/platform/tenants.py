@@ -15,6 +15,9 @@ from approval_client import ROOT, Refused, proto
 
 SAMPLE_WORKSPACES = [("team", "org", "Checkout"), ("w1", "team", "Payments"), ("w2", "org", "Analytics")]
 
+# A quorum of two needs three owners: the requester doesn't count, and leads can't decide everywhere.
+MAX_SMALL_TEAM_OWNERS = 2
+
 Name = Annotated[str, Field(pattern="^[A-Za-z0-9_-]{1,63}$")]
 
 router = APIRouter()
@@ -36,9 +39,9 @@ def sign_up(form: SignUp) -> User:
     tenant = form.tenant
     with transaction() as db:
         # Calls without a namespace go to "default".
-        if tenant == "default" or not db.execute("INSERT OR IGNORE INTO tenants VALUES (?, 1)", (tenant,)).rowcount:
+        if tenant == "default" or not db.execute("INSERT OR IGNORE INTO tenants (id) VALUES (?)", (tenant,)).rowcount:
             raise HTTPException(409, "This name is taken.")
-        set_single_user(db, tenant, True)
+        set_tag(db, tenant, "single-user")
         insert = "INSERT INTO workspaces (tenant, id, parent_id, name) VALUES (?, ?, ?, ?)"
         db.execute(insert, (tenant, "org", None, tenant))
         for workspace_id, parent_id, name in SAMPLE_WORKSPACES:
@@ -47,10 +50,10 @@ def sign_up(form: SignUp) -> User:
         return insert_user(db, tenant, Member(name=form.name, is_owner=True))
 
 
-def set_single_user(db: Connection, tenant: str, is_single_user: bool) -> None:
-    tags = ["single-user"] if is_single_user else []
+def set_tag(db: Connection, tenant: str, tag: str | None) -> None:
+    tags = [tag] if tag else []
     backend.put_workspace("org", parent_id=ROOT, display_name=tenant, tags=tags, namespace=tenant)
-    db.execute("UPDATE tenants SET is_single_user = ? WHERE id = ?", (is_single_user, tenant))
+    db.execute("UPDATE tenants SET tag = ? WHERE id = ?", (tag, tenant))
 
 
 def insert_user(db: Connection, tenant: str, member: Member) -> User:
@@ -80,17 +83,21 @@ def get_tenant(user: SignedIn):
 def change_setting(owner: Owner, enabled: Annotated[bool, Body(embed=True)]) -> None:
     with transaction() as db:
         [members] = db.execute("SELECT count(*) FROM users WHERE tenant = ?", (owner.tenant,)).fetchone()
-        if enabled and members > 1:
+        if members > 1:
             raise HTTPException(409, "The organisation has several members.")
-        set_single_user(db, owner.tenant, enabled)
+        set_tag(db, owner.tenant, "single-user" if enabled else "small-team")
 
 
 @router.post("/members", status_code=201)
 def add_member(owner: Owner, member: Member) -> User:
     with transaction() as db:
         user = insert_user(db, owner.tenant, member)
-        # Before the commit, so that the new member never gets the relaxed terms.
-        set_single_user(db, owner.tenant, False)
+        [tag] = db.execute("SELECT tag FROM tenants WHERE id = ?", (owner.tenant,)).fetchone()
+        [owners] = db.execute("SELECT count(*) FROM users WHERE tenant = ? AND is_owner", (owner.tenant,)).fetchone()
+        # A change of members never relaxes the terms, so a tenant without a tag gets none.
+        is_small_team = tag is not None and owners <= MAX_SMALL_TEAM_OWNERS
+        # Before the commit, so that the new member never gets a single user's terms.
+        set_tag(db, owner.tenant, "small-team" if is_small_team else None)
         return user
 
 

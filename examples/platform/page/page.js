@@ -111,15 +111,18 @@ function memberRow({ id, name, is_owner, leads }, user) {
   return element("li", "", element("div", "", name, element("span", "muted", ` ${role ?? "member"}`)), remove);
 }
 
-function showTenant({ user, members, workspaces, is_single_user, is_approver }) {
+const TERMS_BY_TAG = {
+  "single-user": "You confirm your own agent's requests. This ends when somebody joins.",
+  "small-team": "Deletions and new tokens need one approver besides the requester, until there are three owners.",
+};
+
+function showTenant({ user, members, workspaces, tag, is_approver }) {
   $("#tree").replaceChildren(tree(workspaces, null));
   $("#members").replaceChildren(...members.map((member) => memberRow(member, user)));
   $("#invite").hidden = !user.is_owner;
-  $("#single-user").checked = is_single_user;
+  $("#single-user").checked = tag === "single-user";
   $("#single-user").disabled = !user.is_owner || members.length > 1;
-  $("#terms").textContent = is_single_user
-    ? "You confirm your own agent's requests. This ends when somebody joins."
-    : "Deletions and new tokens need two approvers besides the requester.";
+  $("#terms").textContent = TERMS_BY_TAG[tag] ?? "Deletions and new tokens need two approvers besides the requester.";
   $("#inbox").hidden = !is_approver;
   $("#history-title").textContent = is_approver ? "History" : "My requests";
 }

@@ -150,18 +150,19 @@ async fn tenant_signs_up_grows_and_is_erased() {
     let delete = "DELETE /workspaces/w1";
     example.ask("initech.fiona", delete, json!({})).await;
     fiona.see("0 of 1 approved").await;
-    for name in ["gustav", "hana"] {
+    let mut deletion = String::new();
+    for (name, quorum) in [("gustav", 1), ("hana", 2)] {
         fiona.run(&format!("await page.getByLabel('New owner').fill('{name}')")).await;
         fiona.press("button", "Add owner").await;
         fiona.see(&format!("{name} owner")).await;
+        see_history(&mut fiona, "Delete workspace w1", "cancelled").await;
+        while example.agent("initech.fiona", delete, json!({})).await["status"] != "failed" {
+            poll::pause().await;
+        }
+        deletion = example.ask("initech.fiona", delete, json!({})).await;
+        fiona.see("You cannot approve your own agent's request").await;
+        fiona.see(&format!("0 of {quorum} approved")).await;
     }
-    see_history(&mut fiona, "Delete workspace w1", "cancelled").await;
-    while example.agent("initech.fiona", delete, json!({})).await["status"] != "failed" {
-        poll::pause().await;
-    }
-    let deletion = example.ask("initech.fiona", delete, json!({})).await;
-    fiona.see("0 of 2 approved").await;
-    fiona.see("You cannot approve your own agent's request").await;
     let tenant =
         async || example.call("Cookie: session=initech.fiona", "GET /tenant", json!({})).await;
     let before = tenant().await;
@@ -192,6 +193,7 @@ async fn tenant_signs_up_grows_and_is_erased() {
     fiona.press("button", "Remove gustav").await;
     gustav.see("Your access has ended").await;
     see_history(&mut fiona, "Delete workspace w2", "withdrawn").await;
+    assert_eq!(tenant().await.get("tag"), Some(&Value::Null), "the terms stay strict");
 
     // The tenant leaves, with a denial in its cooldown and an open request.
     example.ask("initech.hana", "POST /workspaces/w2/deprovision", json!({})).await;
