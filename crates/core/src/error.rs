@@ -75,7 +75,10 @@ errors! {
     #[error("the requester's name matches yours; if you are different people, list both in the policy")]
     SamePerson => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot approve: `on_behalf_of` mentions it.
-    #[error("on_behalf_of could refer to you; if it is someone else, list both in the policy")]
+    #[error(
+        "you cannot approve a request made on your behalf (people with similar names count as one \
+         unless the policy lists both)"
+    )]
     RequestedForCaller => PermissionDenied, "SELF_APPROVAL";
     /// The caller cannot confirm a request that was made for them, because they lifted somebody
     /// else's denial of the operation.

@@ -103,7 +103,7 @@ async fn each_error_reason_has_its_exit_code() {
         (Reason::RoleMissing, 5, "stranger", &["pending"], "none of your roles"),
         (Reason::ApprovalNotFound, 1, "alice", &["show", nobody], "no such approval"),
         (Reason::NotAnApprover, 5, "viewer", &approve, "you have no approver role"),
-        (Reason::SelfApproval, 5, "alice", &approve_own, "on_behalf_of could refer to you; if"),
+        (Reason::SelfApproval, 5, "alice", &approve_own, "a request made on your behalf"),
         (Reason::LoginRequired, 4, "alice", &confirm, "run `approvalctl login --again`"),
         (Reason::HashMismatch, 6, "alice", &another, "request_hash does not match this approval"),
         (Reason::NotApproved, 6, "alice", &revoke, "can be used or revoked; it is pending"),
