@@ -315,6 +315,8 @@ def check(receipt, keys, passkeys):
     for (event, private), lines in zip(story, signatures):
         when = datetime.fromtimestamp(event["event_time"] // 10**6, timezone.utc)
         actor = private.get("actor", "the authority")
+        if private is ABSENT and event["type"] in ("ESCALATED", "EXPIRED"):
+            actor = "the authority"
         print(f"{when:%Y-%m-%d %H:%M:%S} UTC  {event['type']} by {event.get('actor', actor)!a}")
         details = {**event.get("request", {}), **private.get("request", {}), "result": event.get("result")}
         if event["type"] == "CANCELLED":

@@ -64,6 +64,8 @@ fn sentence(leaf: &Leaf<'_>, private: Option<&Private<'_>>) -> String {
     let who = match private {
         Some(Private { actor: Some(actor), .. }) => quoted(actor),
         Some(Private { actor: None, .. }) => "the authority".to_owned(),
+        // Only the authority escalates, so no name is missing.
+        None if leaf.r#type == EventKind::Escalated => "the authority".to_owned(),
         None => MISSING_NAME.to_owned(),
     };
     let asked = private.and_then(|private| private.request.as_ref());
@@ -366,6 +368,12 @@ cooldown until 1970-01-01 01:00:00 UTC";
     fn denial_without_a_cooldown_says_so() {
         let text = printed(&json!({"type": "DENIED", "cooldown_end": 0}), Value::Null);
         assert!(text.ends_with("no cooldown"), "{text}");
+    }
+
+    #[test]
+    fn escalation_names_the_authority_even_without_the_private_part() {
+        let text = printed(&json!({"type": "ESCALATED"}), Value::Null);
+        assert_eq!(text, "the authority asked the approvers of w1");
     }
 
     #[test]
