@@ -74,7 +74,7 @@ async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uu
         Ok(Err(NotErased::InForce)) => {
             bail!("{id} is open, or its denial's cooldown is still active; try again later")
         }
-        Ok(Err(NotErased::RestrictsLifter)) => bail!(
+        Ok(Err(NotErased::RecentlyLifted)) => bail!(
             "erasing {id} would let the person who lifted its denial self-approve the operation; \
              try again after the original cooldown"
         ),

@@ -39,7 +39,7 @@ pub(super) async fn repeat_removals(
             }
             Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
                 Ok(()) => print_line!("Erased {id} again."),
-                Err(NotErased::InForce | NotErased::RestrictsLifter) => print_line!(
+                Err(NotErased::InForce | NotErased::RecentlyLifted) => print_line!(
                     "{id} is not erased, because its denial is active again. After its cooldown, \
                      run `erase {id} --namespace {namespace}`."
                 ),

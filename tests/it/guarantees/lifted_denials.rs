@@ -46,7 +46,7 @@ async fn lifter_cannot_self_approve_until_the_cooldown_would_have_ended() {
     let owner = database.owners_store();
     let namespace = Namespace::default_namespace();
     let erased = owner.erase(&namespace, sams.parse().unwrap()).await.unwrap();
-    assert_eq!(erased, Err(NotErased::RestrictsLifter));
+    assert_eq!(erased, Err(NotErased::RecentlyLifted));
     assert_eq!(owner.erase(&namespace, own.parse().unwrap()).await.unwrap(), Ok(()));
 
     let own = ask_for(&backend, "carol").await;

@@ -25,8 +25,9 @@ pub enum NotErased {
     Missing,
     /// It is open, or its denial still refuses the same request.
     InForce,
-    /// Its denial was lifted, and the lifter's name still keeps them from self-approving.
-    RestrictsLifter,
+    /// Its denial was lifted, and the original cooldown has not ended. Until then, the person who
+    /// lifted it cannot self-approve the operation, so their name is still needed.
+    RecentlyLifted,
     /// It was already erased.
     Already,
 }
@@ -39,8 +40,8 @@ SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
 /// Not a part of `LOCK`, whose snapshot would miss a lift that commits while it waits.
-const RESTRICTED_LIFTER: &str =
-    "-- restricted_lifter(): of a denial whose cooldown would not have ended yet
+const RECENTLY_LIFTED: &str =
+    "-- recently_lifted(): a lifted denial whose cooldown would not have ended yet
 SELECT l.approval_id FROM approval_authority.lifted_denials AS l
 WHERE l.namespace = $1 AND l.approval_id = $2 AND l.end_time > approval_authority.clock()";
 
@@ -124,8 +125,8 @@ impl Store {
             Some((true, _)) => Some(NotErased::InForce),
             Some((false, true)) => Some(NotErased::Already),
             Some((false, false)) => {
-                let lifters = tx.rows(RESTRICTED_LIFTER, &[&name, &id]).await?;
-                (!lifters.is_empty()).then_some(NotErased::RestrictsLifter)
+                let lifted = tx.rows(RECENTLY_LIFTED, &[&name, &id]).await?;
+                (!lifted.is_empty()).then_some(NotErased::RecentlyLifted)
             }
         };
         if let Some(refusal) = refusal {

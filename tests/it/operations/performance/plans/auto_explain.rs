@@ -33,7 +33,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "level_of_tree",
     "lock_to_erase",
     "lock_use_to_erase",
-    "restricted_lifter",
+    "recently_lifted",
     "mark_new_history",
     "namespaces",
     "new_epoch",
