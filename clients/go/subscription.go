@@ -198,7 +198,11 @@ func (s *Subscription) interrupted(err error) error {
 	if lacksRole || isInvalid || details.reason == "CURSOR_EXPIRED" || details.reason == "HISTORY_CHANGED" {
 		return &SubscriptionError{details.reason, details.message}
 	}
-	slog.Warn("resuming the stream of approvals", "error", err)
+	// Every stream ends like this when its token expires.
+	isTokenExpiry := details.code == codes.Unauthenticated && s.hasReceived
+	if !isTokenExpiry {
+		slog.Warn("resuming the stream of approvals", "error", err)
+	}
 	jitter := time.Duration(rand.Int63n(int64(maxReconnectJitter)))
 	s.notBefore = time.Now().Add(max(s.backoff.next(), details.retryAfter) + jitter)
 	return nil

@@ -163,6 +163,7 @@ impl Subscription {
         loop {
             match self.next_or_interruption().await? {
                 Ok(message) => return Ok(message),
+                Err(failure) if self.is_token_expiry(&failure) => {}
                 Err(failure) => tracing::warn!(%failure, "resuming the stream of approvals"),
             }
         }
@@ -215,6 +216,11 @@ impl Subscription {
             self.not_before = Some(Instant::now() + reconnect_delay(&mut self.backoff, &failure));
             return Ok(Err(failure));
         }
+    }
+
+    /// Every stream ends like this when its token expires, so it deserves no warning.
+    fn is_token_expiry(&self, status: &Status) -> bool {
+        self.has_received && status.code() == Code::Unauthenticated
     }
 
     /// Records a failure, and returns an error if it ends the subscription.
@@ -328,6 +334,16 @@ mod tests {
             assert_eq!(subscription.terminal_error(&Status::new(code, "")).is_some(), ends);
             tokio::time::advance(AUTHENTICATION_TIMEOUT / 2).await;
         }
+    }
+
+    #[tokio::test]
+    async fn rejected_token_or_outage_is_not_a_token_expiry() {
+        let gate = Gate::builder("http://127.0.0.1:1").connect().await.unwrap();
+        let mut subscription = gate.subscribe(WatchApprovalsRequest::default());
+        assert!(!subscription.is_token_expiry(&Status::unauthenticated("")));
+        subscription.has_received = true;
+        assert!(subscription.is_token_expiry(&Status::unauthenticated("")));
+        assert!(!subscription.is_token_expiry(&Status::unavailable("")));
     }
 
     #[test]
