@@ -155,6 +155,14 @@ fn key_that_cannot_apply_is_an_error() {
 }
 
 #[test]
+fn all_keys_that_cannot_apply_are_named() {
+    let tests = example(DROP, "expect = 'allow'; body = ''; self_approval = true");
+    for key in ["body", "self_approval"] {
+        assert_fails(POLICY, &tests, &format!("ci/tests.toml: line 2: {key} applies only"));
+    }
+}
+
+#[test]
 fn invalid_test_file_is_an_error() {
     let valid = example(DROP, "expect = 'hold'");
     for (tests, message) in [

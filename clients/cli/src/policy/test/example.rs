@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt::Debug, path::Path};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail};
 use approval_api::names::{Action, Namespace, Principal, Tag, WorkspaceId};
 use approval_command::files;
 use approval_policy::Policy;
@@ -46,12 +46,13 @@ pub(super) struct Example {
 }
 
 impl Example {
-    /// Rejects the keys that would have no effect.
-    pub(super) fn validate(&self) -> Result<()> {
+    /// A message for each key that would have no effect, or could never match.
+    pub(super) fn key_errors(&self) -> Vec<String> {
         let operation = (self.action.is_some(), "action");
         let request = (self.method.is_some(), "method");
         let hold = (self.expect == Outcome::Hold, "expect = \"hold\"");
         let allow = (self.expect == Outcome::Allow, "expect = \"allow\"");
+        let mut errors = Vec::new();
         for (key, is_set, (applies, condition)) in [
             ("workspace", self.workspace.is_some(), operation),
             ("below", self.below.is_some(), operation),
@@ -67,10 +68,14 @@ impl Example {
             ("self_approval", self.self_approval.is_some(), hold),
             ("within_budget", self.within_budget.is_some(), allow),
         ] {
-            ensure!(applies || !is_set, "{key} applies only to a test with {condition}");
+            if is_set && !applies {
+                errors.push(format!("{key} applies only to a test with {condition}"));
+            }
         }
-        ensure!(self.approvals_required != Some(0), "approvals_required must be at least 1");
-        Ok(())
+        if self.approvals_required == Some(0) {
+            errors.push("approvals_required must be at least 1".to_owned());
+        }
+        errors
     }
 
     /// A body's file name is relative to the directory of `test_file`.

@@ -69,7 +69,14 @@ fn run_file(
         if name.is_empty() || !names.insert(name) {
             errors.add(&example.name.span(), "each test needs its own name");
         }
-        match example.validate().and_then(|()| example.explain(policy, config, path)) {
+        let key_errors = example.key_errors();
+        if !key_errors.is_empty() {
+            for message in key_errors {
+                errors.add(&example.name.span(), message);
+            }
+            continue;
+        }
+        match example.explain(policy, config, path) {
             Ok(actual) => results.push(failure_report(example, &actual)),
             Err(error) => errors.add(&example.name.span(), format!("{error:#}")),
         }
