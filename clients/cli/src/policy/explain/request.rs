@@ -66,7 +66,6 @@ impl RequestInput {
             policy.backends().iter().map(|backend| backend.name.as_str()).collect();
         let advice = format!("set {backend_option} to one of {}", names.join(", "));
         let name = match (self.backend.as_deref(), names.as_slice()) {
-            (_, []) => bail!("the policy has no backends"),
             (Some(name), _) | (None, &[name]) => name,
             (None, _) => bail!("the policy has several backends: {advice}"),
         };
