@@ -163,6 +163,23 @@ fn all_keys_that_cannot_apply_are_named() {
 }
 
 #[test]
+fn policy_that_needs_a_missing_setting_is_an_error() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let policy = POLICY.replace("workspace_id", "redact = ['body:/password']\nworkspace_id");
+    fs::write(dir.path().join("policy.toml"), policy).unwrap();
+    fs::write(dir.path().join("tests.toml"), example(DROP, "expect = 'hold'")).unwrap();
+    for (config, expected, message) in [
+        ("[proxy]", 1, "set proxy.redaction_key_file"),
+        ("proxy.redaction_key_file = 'key'", 0, "tests passed"),
+    ] {
+        fs::write(dir.path().join("config.toml"), config).unwrap();
+        let (code, printed) =
+            run(dir.path(), "policy test policy.toml tests.toml --config config.toml");
+        assert!(code == expected && printed.contains(message), "exit {code}: {printed}");
+    }
+}
+
+#[test]
 fn invalid_test_file_is_an_error() {
     let valid = example(DROP, "expect = 'hold'");
     for (tests, message) in [

@@ -42,6 +42,11 @@ pub(super) fn run(arguments: &TestArgs) -> Result<()> {
     let TestArgs { policy, tests, config } = arguments;
     let config = config.as_deref().map(Config::load).transpose()?;
     let policy = files::read(policy, |text| file::parse_with(text, &files::named_by(policy)))?;
+    if let Some(config) = &config {
+        // The server would reject this policy, and after a reload keep the old one.
+        let missing = config.proxy.missing_settings(policy.backends());
+        ensure!(missing.is_empty(), "{}", missing.join("\n"));
+    }
     let results = files::read(tests, |text| run_file(text, tests, &policy, config.as_ref()))?;
     let total = results.len();
     let failures: Vec<String> = results.into_iter().flatten().collect();
