@@ -180,6 +180,12 @@ fn policy_that_needs_a_missing_setting_is_an_error() {
 }
 
 #[test]
+fn failure_names_the_key_that_permits_an_unread_field() {
+    let tests = example(REFUND, "expect = 'allow'; context = { amount = 5, order = 7 }");
+    assert_fails(POLICY, &tests, "order. If they do not matter, list them in extra_fields");
+}
+
+#[test]
 fn invalid_test_file_is_an_error() {
     let valid = example(DROP, "expect = 'hold'");
     for (tests, message) in [

@@ -179,7 +179,7 @@ pub(super) fn case_explanation(
                 if !named.is_empty() {
                     text += &format!(
                         "\ncase {number} would allow it, but does not read these context \
-                         fields: {}. If they do not matter, list them in others",
+                         fields: {}. If they do not matter, list them in extra_fields",
                         Sentence(&named.join(", "))
                     );
                 }
