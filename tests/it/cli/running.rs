@@ -7,7 +7,10 @@ use std::{
     os::unix::{ffi::OsStrExt, fs::PermissionsExt},
 };
 
-use approval_client::proto::{Approval, ApprovalState, OperationResult, context::context};
+use approval_client::proto::{
+    Approval, ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult,
+    context::context,
+};
 use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
@@ -15,14 +18,16 @@ use nix::{
 use serde_json::json;
 use tokio::process::Command;
 
-use super::{Terminal, bare, isolated, run, run_with};
+use super::{Person, Terminal, bare, isolated, run, run_with};
 use crate::{
     clients::rust::{
         Token,
         fake::{Fake, approved_response},
     },
+    database::Database,
     harness::{Caller, TestServer},
     program,
+    server::{ServerBuilder, policy_text},
 };
 
 const GATED: &[&str] = &["w1", "delete_workspace"];
@@ -43,6 +48,14 @@ fn job_under(launcher: &[&str], server: SocketAddr, options: &[&str], argv: &[&s
     command.env("APPROVAL_AUTHORITY_SERVER", server.to_string());
     command.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests").kill_on_drop(true);
     command
+}
+
+/// Asserts a job's exit code, and that its command runs only with code 0. Returns its stderr.
+async fn assert_exit(server: SocketAddr, options: &[&str], code: i32) -> String {
+    let ran = run(job(server, options, &["echo", "ran"])).await;
+    let out = if code == 0 { "ran\n" } else { "" };
+    assert_eq!((ran.code, ran.out.as_str()), (Some(code), out), "{options:?}: {ran:?}");
+    ran.err
 }
 
 fn send(job: &Terminal, signal: Signal) {
@@ -100,6 +113,59 @@ async fn exit_code_and_result_say_how_the_command_ended() {
         let (code, screen) = job.ends().await;
         assert_eq!((code, newest(&alice).await.result()), (Some(expected), result), "{screen}");
         assert!(screen.contains(message), "{screen}");
+    }
+}
+
+#[tokio::test]
+async fn request_and_result_stay_in_the_namespace() {
+    let (_database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let in_acme = [GATED, &["--namespace", "acme"][..]].concat();
+    let newest_in_acme = async || {
+        let request = ListApprovalsRequest { namespace: "acme".to_owned(), ..Default::default() };
+        alice.list(request).await.unwrap().approvals.remove(0)
+    };
+    assert_exit(server.address, &in_acme, 3).await;
+    let decision = DecideRequest {
+        namespace: "acme".to_owned(),
+        approval_id: newest_in_acme().await.id,
+        decision: Decision::Approve.into(),
+        ..Default::default()
+    };
+    alice.approvals.clone().decide(decision).await.unwrap();
+    assert_exit(server.address, GATED, 3).await;
+    assert_exit(server.address, &in_acme, 0).await;
+    assert_eq!(newest_in_acme().await.result(), OperationResult::Succeeded);
+}
+
+#[tokio::test]
+async fn command_runs_without_approval_until_the_budget_is_used() {
+    let action = r#"
+        [[actions.restart.cases]]
+        when = "workspace == 'w1'"
+        allow = true
+        budget = { name = "restarts", max_calls = 1, window = "24h" }"#;
+    let database = Database::new().await;
+    let policy = format!("{}{action}", policy_text());
+    let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
+    let stderr = assert_exit(server.address, &["w1", "restart"], 0).await;
+    assert_eq!(stderr, "allowed: no approval is required\n");
+    assert_exit(server.address, &["w1", "restart"], 3).await;
+}
+
+#[tokio::test]
+async fn stop_ends_the_wait_and_blocks_even_ungated_commands() {
+    let (_database, server) = TestServer::new().await;
+    let mut waiting = Terminal::start(job(server.address, WAITING, &["true"]));
+    waiting.shows("waiting: ").await;
+    let stopped = Person::of("alice", server.address).runs(&["stop", "--reason", "a drill"]).await;
+    assert_eq!(stopped.code, Some(0), "{stopped:?}");
+    let (code, screen) = waiting.ends().await;
+    // The job may notice either the stop or the cancellation of its request first.
+    assert!(matches!(code, Some(5 | 6)), "{code:?}: {screen}");
+    for options in [WAITING, UNGATED] {
+        let stderr = assert_exit(server.address, options, 5).await;
+        assert!(stderr.contains("a drill"), "{stderr}");
     }
 }
 

@@ -148,6 +148,22 @@ async fn failed_apply_is_reported_and_needs_a_new_approval() {
 
 #[tokio::test]
 #[ignore = "needs OpenTofu"]
+async fn failed_show_ends_the_job_before_anybody_is_asked() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    // The output stays valid, so only the exit code can end the job.
+    let wrapper = r#"tofu() { command tofu "$@" || return; [ "$1 $2" != "$FAIL" ] || return 42; }"#;
+    fs::write(pipeline.dir.path().join("wrapper"), wrapper).unwrap();
+    for failing in ["show -json", "show -no-color"] {
+        let mut job = pipeline.job();
+        job.env("BASH_ENV", "./wrapper").env("FAIL", failing).env("WAIT", "0s");
+        let ran = run(job).await;
+        assert_eq!(ran.code, Some(42), "{failing}: {ran:?}");
+    }
+    assert_eq!((pipeline.requests().await.len(), pipeline.provisioner_runs()), (0, 0));
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
 async fn plan_with_only_an_import_or_an_output_needs_approval() {
     let import = r#"
         resource "terraform_data" "app" {}
