@@ -58,3 +58,21 @@ refuse = "orders are kept"
     let listed = policy("check new.toml");
     assert!(listed.contains("ask finance") && listed.contains("orders are kept"), "{listed}");
 }
+
+#[test]
+fn option_that_would_have_no_effect_is_an_error() {
+    for line in [
+        "GET /orders --workspace w1",
+        "GET /orders --below team",
+        "GET /orders --context {}",
+        "GET /orders --namespace acme",
+        "--action refund --workspace w1 --backend api",
+        "--action refund --workspace w1 --header x-team:red",
+        "--action refund --workspace w1 --body {}",
+    ] {
+        let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
+        let output = program.args(["policy", "explain"]).args(line.split(' ')).output().unwrap();
+        let error = String::from_utf8(output.stderr).expect("text");
+        assert!(error.contains("cannot be used with"), "{line}: {error}");
+    }
+}

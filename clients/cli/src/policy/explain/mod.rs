@@ -26,7 +26,10 @@ const CONFIG_FILES: [&str; 2] = ["approval-authority.toml", "dev.toml"];
 #[derive(clap::Args)]
 pub(crate) struct ExplainArgs {
     /// The method, such as DELETE.
-    #[arg(required_unless_present = "action")]
+    #[arg(
+        required_unless_present = "action",
+        conflicts_with_all = ["action", "workspace", "above", "context", "namespace"]
+    )]
     method: Option<String>,
     /// The path and the query.
     #[arg(required_unless_present = "action")]
@@ -35,10 +38,10 @@ pub(crate) struct ExplainArgs {
     #[arg(long, value_name = "NAME", conflicts_with = "action")]
     backend: Option<String>,
     /// A header, such as "X-Team: red"; can be repeated.
-    #[arg(long = "header", value_name = "HEADER", value_parser = header)]
+    #[arg(long = "header", value_name = "HEADER", value_parser = header, conflicts_with = "action")]
     headers: Vec<(String, String)>,
     /// The body, or @FILE to read it from a file.
-    #[arg(long, default_value = "", hide_default_value = true)]
+    #[arg(long, default_value = "", hide_default_value = true, conflicts_with = "action")]
     body: String,
     /// The policy file [default: policy.file from the configuration]
     #[arg(long, value_name = "FILE")]

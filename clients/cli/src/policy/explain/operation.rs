@@ -26,7 +26,7 @@ use super::{Explanation, Outcome, budgets};
 #[group(skip)]
 pub(super) struct OperationArgs {
     /// Explain an operation with this action, instead of an HTTP request.
-    #[arg(long, value_name = "NAME", requires = "workspace", conflicts_with = "method", value_parser = |name: &str| Action::parse(name))]
+    #[arg(long, value_name = "NAME", requires = "workspace", value_parser = |name: &str| Action::parse(name))]
     action: Option<Action>,
     /// The workspace of the operation.
     #[arg(long, value_name = "ID", requires = "action", value_parser = |id: &str| WorkspaceId::parse(id))]
