@@ -62,16 +62,18 @@ refuse = "orders are kept"
 #[test]
 fn option_that_would_have_no_effect_is_an_error() {
     for line in [
-        "GET /orders --workspace w1",
-        "GET /orders --below team",
-        "GET /orders --context {}",
-        "GET /orders --namespace acme",
-        "--action refund --workspace w1 --backend api",
-        "--action refund --workspace w1 --header x-team:red",
-        "--action refund --workspace w1 --body {}",
+        "explain GET /orders --workspace w1",
+        "explain GET /orders --below team",
+        "explain GET /orders --context {}",
+        "explain GET /orders --namespace acme",
+        "explain --action refund --workspace w1 --backend api",
+        "explain --action refund --workspace w1 --header x-team:red",
+        "explain --action refund --workspace w1 --body {}",
+        "draft --backend api --graphql /graphql --base-path /v1",
+        "draft --backend api --graphql /graphql -- true",
     ] {
         let mut program = Command::new(env!("CARGO_BIN_EXE_approvalctl"));
-        let output = program.args(["policy", "explain"]).args(line.split(' ')).output().unwrap();
+        let output = program.arg("policy").args(line.split(' ')).output().unwrap();
         let error = String::from_utf8(output.stderr).expect("text");
         assert!(error.contains("cannot be used with"), "{line}: {error}");
     }

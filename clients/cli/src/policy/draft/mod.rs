@@ -62,13 +62,13 @@ pub(crate) struct DraftArgs {
     #[arg(long, value_name = "NAME: VALUE", conflicts_with = "mcp")]
     header: Vec<String>,
     /// The prefix of all paths, such as /admin/realms [default: the description's]
-    #[arg(long, value_name = "PATH", requires = "openapi", conflicts_with = "mcp")]
+    #[arg(long, value_name = "PATH", requires = "openapi", conflicts_with_all = ["grpc", "graphql", "mcp"])]
     base_path: Option<String>,
     /// Start COMMAND as an MCP server that speaks stdio, and list its tools. No tool is called.
     #[arg(long, requires = "command")]
     mcp: bool,
     /// The server's command and its arguments.
-    #[arg(last = true, value_name = "COMMAND", requires = "mcp", conflicts_with = "openapi")]
+    #[arg(last = true, value_name = "COMMAND", requires = "mcp", conflicts_with_all = ["openapi", "grpc", "graphql"])]
     command: Vec<OsString>,
 }
 
