@@ -146,7 +146,7 @@ async fn command_runs_without_approval_until_the_budget_is_used() {
         allow = true
         budget = { name = "restarts", max_calls = 1, window = "24h" }"#;
     let database = Database::new().await;
-    let policy = format!("{}{action}", policy_text());
+    let policy = format!("{}{action}\n", policy_text());
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let stderr = assert_exit(server.address, &["w1", "restart"], 0).await;
     assert_eq!(stderr, "allowed: no approval is required\n");
