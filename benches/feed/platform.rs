@@ -3,7 +3,7 @@
 
 use std::{
     env,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Duration, Instant, SystemTime},
 };
 
@@ -27,6 +27,10 @@ const EVENTS_PER_CYCLE: usize = 3;
 const MEASURED_CYCLES: usize = 6_000;
 const MISSED_CYCLES: usize = 320;
 
+/// How often two builds take turns.
+const ROUNDS: usize = 15;
+const CYCLES_PER_ROUND: usize = 1_000;
+
 /// The server counts as idle once it uses less than a tenth of a processor for this long.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -38,27 +42,59 @@ enum Layout {
 }
 
 pub async fn compare(streams: usize) {
-    let baseline = env::var_os("BASELINE").map(|path| ("baseline", PathBuf::from(path)));
-    for (name, program) in [("this build", CURRENT_BINARY.into())].into_iter().chain(baseline) {
-        println!("{name}, {streams} streams");
-        let mut one_stream = None;
-        for layout in [Layout::OneStream, Layout::StreamPerWorkspace, Layout::StreamPerTenant] {
-            let mut platform = Platform::start(&program, layout, streams).await;
-            let cost = platform.measure_cycles().await;
-            let ratio = cost.div_duration_f64(*one_stream.get_or_insert(cost));
-            println!(
-                "  {layout:?}: a cycle costs {cost:.0?}, {ratio:.2} times that with one stream"
-            );
-            if layout == Layout::StreamPerWorkspace {
-                let none = platform.measure_reconnect(0).await;
-                let missed = platform.measure_reconnect(MISSED_CYCLES).await;
-                println!(
-                    "  reconnecting after missed events / after none: {:.2}",
-                    missed.div_duration_f64(none)
-                );
-            }
+    println!("{streams} streams");
+    let mut one_stream = None;
+    for layout in [Layout::OneStream, Layout::StreamPerWorkspace, Layout::StreamPerTenant] {
+        let mut platform = Platform::start(Path::new(CURRENT_BINARY), layout, streams).await;
+        let cost = platform.measure_cycles().await;
+        let ratio = cost.div_duration_f64(*one_stream.get_or_insert(cost));
+        println!("  {layout:?}: a cycle costs {cost:.2?}, {ratio:.2} times that with one stream");
+        if layout == Layout::StreamPerWorkspace {
+            let none = platform.measure_reconnect(0).await;
+            let missed = platform.measure_reconnect(MISSED_CYCLES).await;
+            let ratio = missed.div_duration_f64(none);
+            println!("  reconnecting after missed events / after none: {ratio:.2}");
+        }
+        drop(platform);
+        if let Some(baseline) = env::var_os("BASELINE") {
+            compare_builds(Path::new(&baseline), layout, streams).await;
         }
     }
+}
+
+/// The builds take turns, so that a busy machine affects both.
+async fn compare_builds(baseline: &Path, layout: Layout, streams: usize) {
+    let mut new = Platform::start(Path::new(CURRENT_BINARY), layout, streams).await;
+    let mut old = Platform::start(baseline, layout, streams).await;
+    let mut new_streams = new.subscribe("", CALLERS).await;
+    let mut old_streams = old.subscribe("", CALLERS).await;
+    print_ratio(&format!("{layout:?}: a cycle"), async || {
+        let (new_cost, _) = new.cycle_cost(&mut new_streams, CYCLES_PER_ROUND).await;
+        let (old_cost, _) = old.cycle_cost(&mut old_streams, CYCLES_PER_ROUND).await;
+        new_cost.div_duration_f64(old_cost)
+    })
+    .await;
+    drop((new_streams, old_streams));
+    if layout == Layout::StreamPerWorkspace {
+        print_ratio("reconnecting after missed events", async || {
+            let (new_cost, _) = new.reconnect_cost(MISSED_CYCLES).await;
+            let (old_cost, _) = old.reconnect_cost(MISSED_CYCLES).await;
+            new_cost.div_duration_f64(old_cost)
+        })
+        .await;
+    }
+}
+
+/// Prints the median and the range of the rounds.
+async fn print_ratio(work: &str, mut round: impl AsyncFnMut() -> f64) {
+    let mut ratios = [0.0; ROUNDS];
+    for ratio in &mut ratios {
+        *ratio = round().await;
+    }
+    ratios.sort_by(f64::total_cmp);
+    let [lowest, .., highest] = ratios;
+    let median = ratios[ROUNDS / 2];
+    println!("  {work}, new / baseline: {median:.2} ({lowest:.2} to {highest:.2})");
 }
 
 struct Platform {
@@ -167,17 +203,22 @@ impl Platform {
             let each = (self.bench.server_kib() - kib) as f64 / self.places as f64;
             println!("  {layout:?}: an idle stream takes {each:.1} KiB");
         }
-        let before = self.cpu();
-        self.run_cycles(MEASURED_CYCLES).await;
-        let mut delays = streams.receive(MEASURED_CYCLES).await;
+        let (cost, mut delays) = self.cycle_cost(&mut streams, MEASURED_CYCLES).await;
         let [p50, p99] = [50, 99].map(|percent| percentile(&mut delays, percent));
         println!("  {layout:?}: delay p50 {p50:.1?}, p99 {p99:.1?}");
-        (self.cpu() - before) / MEASURED_CYCLES as u32
+        cost
     }
 
-    /// All streams reconnect at once to a restarted server. The cost is measured without other
-    /// calls, and their latency in a second round.
-    async fn measure_reconnect(&mut self, missed_cycles: usize) -> Duration {
+    /// The mean cost of a cycle, and the delay of each event.
+    async fn cycle_cost(&self, streams: &mut Streams, cycles: usize) -> (Duration, Vec<Duration>) {
+        let before = self.cpu();
+        self.run_cycles(cycles).await;
+        let delays = streams.receive(cycles).await;
+        ((self.cpu() - before) / cycles as u32, delays)
+    }
+
+    /// All streams reconnect at once to a restarted server. Returns the cost and their cursor.
+    async fn reconnect_cost(&mut self, missed_cycles: usize) -> (Duration, String) {
         let (_, cursor) = open(&self.bench.caller("viewer").await, self.subscription(0, "")).await;
         self.run_cycles(missed_cycles).await;
         self.bench.restart_server().await;
@@ -185,8 +226,12 @@ impl Platform {
         let mut streams = self.subscribe(&cursor, self.places).await;
         streams.receive(missed_cycles).await;
         self.until_idle().await;
-        let cost = self.cpu() - before;
+        (self.cpu() - before, cursor)
+    }
 
+    /// The cost is measured without other calls, and their latency in a second round.
+    async fn measure_reconnect(&mut self, missed_cycles: usize) -> Duration {
+        let (cost, cursor) = self.reconnect_cost(missed_cycles).await;
         self.bench.restart_server().await;
         let backend = self.bench.caller("backend").await;
         let (sender, latencies) = std::sync::mpsc::channel();
