@@ -1,0 +1,348 @@
+//! An authenticated caller, and the calls that its roles permit.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Action, Alias, Namespace, Principal, Text},
+    selector::Selector,
+};
+use approval_core::{
+    approval::{Decision, Operation, people::Actor, signature::Signature, transition::Command},
+    error::Error,
+};
+use approval_policy::{Binding, Confirmation, Policy};
+use jiff::Timestamp;
+
+use super::{
+    Access, Credential, Identity, MAX_LOGIN_AGE, ReadScope, Scope,
+    commit_permissions::{CommitPermissions, Commits},
+    jwt,
+    permissions::{Grant, GrantedFor, Rpc},
+};
+use crate::call_state::CallState;
+
+/// Whether a login was in the last five minutes. An issuer's clock may be slightly ahead of ours.
+fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
+    let age = now.duration_since(login);
+    age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
+}
+
+/// An authenticated caller, making a call under the current policy.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    /// The authenticated principal.
+    pub principal: Principal,
+    /// Its groups, as `<authenticator>:<group>`.
+    pub groups: Vec<Principal>,
+    pub credential: Credential,
+    /// When its credential expires, if ever.
+    pub expires: Option<Timestamp>,
+    /// The value of the issuer's `alias_claim`.
+    pub alias: Option<Alias>,
+    /// Whether its credential is sufficient to approve.
+    pub may_approve: bool,
+    /// When the person logged in, if the credential shows it.
+    pub login_time: Option<Timestamp>,
+    /// Why its token names no groups.
+    pub no_groups: Option<String>,
+    /// On the inbox page: the passkey of its session, and another that has confirmed its call.
+    pub passkeys: Vec<uuid::Uuid>,
+    /// The grants that permit its call.
+    pub grants: &'static [Grant],
+    /// The policy that gives it roles.
+    pub policy: Arc<Policy>,
+    /// Commits under that policy.
+    pub commits: Commits,
+    /// The state of its call.
+    pub call: CallState,
+    /// Its bindings in that policy, looked up once for the call.
+    bindings: Vec<usize>,
+    /// The bindings whose placeholders match the caller's groups.
+    captured_bindings: Vec<Binding>,
+}
+
+impl Caller {
+    pub(super) fn new(
+        access: &Access,
+        credential: Credential,
+        identity: Identity,
+        grants: &'static [Grant],
+    ) -> Self {
+        let Identity { principal, groups, expires, alias, may_approve, login_time, no_groups } =
+            identity;
+        let policy = access.policy.clone();
+        let commits = access.commits.clone();
+        Self {
+            captured_bindings: policy.captured_bindings(&principal, &groups),
+            bindings: policy.bindings_of(&principal, &groups),
+            principal,
+            groups,
+            credential,
+            expires,
+            alias,
+            may_approve,
+            login_time,
+            no_groups,
+            passkeys: Vec::new(),
+            grants,
+            policy,
+            commits,
+            call: CallState::default(),
+        }
+    }
+
+    /// Re-authenticates the caller against the current policy and credentials.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::Unauthenticated`] if its credential is invalid or belongs to another
+    /// principal.
+    pub fn renewed(&self, access: &Access, now: Timestamp) -> Result<Self, Error> {
+        let identity = access.identify(&self.credential, now)?;
+        let renewed = Self::new(access, self.credential.clone(), identity, self.grants);
+        let renewed = Self { call: self.call.clone(), passkeys: self.passkeys.clone(), ..renewed };
+        if renewed.principal == self.principal { Ok(renewed) } else { Err(Error::Unauthenticated) }
+    }
+
+    /// Frees the groups and roles, which take hundreds of bytes each. The caller has no permissions
+    /// until it is [renewed](Self::renewed).
+    pub fn without_roles(self) -> Self {
+        Self { groups: Vec::new(), bindings: Vec::new(), captured_bindings: Vec::new(), ..self }
+    }
+
+    /// Whether [`Caller::renewed`] is known to change nothing.
+    pub fn is_current(&self, access: &Access, now: Timestamp) -> bool {
+        let is_valid = match &self.credential {
+            Credential::Token(_) | Credential::Certificate(_) => true,
+            Credential::Jwt(verified) => access.issuers.is_valid(verified, now),
+            Credential::Session(_) => false,
+        };
+        // A reload replaces the policy together with the credentials.
+        is_valid
+            && Arc::ptr_eq(&self.policy, &access.policy)
+            && self.expires.is_none_or(|expires| now < expires)
+    }
+
+    /// The same caller, for an API call.
+    pub fn calling(&self, rpc: Rpc) -> Self {
+        Self { grants: rpc.grants(), ..self.clone() }
+    }
+
+    /// The same session user with a different login time.
+    pub fn logged_in_at(mut self, time: Option<Timestamp>) -> Self {
+        self.login_time = time;
+        if let Credential::Session(identity) = &mut self.credential {
+            identity.login_time = time;
+        }
+        self
+    }
+
+    /// Whether the caller has a role outside the default namespace too.
+    pub fn is_in_many_namespaces(&self) -> bool {
+        let usual = Selector::Some(vec![Namespace::default_namespace()]);
+        self.bindings().any(|binding| binding.namespaces != usual)
+    }
+
+    /// The namespaces in which the caller has a role for this call, in order.
+    pub fn namespaces(&self) -> Selector<Namespace> {
+        let is_granted =
+            |binding: &&Binding| self.grants.iter().any(|(role, _)| *role == binding.role);
+        let mut namespaces = BTreeSet::new();
+        for binding in self.bindings().filter(is_granted) {
+            match &binding.namespaces {
+                Selector::All => return Selector::All,
+                Selector::Some(listed) => namespaces.extend(listed.iter().cloned()),
+            }
+        }
+        Selector::Some(namespaces.into_iter().collect())
+    }
+
+    /// The caller as an [`Actor`], for the rules about people.
+    pub fn actor(&self) -> Actor {
+        Actor { principal: self.principal.clone(), alias: self.alias.clone() }
+    }
+
+    /// The caller's verdict. `request_hash` and `last_run` say what they were shown.
+    pub fn verdict(
+        &self,
+        decision: Decision,
+        reason: Text,
+        request_hash: Option<RequestHash>,
+        last_run: Option<Timestamp>,
+        allow_retry: bool,
+        signature: Option<Box<Signature>>,
+    ) -> Command {
+        let approver = self.actor();
+        let groups = self.groups.clone();
+        Command::Decide {
+            approver,
+            decision,
+            reason,
+            request_hash,
+            last_run,
+            groups,
+            allow_retry,
+            signature,
+            passkeys: self.passkeys.clone(),
+        }
+    }
+
+    /// Checks that the caller has given the confirmation that the policy requires to decide on an
+    /// action.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LoginRequired`] if the policy requires a more recent login.
+    pub fn confirm(&self, action: &Action, now: Timestamp) -> Result<(), Error> {
+        match self.policy.confirmation(action) {
+            None => Ok(()),
+            Some(Confirmation::Login) => self.check_login(now),
+        }
+    }
+
+    /// Checks the confirmation for all actions at once.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::LoginRequired`] if the policy requires a more recent login.
+    pub fn confirm_all(&self, now: Timestamp) -> Result<(), Error> {
+        if self.policy.has_confirmations() { self.check_login(now) } else { Ok(()) }
+    }
+
+    fn check_login(&self, now: Timestamp) -> Result<(), Error> {
+        let is_good = self.login_time.is_some_and(|time| is_fresh(time, now));
+        if is_good { Ok(()) } else { Err(Error::LoginRequired) }
+    }
+
+    /// The permissions under which the executor runs the caller's commands.
+    pub fn commit_permissions(&self) -> CommitPermissions {
+        let people = self.policy.people().clone();
+        let commits = self.commits.clone();
+        let expires = self.expires;
+        CommitPermissions {
+            people,
+            commits,
+            expires,
+            scope_check: None,
+            terms_check: None,
+            call: self.call.clone(),
+        }
+    }
+
+    /// Checks after a possibly slow read that the policy is unchanged and the credential is still
+    /// valid.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::PermissionsChanged`] or [`Error::Unauthenticated`].
+    pub fn check_again(&self) -> Result<(), Error> {
+        self.commit_permissions().check().map(drop)
+    }
+
+    /// The workspaces of a namespace for which the caller may make this call.
+    pub fn scope(&self, namespace: &Namespace) -> Option<Scope> {
+        self.scope_by(self.grants, namespace, None)
+    }
+
+    /// The approvals of a namespace that the caller may see with this call. `None` if it may not
+    /// make the call.
+    pub fn read_scope(&self, namespace: &Namespace) -> Option<ReadScope> {
+        let scope = self.scope(namespace);
+        let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
+        let sees_own =
+            bindings.any(|binding| self.grants.contains(&(binding.role, GrantedFor::Own)));
+        let requested_by = sees_own.then(|| self.principal.clone());
+        (scope.is_some() || sees_own).then(|| ReadScope {
+            scope: scope.unwrap_or_else(|| Scope::Subtrees(Vec::new())),
+            requested_by,
+        })
+    }
+
+    /// The workspaces of a namespace for which these grants let the caller make a call about an
+    /// operation.
+    pub fn scope_about(
+        &self,
+        grants: &[Grant],
+        namespace: &Namespace,
+        operation: &Operation,
+    ) -> Option<Scope> {
+        self.scope_by(grants, namespace, Some(operation))
+    }
+
+    /// Whether the caller may make this call about every approval of a namespace, so that nothing
+    /// depends on the approval.
+    pub fn is_allowed_for_all(&self, namespace: &Namespace) -> bool {
+        let mut bindings = self.bindings().filter(|binding| binding.namespaces.selects(namespace));
+        bindings.any(|binding| {
+            let is_everywhere = matches!(binding.workspaces, Selector::All);
+            is_everywhere
+                && self.grants.iter().any(|(role, extent)| {
+                    *role == binding.role
+                        && match extent {
+                            GrantedFor::Workspaces => true,
+                            GrantedFor::Actions | GrantedFor::AllActions => {
+                                matches!(binding.actions, Selector::All)
+                            }
+                            GrantedFor::Own | GrantedFor::Everything => false,
+                        }
+                })
+        })
+    }
+
+    /// Whether the caller may make this call at all.
+    pub fn has_any_role(&self) -> bool {
+        self.bindings().any(|binding| self.grants.iter().any(|(role, _)| *role == binding.role))
+    }
+
+    fn scope_by(
+        &self,
+        grants: &[Grant],
+        namespace: &Namespace,
+        about: Option<&Operation>,
+    ) -> Option<Scope> {
+        let mut roots = Vec::new();
+        for binding in self.bindings().filter(|binding| binding.namespaces.selects(namespace)) {
+            for (_, extent) in grants.iter().filter(|(role, _)| *role == binding.role) {
+                let opens = match (extent, about) {
+                    (GrantedFor::Workspaces, _) => true,
+                    (GrantedFor::AllActions, _) => matches!(binding.actions, Selector::All),
+                    (GrantedFor::Actions, Some(about)) => binding.actions.selects(&about.action),
+                    (GrantedFor::Own, Some(about)) if about.requested_by == self.principal => {
+                        return Some(Scope::All);
+                    }
+                    (GrantedFor::Actions | GrantedFor::Own | GrantedFor::Everything, _) => false,
+                };
+                match &binding.workspaces {
+                    _ if !opens => {}
+                    Selector::All => return Some(Scope::All),
+                    Selector::Some(workspaces) => roots.extend(workspaces.iter().cloned()),
+                }
+            }
+        }
+        // A stream keeps them.
+        roots.shrink_to_fit();
+        (!roots.is_empty()).then_some(Scope::Subtrees(roots))
+    }
+
+    /// The caller's bindings. A distrusted principal loses its approver role.
+    pub fn bindings(&self) -> impl Iterator<Item = &Binding> {
+        let listed = self.bindings.iter().filter_map(|index| self.policy.bindings().get(*index));
+        listed.chain(&self.captured_bindings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    #[test]
+    fn a_login_is_fresh_for_five_minutes() {
+        let login = Timestamp::UNIX_EPOCH;
+        let after = |seconds| is_fresh(login, login + SignedDuration::from_secs(seconds));
+        assert!(after(0) && after(300) && !after(301));
+        assert!(after(-30) && !after(-3600), "the issuer's clock can be a little ahead");
+    }
+}
