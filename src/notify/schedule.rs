@@ -44,6 +44,7 @@ pub(super) struct Schedule {
     consecutive_failures: usize,
     last_start: Option<Instant>,
     was_last_a_retry: bool,
+    was_last_the_newest: bool,
 }
 
 /// The undelivered events of one namespace.
@@ -104,12 +105,21 @@ impl Schedule {
         let is_retry = !self.retries.is_empty()
             && self.retry_turns < MAX_RETRY_TURNS
             && (self.ready.is_empty() || !self.was_last_a_retry);
-        let queue = if is_retry { &mut self.retries } else { &mut self.ready };
-        let backlog = queue.pop_front()?;
+        let backlog = if is_retry { self.retries.pop_front() } else { self.next_ready() }?;
         self.turns += 1;
         self.retry_turns += usize::from(is_retry);
         self.last_start = Some(now);
         self.was_last_a_retry = is_retry;
+        Some(backlog)
+    }
+
+    /// While the receiver counts as down, the newest namespace alternates with the oldest. After a
+    /// restart, all stuck namespaces are ready again, and a new event must not wait for a probe of
+    /// each.
+    fn next_ready(&mut self) -> Option<Backlog> {
+        let takes_newest = self.is_receiver_down() && !self.was_last_the_newest;
+        let backlog = if takes_newest { self.ready.pop_back() } else { self.ready.pop_front() }?;
+        self.was_last_the_newest = takes_newest;
         Some(backlog)
     }
 
@@ -123,6 +133,9 @@ impl Schedule {
         }
         if has_delivered {
             self.consecutive_failures = 0;
+        } else if !matches!(end, TurnEnd::Failed(_)) {
+            // The webhook subscribes to none of its events, so the turn was no probe.
+            self.last_start = None;
         }
         self.waiting_since.insert(backlog.namespace.clone(), event_time);
         match end {
@@ -206,6 +219,42 @@ mod tests {
         let probe = schedule.start_turn(now).unwrap();
         schedule.finish_turn(delivered(probe), now);
         assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS);
+    }
+
+    /// A schedule whose first namespaces have failed, so that the receiver counts as down.
+    fn with_receiver_down(tenants: Range<usize>, now: Instant) -> Schedule {
+        let mut schedule = Schedule::default();
+        insert(&mut schedule, tenants);
+        for backlog in start_all(&mut schedule, now) {
+            schedule.finish_turn(failed(backlog), now);
+        }
+        assert!(schedule.is_receiver_down());
+        schedule
+    }
+
+    #[test]
+    fn probes_alternate_between_the_newest_and_the_oldest_namespace() {
+        let mut now = Instant::now();
+        let mut schedule = with_receiver_down(0..1_000, now);
+        insert(&mut schedule, 1_000..1_001);
+        for expected in ["1000", "16", "999", "17"] {
+            now += PROBE_INTERVAL;
+            let probe = schedule.start_turn(now).unwrap();
+            assert_eq!(probe.namespace.as_str(), expected);
+            schedule.finish_turn(failed(probe), now);
+        }
+    }
+
+    #[test]
+    fn turn_that_sends_nothing_does_not_delay_the_next_probe() {
+        let start = Instant::now();
+        let mut schedule = with_receiver_down(0..1_000, start);
+        let now = start + PROBE_INTERVAL;
+        for _ in 0..100 {
+            let backlog = schedule.start_turn(now).unwrap();
+            schedule.finish_turn(Turn { end: TurnEnd::CaughtUp, ..failed(backlog) }, now);
+        }
+        assert_eq!(start_all(&mut schedule, now).len(), 1);
     }
 
     #[test]
