@@ -3,6 +3,7 @@
 
 use std::{
     collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    mem,
     time::Duration,
 };
 
@@ -26,6 +27,7 @@ use super::{
     endpoint::Channel,
     message::{Message, Notice},
     source::{Source, reread_erased},
+    stop_queue::StopQueue,
     worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
 };
 
@@ -55,8 +57,8 @@ struct Digest {
     /// One notice for each approval. The ids are in the order of the requests.
     notices: BTreeMap<Uuid, Notice>,
     sources: HashMap<Uuid, Source>,
-    /// Stops and resumes, with their times. They are sent without waiting for more events.
-    urgent: VecDeque<(Source, Timestamp)>,
+    /// Stops and resumes are sent without waiting for more events.
+    stops: StopQueue,
     /// The time of the first event in it.
     since: Option<(Timestamp, Instant)>,
     announced: Announced,
@@ -82,8 +84,7 @@ impl Digest {
 
     /// Removes the positions of the logs that have no unsent stop or resume.
     fn take_positions(&mut self) -> Vec<(Namespace, Position)> {
-        let unsent: HashSet<&Namespace> =
-            self.urgent.iter().map(|(source, _)| &source.namespace).collect();
+        let unsent = self.stops.namespaces();
         self.positions.extract_if(|log, _| !unsent.contains(log)).collect()
     }
 }
@@ -108,7 +109,7 @@ impl EndpointWorker {
         let mut follow_ups = Vec::new();
         while queue.recv_many(&mut follow_ups, MAX_NOTICES_PER_MESSAGE).await > 0 {
             let mut decisions = Vec::new();
-            for follow_up in std::mem::take(&mut follow_ups) {
+            for follow_up in mem::take(&mut follow_ups) {
                 match follow_up {
                     FollowUp::Decision(notice, source) => decisions.push((*notice, source)),
                     FollowUp::Clear(sequence_id) => {
@@ -160,16 +161,23 @@ impl EndpointWorker {
         let mut digest = Digest::default();
         let mut backoff = Backoff::default();
         let mut last_message: Option<Instant> = None;
+        let mut skips_stop = false;
         while !self.draining.is_cancelled() {
             self.read_new_events(lease, &mut digest, decided).await?;
             // Only one in each pass, so that many stops do not delay the requests.
-            let mut sent = self.send_urgent(&mut backoff, channel, &mut digest).await?;
+            let sends_stop = !mem::take(&mut skips_stop) && !digest.stops.is_empty();
+            let mut sent = Ok(());
+            if sends_stop {
+                sent = self.send_stop(&mut backoff, channel, &mut digest.stops).await?;
+            }
             if sent.is_ok() && digest.is_due(last_message) {
                 self.refresh_erased(&mut digest).await?;
                 sent = self.send_notices(&mut backoff, channel, &mut digest).await;
                 if sent.is_ok() {
                     last_message = Some(Instant::now());
                 }
+                // A receiver with a rate limit may accept only one message after each delay.
+                skips_stop = sends_stop && sent.is_err();
             }
             if let Err(delay) = sent {
                 // Requests that are decided meanwhile are omitted from the next attempt.
@@ -184,35 +192,34 @@ impl EndpointWorker {
                 digest.since = None;
             }
             self.report_oldest_event(&digest);
-            if digest.urgent.is_empty() {
+            if digest.stops.is_empty() {
                 self.sleep_unless_draining(POLL_INTERVAL).await;
             }
         }
         Ok(())
     }
 
-    /// Sends the next stop or resume, if there is one. Namespaces take turns. The inner error is
-    /// the delay before the next attempt.
-    async fn send_urgent(
+    /// Sends the next stop or resume, if there is one. The inner error is the delay before the next
+    /// attempt.
+    async fn send_stop(
         &self,
         backoff: &mut Backoff,
         channel: &Channel,
-        digest: &mut Digest,
+        stops: &mut StopQueue,
     ) -> Result<Result<(), Duration>, Error> {
-        let Some((source, _)) = digest.urgent.front() else { return Ok(Ok(())) };
-        let namespace = source.namespace.clone();
+        let Some((source, namespaces)) = stops.next() else { return Ok(Ok(())) };
         // It is read for each attempt, because its names and reason may have been erased.
         let logged = source.read(&self.store).await?;
         let Entry::Stop(event) = &logged.entry else {
             return Err(Error::HistoryChanged);
         };
         let event = self.endpoint.visible_stop(event);
-        let message = Message::of_stop(&event, &namespace, self.public_url.as_ref());
+        let message = Message::of_stop(&event, &namespaces, self.public_url.as_ref());
         let sent = self.send_message(backoff, channel, &message).await;
         if sent.is_ok() {
-            digest.urgent.pop_front();
+            stops.remove_sent(&namespaces);
         }
-        digest.urgent.make_contiguous().sort_by_key(|(source, _)| source.namespace == namespace);
+        stops.end_turn(&namespaces);
         Ok(sent)
     }
 
@@ -331,7 +338,7 @@ impl EndpointWorker {
     }
 
     fn report_oldest_event(&self, digest: &Digest) {
-        let stops = digest.urgent.iter().map(|(_, time)| *time);
+        let stops = digest.stops.oldest_event_time().into_iter();
         let oldest = stops.chain(digest.since.map(|(time, _)| time)).min();
         self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
     }
@@ -349,7 +356,7 @@ impl EndpointWorker {
             Entry::Approval(event) => event,
             Entry::Stop(event) => {
                 if self.endpoint.subscribes_to_stop(logged) {
-                    digest.urgent.push_back((source, event.time));
+                    digest.stops.push(source, event);
                 }
                 return Ok(());
             }

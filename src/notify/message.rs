@@ -27,8 +27,8 @@ use crate::{
 /// A request that escalates later than this was not decided by its first approvers.
 const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
 
-/// How many titles a group's notice lists, for the unusual requests and for the others.
-const MAX_GROUP_TITLES: usize = 3;
+/// How many titles or namespaces one list in a message has.
+const MAX_LIST_ITEMS: usize = 3;
 
 const WARNING_LABEL: &str = "Warning";
 
@@ -200,13 +200,7 @@ impl Notice {
         let titles = |wanted: bool| {
             let chosen =
                 notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);
-            let mut titles: Vec<String> =
-                chosen.map(|(one, _)| escape(&one.approval.title)).collect();
-            if titles.len() > MAX_GROUP_TITLES {
-                let others = titles.split_off(MAX_GROUP_TITLES).len();
-                titles.push(format!("and {others} more"));
-            }
-            titles.join("\n")
+            abridged(chosen.map(|(one, _)| escape(&one.approval.title)).collect())
         };
         let is_common = |detail: &&(&'static str, String)| {
             notices.iter().all(|one| one.details.contains(detail))
@@ -248,6 +242,15 @@ impl Notice {
         lines.extend(self.link.as_deref().and_then(style.link));
         lines.join("\n")
     }
+}
+
+/// The first items, one on each line, and the number of the others.
+fn abridged(mut items: Vec<String>) -> String {
+    if items.len() > MAX_LIST_ITEMS {
+        let others = items.split_off(MAX_LIST_ITEMS).len();
+        items.push(format!("and {others} more"));
+    }
+    items.join("\n")
 }
 
 fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
@@ -368,32 +371,38 @@ impl Message {
         }
     }
 
-    /// Announces a stop or a resume.
+    /// Announces a stop or a resume that is the same in each of the namespaces.
     pub(super) fn of_stop(
         event: &StopEvent,
-        namespace: &Namespace,
+        namespaces: &[Namespace],
         public_url: Option<&PublicUrl>,
     ) -> Self {
-        let stop = convert::stop_of_event(namespace, event);
+        let stop = convert::stop_of_event(&Namespace::default_namespace(), event);
         let what = display::stopped(&stop.workspace_id, &stop.requester);
         let (word, fixed_subject) = if event.resumes {
             ("Resumed", "Operations resumed")
         } else {
             ("Stopped", "Operations are stopped")
         };
-        let namespace_name = if *namespace == Namespace::default_namespace() {
-            String::new()
-        } else {
-            escape(namespace.as_str())
+        let (scope, names, link) = match namespaces {
+            [namespace] => {
+                let is_default = *namespace == Namespace::default_namespace();
+                let name = if is_default { String::new() } else { escape(namespace.as_str()) };
+                let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
+                (String::new(), ("Namespace", name), link)
+            }
+            many => {
+                let names = many.iter().map(|namespace| escape(namespace.as_str())).collect();
+                (format!(" in {} namespaces", many.len()), ("Namespaces", abridged(names)), None)
+            }
         };
         let details = vec![
-            ("Namespace", namespace_name),
+            names,
             ("By", escape(event.actor.as_str())),
             ("Why", escape_lines(event.reason.as_str())),
         ];
-        let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
-        let subject = format!("{word}: {}", escape(&what));
-        let fixed_subject = fixed_subject.to_owned();
+        let subject = format!("{word}{scope}: {}", escape(&what));
+        let fixed_subject = format!("{fixed_subject}{scope}");
         Self {
             subject,
             fixed_subject,

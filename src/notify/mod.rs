@@ -12,6 +12,7 @@
 //! | `worker` | the lease of an endpoint, attempts and delays |
 //! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
 //! | `digest` | batches events into digests for people |
+//! | `stop_queue` | the order in which people are notified of stops |
 //! | `new_passkeys` | announces each new passkey |
 //! | `message`, `escape` | message content and escaping |
 //! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
@@ -42,6 +43,7 @@ mod recipient;
 mod schedule;
 mod slack;
 mod source;
+mod stop_queue;
 mod teams;
 mod topics;
 mod webhook;

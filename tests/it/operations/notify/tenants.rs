@@ -1,8 +1,8 @@
 //! Tenants that share an endpoint do not delay each other.
 
-use approval_api::names::Namespace;
+use approval_api::names::{Namespace, Principal, Text};
 use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header::RETRY_AFTER};
 
 use super::{Endpoint, INBOX, Receiver, programs::until_followed};
 use crate::{
@@ -190,6 +190,67 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
     let _server = endpoint.server(&database.url).await;
     for expected in ["agent0", "agent3", "Operations are stopped", "agent2"] {
+        let body = next_body(&mut chat).await;
+        assert!(body.contains(expected), "{expected} is not in {body}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stops_of_a_restore_share_one_message() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = chat_endpoint(&chat, "");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    server.stop().await;
+    let tenants: Vec<_> = (100..400).map(|n| Namespace::parse(format!("t{n}")).unwrap()).collect();
+    let owner = Principal::parse("database:owner").unwrap();
+    let reason = Text::parse("a restore").unwrap();
+    database.owners_store().stop_namespaces(&tenants, &owner, &reason).await.unwrap();
+
+    let server = endpoint.server(&database.url).await;
+    let body = next_body(&mut chat).await;
+    for expected in ["Stopped in 300 namespaces: everything", "and 297 more", "a restore"] {
+        assert!(body.contains(expected), "{expected} is not in {body}");
+    }
+    let stop = StopRequest { reason: "an incident".to_owned(), ..Default::default() };
+    server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
+    let body = next_body(&mut chat).await;
+    assert!(body.contains("an incident"), "{body}");
+    while saved_cursor(&database, "t399").await == 0 {
+        poll::pause().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
+    let database = Database::new().await;
+    let mut chat = Receiver::new().await;
+    let endpoint = chat_endpoint(&chat, "");
+    let server = endpoint.server(&database.url).await;
+    until_followed(&database, "chat").await;
+    server.stop().await;
+    let without = ServerBuilder::new(&database.url).spawn().await;
+    let mut alice = without.caller("alice").await;
+    for number in 0..3 {
+        let stop = StopRequest {
+            namespace: "acme".to_owned(),
+            requester: format!("agent{number}"),
+            reason: "a drill".to_owned(),
+            ..Default::default()
+        };
+        alice.approvals.stop(stop).await.expect("stopped");
+    }
+    require(&without.caller("backend").await, "other", "unrelated").await;
+    // The message about the request becomes due during the first delay.
+    chat.answers_once(StatusCode::TOO_MANY_REQUESTS, (RETRY_AFTER, "3"));
+    for status in [StatusCode::OK, StatusCode::TOO_MANY_REQUESTS].repeat(2) {
+        chat.answers_once(status, (RETRY_AFTER, "1"));
+    }
+    let _server = endpoint.server(&database.url).await;
+    for expected in ["agent0", "unrelated", "agent1", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
     }
