@@ -3,7 +3,7 @@
 //! So an import uses one connection however many calls it makes at once, and a stop waits for at
 //! most one of its transactions on each server.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -83,21 +83,24 @@ impl Executor {
 async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
     let TreeQueues { waiting, turns, lock_waits } = &shared.tree_changes;
     let lane = Lane::Of(namespace.clone());
+    let mut is_blocked = false;
     while let Ok(turn) = turns.acquire().await {
         let Some(mut jobs) = waiting.take(&lane) else { return };
         jobs.retain(|job| job.permissions.call.timeout_error().is_none());
         let Some(first) = jobs.first() else { continue };
         let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
         waiting.put_back(&lane, jobs.split_off(size));
-        let lock_wait = lock_waits.try_acquire().ok();
+        // The first attempt never waits, so imports leave the permits to those who need them.
+        let was_blocked = mem::take(&mut is_blocked);
+        let lock_wait = if was_blocked { lock_waits.try_acquire().ok() } else { None };
         let lock_mode = if lock_wait.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
         let batch = run_batch(shared.store.clone(), namespace.clone(), jobs, lock_mode);
         // In a separate task, so that a panic fails only these callers and the queue continues.
         match tokio::spawn(batch).await {
             Ok(unanswered) => {
-                let is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
+                is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
                 waiting.put_back(&lane, unanswered);
-                if is_blocked {
+                if is_blocked && was_blocked {
                     drop(turn);
                     tokio::time::sleep(LOCK_RETRY_DELAY).await;
                 }

@@ -14,7 +14,12 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesOrdered};
 use jiff::Timestamp;
 
 use super::*;
-use crate::{rng::Rng, service::principal};
+use crate::{
+    database,
+    rng::Rng,
+    service::principal,
+    tcp_proxy::{CommitAction, Proxy},
+};
 
 fn workspace(id: &str) -> WorkspaceId {
     WorkspaceId::parse(id).unwrap()
@@ -115,6 +120,63 @@ async fn change_that_the_database_refuses_fails_no_other() {
     let changes = vec![put("a", ""), put("bad", "a"), put("b", "a")];
     let results = submit_all(&Executor::new(database.store()), changes).await;
     assert!(matches!(results[..], [Ok(_), Err(_), Ok(_)]), "{results:?}");
+}
+
+#[tokio::test]
+async fn no_result_is_certain_after_an_unconfirmed_commit() {
+    let database = Database::new().await;
+    let proxy = Proxy::new(&database.url).await;
+    let executor = Executor::new(database::store(&proxy.url));
+    submit(&executor, put("a", ""), Scope::All).await.unwrap();
+    // The second change closes a cycle only if the first has taken effect.
+    let changes = vec![put("b", "a"), put("a", "b")];
+    proxy.each(|| CommitAction::AnswerLost);
+    let results = submit_all(&executor, changes.clone()).await;
+    assert_eq!(results, [Err(Error::OutcomeUnknown), Err(Error::StoreUnavailable)]);
+
+    proxy.each(|| CommitAction::Passed);
+    let results = submit_all(&executor, changes).await;
+    assert!(matches!(results[..], [Ok(_), Err(Error::WorkspaceCycle)]), "{results:?}");
+    assert_eq!(transactions(&database, "WORKSPACE_CREATED").await, 1, "a root has no event");
+}
+
+#[tokio::test]
+async fn change_queues_for_its_log_beside_two_slow_imports() {
+    let database = Database::new().await;
+    let executor = Executor::new(database.store());
+    let submit_in = async |namespace: &str, change| {
+        let namespace = Namespace::parse(namespace).unwrap();
+        executor.change_tree(&namespace, change, Scope::All, CommitPermissions::default()).await
+    };
+    for namespace in ["acme", "globex", "busy"] {
+        for id in ["root", "w1"] {
+            submit_in(namespace, put(id, "")).await.unwrap();
+        }
+    }
+    // The imports get their logs at once, and only their writes are slow.
+    let owner = database.connect().await;
+    let locks = "BEGIN;
+        SELECT FROM approval_authority.workspaces WHERE namespace <> 'busy' FOR UPDATE;
+        SELECT FROM approval_authority.log_locks WHERE namespace = 'busy' FOR UPDATE";
+    owner.batch_execute(locks).await.unwrap();
+    let until_waiting = async |count| {
+        while database.waiting_for_locks().await < count {
+            crate::poll::pause().await;
+        }
+    };
+    let (acme, globex, busy, ()) = tokio::join!(
+        submit_in("acme", put("w1", "root")),
+        submit_in("globex", put("w1", "root")),
+        async {
+            until_waiting(2).await;
+            submit_in("busy", put("w1", "root")).await
+        },
+        async {
+            until_waiting(3).await;
+            owner.batch_execute("ROLLBACK").await.unwrap();
+        },
+    );
+    assert!(acme.is_ok() && globex.is_ok() && busy.is_ok(), "{acme:?} {globex:?} {busy:?}");
 }
 
 fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
