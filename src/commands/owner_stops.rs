@@ -10,7 +10,7 @@ use approval_api::{
 use approval_core::approval::stop::{OWNER_AUTHENTICATOR, Stop};
 use approval_display as display;
 use approval_display::short_id;
-use approval_store::{Store, schema::role::LogPrivileges};
+use approval_store::{Store, schema::role::LogPrivileges, stops::restore::Resumed};
 
 use crate::{commands::open_store::open_as_owner, config::Config, proto::convert};
 
@@ -45,8 +45,16 @@ pub(super) async fn force_resume(arguments: ForceResume, config: &Path) -> Resul
     let mut stops = store.active_stops().await?;
     if restore {
         stops.retain(Stop::is_from_restore);
-        let count = store.resume_namespaces(&stops, &owner, &reason).await?;
+        let Resumed { count, locked } = store.resume_namespaces(&stops, &owner, &reason).await?;
         print_line!("resumed the restore's stops: {count}");
+        if !locked.is_empty() {
+            let names: Vec<&str> = locked.iter().map(Namespace::as_str).collect();
+            bail!(
+                "still stopped, because another transaction has locked the event log: {}; end \
+                 that transaction, and run this command again",
+                names.join(", ")
+            );
+        }
     } else {
         let stop = find(&stops, &wanted.unwrap_or_default())?;
         store.resume(stop, &owner, &[], reason).await?;

@@ -33,7 +33,7 @@ macro_rules! stop {
 // They use the macro, so they come after it.
 pub mod changes;
 mod covering;
-mod restore;
+pub mod restore;
 
 /// After a failover, the clock of the new primary can be behind that of the old one. Ids sort by
 /// time.

@@ -1,5 +1,7 @@
 //! Creates and resumes the stops of a restore, for many namespaces in each transaction.
 
+use std::collections::VecDeque;
+
 use approval_api::names::{Namespace, Principal, Text};
 use approval_core::approval::{
     Entry,
@@ -34,6 +36,15 @@ RETURNING ",
     stop!()
 );
 
+/// The result of [`Store::resume_namespaces`].
+#[derive(Debug, Default)]
+pub struct Resumed {
+    /// Leaves out the stops that somebody else had resumed already.
+    pub count: usize,
+    /// The namespaces that stay stopped, because another transaction holds their log's lock.
+    pub locked: Vec<Namespace>,
+}
+
 impl Store {
     /// Stops everything in some namespaces, which must have no open approvals. For the schema's
     /// owner. After a failure, some may be stopped.
@@ -60,31 +71,47 @@ impl Store {
         Ok(())
     }
 
-    /// Resumes stops, at most one in each namespace, and returns how many were still active. After
-    /// a failure, some may be resumed.
+    /// Resumes stops, at most one in each namespace. A locked log keeps only its own stop active.
+    /// After a failure, some may be resumed.
     pub async fn resume_namespaces(
         &self,
         stops: &[Stop],
         owner: &Principal,
         reason: &Text,
-    ) -> Result<usize, StoreError> {
-        let mut count = 0;
-        for stops in stops.chunks(MAX_LOGS_PER_TRANSACTION) {
-            let names = column(stops, |stop| stop.namespace.as_str());
-            let ids = column(stops, |stop| stop.id);
-            let tx = self.begin().await?;
-            let (heads, time) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
-            let mut entries = Vec::new();
-            for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
-                let resumed = stop(&Columns::of(row))?;
-                let actor = owner.clone();
-                let reason = reason.clone();
-                let event = StopEvent { resumes: true, actor, reason, time, ..resumed.event() };
-                entries.push((resumed.namespace, Entry::Stop(event)));
+    ) -> Result<Resumed, StoreError> {
+        let mut resumed = Resumed::default();
+        let mut chunks: VecDeque<&[Stop]> = stops.chunks(MAX_LOGS_PER_TRANSACTION).collect();
+        while let Some(chunk) = chunks.pop_front() {
+            match (self.resume_together(chunk, owner, reason).await, chunk) {
+                (Ok(count), _) => resumed.count += count,
+                (Err(StoreError::Busy(_)), [stop]) => resumed.locked.push(stop.namespace.clone()),
+                (Err(StoreError::Busy(_)), _) => chunks.extend(chunk.chunks(1)),
+                (Err(failure), _) => return Err(failure),
             }
-            self.commit_events(tx, heads, &entries).await?;
-            count += entries.len();
         }
-        Ok(count)
+        Ok(resumed)
+    }
+
+    /// Resumes stops in one transaction, and returns how many were still active.
+    async fn resume_together(
+        &self,
+        stops: &[Stop],
+        owner: &Principal,
+        reason: &Text,
+    ) -> Result<usize, StoreError> {
+        let names = column(stops, |stop| stop.namespace.as_str());
+        let ids = column(stops, |stop| stop.id);
+        let tx = self.begin().await?;
+        let (heads, time) = log::lock_and_read_heads(&tx, &names, LockMode::Wait).await?;
+        let mut entries = Vec::new();
+        for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
+            let resumed = stop(&Columns::of(row))?;
+            let actor = owner.clone();
+            let reason = reason.clone();
+            let event = StopEvent { resumes: true, actor, reason, time, ..resumed.event() };
+            entries.push((resumed.namespace, Entry::Stop(event)));
+        }
+        self.commit_events(tx, heads, &entries).await?;
+        Ok(entries.len())
     }
 }

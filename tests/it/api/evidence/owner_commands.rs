@@ -199,6 +199,28 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn locked_log_keeps_only_its_own_namespace_stopped_after_a_restore() {
+    let site = Site::new().await;
+    site.migrate("--new-history", "--stopped").await;
+    let session = site.database.connect().await;
+    let lock =
+        "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = 'acme' FOR UPDATE";
+    session.batch_execute(lock).await.unwrap();
+    let resume =
+        async || site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
+    let partly = resume().await;
+    assert_eq!(partly.status.code(), Some(1), "{partly:?}");
+    assert!(String::from_utf8_lossy(&partly.stderr).contains("event log: acme;"), "{partly:?}");
+    let active = site.database.store().active_stops().await.unwrap();
+    assert_eq!(Vec::from_iter(active.iter().map(|stop| stop.namespace.as_str())), ["acme"]);
+
+    session.batch_execute("ROLLBACK").await.unwrap();
+    let rest = resume().await;
+    assert!(String::from_utf8_lossy(&rest.stdout).contains("No stops are active"), "{rest:?}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn released_budgets_allow_operations_and_still_count_known_uses() {
     let site = Site::new().await;
     let policy = policy_text() + &recipe("Budgets");
