@@ -104,3 +104,19 @@ async fn long_wait_spans_calls_with_one_key_and_one_approval() {
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert_eq!(fake.keys(), vec![fake.keys()[0].clone(); 4]);
 }
+
+#[tokio::test]
+async fn long_wait_pauses_when_the_server_ignores_it() {
+    let fake = Fake::new(|asked| {
+        let mut response = approved_response(asked);
+        response.approval.as_mut().expect("an approval").set_state(ApprovalState::Pending);
+        response.set_outcome(Outcome::Pending);
+        Ok(response)
+    });
+    let fake = fake.await;
+    let backend = Person::of("backend", fake.address);
+    let ran = backend.runs(&["require", "w1", "delete_workspace", "--wait", "2s"]).await;
+    assert_eq!(ran.code, Some(3), "{ran:?}");
+    let calls = fake.keys().len();
+    assert!(calls <= 4, "one creates the request, and then one a second, but there were {calls}");
+}

@@ -254,6 +254,24 @@ async fn allowed_call_takes_one_check_and_fails_without_the_authority() {
 }
 
 #[tokio::test]
+async fn held_call_pauses_when_the_server_ignores_its_wait() {
+    let database = Database::new().await;
+    let no_waiting_calls = "[limits]\ncalls_per_principal = 1\n";
+    let builder = ServerBuilder::new(&database.url).policy(&policy());
+    let mut server = builder.config(no_waiting_calls).spawn().await;
+    let admin = server.admin().await;
+    let token = Token::of("backend");
+    let address = server.address.to_string();
+    let mut client = Peer::start(wrapper(&address, &token, &["--wait", "2s"], &["cat"]));
+    let held = client.exchange(write(1, "a.txt")).await;
+    assert!(text(&held).contains("is pending"), "{held}");
+    let page = numbers(admin).await.into_iter();
+    let handled = page.filter(|(name, _)| name.starts_with("grpc_server_handled_total"));
+    let calls: f64 = handled.map(|(_, count)| count).sum();
+    assert!((1.0..=6.0).contains(&calls), "the first, and then two a second, but not {calls}");
+}
+
+#[tokio::test]
 async fn observed_calls_pass_at_once_and_an_enforced_tool_is_held() {
     let backend = r#"
 [backends.files]
