@@ -26,6 +26,16 @@ fn split_gated_command<'a, 'w>(
     (arguments, &[])
 }
 
+/// Whether the command may begin among the `own` arguments from [`split_gated_command`], because
+/// the shell may expand one of them to `--`.
+fn may_hide_gated_command(program: &str, own: &[&Word], command: &[&Word]) -> bool {
+    let may_run =
+        |first: &&Word| matches!(first.as_str(), "run" | "mcp") || !first.text.is_literal();
+    program == "approvalctl"
+        && own.first().is_some_and(may_run)
+        && (command.is_empty() || own.iter().any(|word| !word.text.is_literal()))
+}
+
 impl Walker<'_, '_> {
     pub(super) fn look_inside(
         &mut self,
@@ -67,6 +77,11 @@ impl Walker<'_, '_> {
                 let (arguments, command) = split_gated_command(program, arguments);
                 if !command.is_empty() {
                     self.run(command, &context.deeper()?)?;
+                }
+                if may_hide_gated_command(program, arguments, command) {
+                    let own_words = &words[..=arguments.len()];
+                    let own_part = self.call(own_words, context)?;
+                    self.search(Wrapper::Unknown, &own_part, own_words, context)?;
                 }
                 if !context.may_be_other_code {
                     self.secrets.note_settings(program, arguments);
