@@ -9,7 +9,11 @@ use std::{
 };
 
 use approval_client::proto::{Approval, RequireApprovalRequest};
-use nix::pty::{Winsize, openpty};
+use nix::{
+    pty::{Winsize, openpty},
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use tokio::{
     process::{Child, Command},
     sync::mpsc,
@@ -164,6 +168,11 @@ impl Terminal {
             self.screen.truncate(from);
             self.screen.push_str(&String::from_utf8_lossy(&bytes));
         }
+    }
+
+    /// Signals only the program, not its process group.
+    pub fn signal(&self, signal: Signal) {
+        kill(Pid::from_raw(self.child.id().unwrap().cast_signed()), signal).unwrap();
     }
 
     pub fn types(&mut self, keys: &str) {

@@ -11,10 +11,7 @@ use approval_client::proto::{
     Approval, ApprovalState, DecideRequest, Decision, ListApprovalsRequest, OperationResult,
     context::context,
 };
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
+use nix::sys::signal::Signal;
 use serde_json::json;
 use tokio::process::Command;
 
@@ -56,10 +53,6 @@ async fn assert_exit(server: SocketAddr, options: &[&str], code: i32) -> String 
     let out = if code == 0 { "ran\n" } else { "" };
     assert_eq!((ran.code, ran.out.as_str()), (Some(code), out), "{options:?}: {ran:?}");
     ran.err
-}
-
-fn send(job: &Terminal, signal: Signal) {
-    kill(Pid::from_raw(job.child.id().unwrap().cast_signed()), signal).unwrap();
 }
 
 async fn newest(viewer: &Caller) -> Approval {
@@ -225,7 +218,7 @@ async fn signal_during_the_wait_leaves_the_request_open() {
     let (_database, server) = TestServer::new().await;
     let mut job = Terminal::start(job(server.address, WAITING, &["true"]));
     job.shows("waiting: ").await;
-    send(&job, Signal::SIGTERM);
+    job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert!(code == Some(1) && screen.contains("did not run"), "{code:?}: {screen}");
     assert_eq!(newest(&server.caller("alice").await).await.state(), ApprovalState::Pending);
@@ -243,10 +236,10 @@ async fn signals_are_forwarded_to_a_separate_process_group() {
     for signal in
         [Signal::SIGHUP, Signal::SIGINT, Signal::SIGQUIT, Signal::SIGUSR1, Signal::SIGUSR2]
     {
-        send(&job, signal);
+        job.signal(signal);
         job.shows(&format!("got {signal}")).await;
     }
-    send(&job, Signal::SIGTERM);
+    job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert_eq!(code, Some(9), "{screen}");
 }
@@ -260,11 +253,11 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
     job.types("yes\n");
     job.shows("ready").await;
     // Delays any copy of the signal, which could otherwise merge with the original.
-    send(&job, Signal::SIGSTOP);
+    job.signal(Signal::SIGSTOP);
     job.types("\x03");
     job.shows("interrupted").await;
-    send(&job, Signal::SIGCONT);
-    send(&job, Signal::SIGTERM);
+    job.signal(Signal::SIGCONT);
+    job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert_eq!((code, screen.matches("interrupted").count()), (Some(0), 1), "{screen}");
 }

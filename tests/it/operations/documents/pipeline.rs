@@ -3,6 +3,7 @@
 use std::{env, fs, path::Path};
 
 use approval_client::proto::{Approval, OperationResult};
+use nix::sys::signal::Signal;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -60,7 +61,10 @@ impl Pipeline {
 
     fn job(&self) -> Command {
         let text = section(HEADING);
-        self.shell(text.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap())
+        let script = text.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
+        // From a file, as CI runners do. With `-c`, Bash would `exec` the last command by itself.
+        fs::write(self.dir.path().join("job.sh"), script).unwrap();
+        self.shell("exec bash job.sh")
     }
 
     /// Runs the job without waiting for a decision.
@@ -132,6 +136,31 @@ async fn stale_plan_is_not_applied() {
     assert!(code == Some(8) && screen.contains("Saved plan is stale"), "{code:?}: {screen}");
     assert_eq!(pipeline.newest().await.result(), OperationResult::Failed);
     assert_eq!(pipeline.provisioner_runs(), 0);
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn signal_to_the_jobs_shell_ends_the_wait() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    let mut job = Terminal::start(pipeline.job());
+    job.shows("waiting: ").await;
+    job.signal(Signal::SIGTERM);
+    job.shows("the command did not run").await;
+    assert_eq!(job.ends().await.0, Some(1));
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn late_approval_does_not_undo_a_newer_deployment() {
+    let pipeline = Pipeline::new(CONFIGURATION).await;
+    pipeline.exits_with(3).await;
+    let older = pipeline.newest().await;
+    pipeline.configure(&CONFIGURATION.replace("echo applied", "echo newer"));
+    pipeline.exits_with(3).await;
+    pipeline.alice.approve(&pipeline.newest().await.id).await;
+    pipeline.exits_with(0).await;
+    let older = pipeline.alice.get(&older.id).await.unwrap();
+    assert!(older.series.is_some_and(|series| series.last_run.is_some()));
 }
 
 #[tokio::test]
