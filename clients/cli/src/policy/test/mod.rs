@@ -26,7 +26,8 @@ pub(crate) struct TestArgs {
     policy: PathBuf,
     /// A TOML file of named examples, each with its expected outcome.
     tests: PathBuf,
-    /// The server's configuration file, if its proxy settings differ from the defaults.
+    /// The server's configuration file. Without it, tests assume the default proxy settings and a
+    /// redaction key.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
 }
