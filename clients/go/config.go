@@ -60,14 +60,12 @@ func (c *Config) check() error {
 // connect returns a lazy connection to one endpoint.
 func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 	at, err := url.Parse(endpoint)
-	if err != nil {
-		return nil, err
+	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
+		return nil, fmt.Errorf("%s: must be https://HOST:PORT, or http on this machine", endpoint)
 	}
 	host, port := at.Hostname(), at.Port()
 	transport := insecure.NewCredentials()
 	switch {
-	case host == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http":
-		return nil, fmt.Errorf("%s: must be https://HOST:PORT, or http on this machine", endpoint)
 	case at.Scheme == "https":
 		transport = credentials.NewTLS(c.TLS)
 		port = cmp.Or(port, "443")

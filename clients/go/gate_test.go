@@ -7,6 +7,7 @@ import (
 	"math/rand"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -166,6 +167,13 @@ func TestTokenIsReadForEachCall(t *testing.T) {
 	os.Remove(token)
 	if third := seen(); first != "Bearer one" || second != "Bearer two" || third != second {
 		t.Error(first, second, third)
+	}
+}
+
+func TestEndpointWithoutASchemeGetsAdvice(t *testing.T) {
+	_, err := approvals.NewGate(approvals.Config{Endpoints: []string{"127.0.0.1:50051"}})
+	if err == nil || !strings.Contains(err.Error(), "must be https://HOST:PORT") {
+		t.Fatalf("got %v", err)
 	}
 }
 
