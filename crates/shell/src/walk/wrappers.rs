@@ -26,14 +26,22 @@ fn split_gated_command<'a, 'w>(
     (arguments, &[])
 }
 
-/// Whether the command may begin among the `own` arguments from [`split_gated_command`], because
-/// the shell may expand one of them to `--`.
-fn may_hide_gated_command(program: &str, own: &[&Word], command: &[&Word]) -> bool {
-    let may_run =
-        |first: &&Word| matches!(first.as_str(), "run" | "mcp") || !first.text.is_literal();
-    program == "approvalctl"
-        && own.first().is_some_and(may_run)
-        && (command.is_empty() || own.iter().any(|word| !word.text.is_literal()))
+/// The known commands that `approvalctl` would run if the shell expanded the word before them to
+/// `--`.
+fn commands_after_expansions<'a, 'w>(
+    program: &str,
+    arguments: &'a [&'w Word],
+) -> Vec<&'a [&'w Word]> {
+    let may_expand = |word: &Word| !word.text.is_literal() || word.as_str().contains('{');
+    let may_run = |first: &&Word| matches!(first.as_str(), "run" | "mcp") || may_expand(first);
+    if program != "approvalctl" || !arguments.first().is_some_and(may_run) {
+        return Vec::new();
+    }
+    let own = arguments.windows(2).take_while(|pair| pair[0].as_str() != "--");
+    let starts_command =
+        |pair: &[&Word]| may_expand(pair[0]) && rules::is_named(&program_name(pair[1].as_str()));
+    let starts = own.enumerate().filter(|(_, pair)| starts_command(pair));
+    starts.map(|(at, _)| &arguments[at + 1..]).collect()
 }
 
 impl Walker<'_, '_> {
@@ -74,14 +82,12 @@ impl Walker<'_, '_> {
             _ if interprets => self.search(Wrapper::Interpreter, call, words, context),
             _ if call.matches(&LOCAL) => self.search(Wrapper::Local, call, words, context),
             program if rules::is_known(program) => {
+                for command in commands_after_expansions(program, arguments) {
+                    self.run(command, &context.deeper()?)?;
+                }
                 let (arguments, command) = split_gated_command(program, arguments);
                 if !command.is_empty() {
                     self.run(command, &context.deeper()?)?;
-                }
-                if may_hide_gated_command(program, arguments, command) {
-                    let own_words = &words[..=arguments.len()];
-                    let own_part = self.call(own_words, context)?;
-                    self.search(Wrapper::Unknown, &own_part, own_words, context)?;
                 }
                 if !context.may_be_other_code {
                     self.secrets.note_settings(program, arguments);

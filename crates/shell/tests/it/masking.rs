@@ -58,6 +58,10 @@ fn literal_secrets_are_masked() {
         ("acme -H 'Authorization: Basic YTpi=='", "acme -H 'Authorization: Basic █'"),
         ("echo ghp_0123456789abcdef | acme login", "echo █ | acme login"),
         ("cat > a <<E\nURL=postgres://a:b@db\nE", "cat > a <<E\nURL=postgres://a:█@db\nE"),
+        (
+            r#"approvalctl run "$W" a --context '{"db":"postgres://a:b@db","c":"d e"}' -- ls"#,
+            r#"approvalctl run "$W" a --context '{"db":"postgres://a:█@db","c":"d e"}' -- ls"#,
+        ),
         ("TOKEN=a ls; : > b", "TOKEN=█ ls; : > b"),
         ("URL=redis://:abc@cache ./run", "URL=redis://:█@cache ./run"),
         ("curl -H 'Authorization: Bearer a.b-c' x", "curl -H 'Authorization: Bearer █' x"),
