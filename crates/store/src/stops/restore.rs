@@ -1,6 +1,6 @@
 //! Creates and resumes the stops of a restore, for many namespaces in each transaction.
 
-use std::collections::VecDeque;
+use std::slice;
 
 use approval_api::names::{Namespace, Principal, Text};
 use approval_core::approval::{
@@ -16,6 +16,10 @@ use crate::{
     lock_mode::LockMode,
     log::{self, MAX_LOGS_PER_TRANSACTION},
 };
+
+/// How many locked logs a resume skips before it fails. Each costs a lock timeout, and more suggest
+/// that a whole table is locked.
+const MAX_LOCKED_LOGS: usize = 5;
 
 /// As with any stop, its time is not before that of the newest approval.
 const INSERT: &str = concat!(
@@ -71,7 +75,7 @@ impl Store {
         Ok(())
     }
 
-    /// Resumes stops, at most one in each namespace. A locked log keeps only its own stop active.
+    /// Resumes stops, at most one in each namespace. It skips the first few logs that stay locked.
     /// After a failure, some may be resumed.
     pub async fn resume_namespaces(
         &self,
@@ -80,13 +84,21 @@ impl Store {
         reason: &Text,
     ) -> Result<Resumed, StoreError> {
         let mut resumed = Resumed::default();
-        let mut chunks: VecDeque<&[Stop]> = stops.chunks(MAX_LOGS_PER_TRANSACTION).collect();
-        while let Some(chunk) = chunks.pop_front() {
-            match (self.resume_together(chunk, owner, reason).await, chunk) {
-                (Ok(count), _) => resumed.count += count,
-                (Err(StoreError::Busy(_)), [stop]) => resumed.locked.push(stop.namespace.clone()),
-                (Err(StoreError::Busy(_)), _) => chunks.extend(chunk.chunks(1)),
-                (Err(failure), _) => return Err(failure),
+        for chunk in stops.chunks(MAX_LOGS_PER_TRANSACTION) {
+            match self.resume_together(chunk, owner, reason).await {
+                Err(StoreError::Busy(_)) => {}
+                count => {
+                    resumed.count += count?;
+                    continue;
+                }
+            }
+            for stop in chunk {
+                match self.resume_together(slice::from_ref(stop), owner, reason).await {
+                    Err(StoreError::Busy(_)) if resumed.locked.len() < MAX_LOCKED_LOGS => {
+                        resumed.locked.push(stop.namespace.clone());
+                    }
+                    count => resumed.count += count?,
+                }
             }
         }
         Ok(resumed)

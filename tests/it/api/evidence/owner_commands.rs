@@ -3,15 +3,17 @@
 
 use std::process::Output;
 
-use approval_api::names::Namespace;
+use approval_api::names::{Namespace, Principal, Text};
 use approval_client::proto::{
     EventType, Outcome, RequireApprovalRequest, WatchStart, watch_approvals_response::Message,
 };
+use approval_store::StoreError;
 use tonic::Code;
 
 use super::{Site, one_operation};
 use crate::{
     api::policy::budgets::refund,
+    database::Database,
     guarantees::fail_closed::stops::{is_stopped, resume, stop, stops},
     harness::{Caller, refusal, request},
     operations::documents::{recipe, section},
@@ -217,6 +219,23 @@ async fn locked_log_keeps_only_its_own_namespace_stopped_after_a_restore() {
     session.batch_execute("ROLLBACK").await.unwrap();
     let rest = resume().await;
     assert!(String::from_utf8_lossy(&rest.stdout).contains("No stops are active"), "{rest:?}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn resuming_a_restore_gives_up_if_all_logs_are_locked() {
+    let database = Database::new().await;
+    let store = database.owners_store();
+    let tenants: Vec<_> = (0..7).map(|n| Namespace::parse(format!("t{n}")).unwrap()).collect();
+    let owner = Principal::parse("database:owner").unwrap();
+    let reason = Text::parse("a restore").unwrap();
+    store.stop_namespaces(&tenants, &owner, &reason).await.unwrap();
+    let stops = store.active_stops().await.unwrap();
+    let session = database.connect().await;
+    let lock = "BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE";
+    session.batch_execute(lock).await.unwrap();
+    let resumed = store.resume_namespaces(&stops, &owner, &reason).await;
+    assert!(matches!(resumed, Err(StoreError::Busy(_))), "{resumed:?}");
 }
 
 #[tokio::test]
