@@ -158,7 +158,10 @@ impl Schedule {
 
     /// The namespaces whose turns come next.
     pub(super) fn upcoming(&self, limit: usize) -> Vec<(&Namespace, Option<Position>)> {
-        let backlogs = self.retries.iter().take(limit / 2).chain(&self.ready).take(limit);
+        let newest_count = if self.is_receiver_down() { limit / 4 } else { 0 };
+        let newest = self.ready.iter().rev().take(newest_count);
+        let oldest = self.ready.iter().take(self.ready.len().saturating_sub(newest_count));
+        let backlogs = self.retries.iter().take(limit / 2).chain(newest).chain(oldest).take(limit);
         backlogs.map(|backlog| (&backlog.namespace, Some(backlog.cursor))).collect()
     }
 
@@ -238,6 +241,7 @@ mod tests {
         let mut schedule = with_receiver_down(0..1_000, now);
         insert(&mut schedule, 1_000..1_001);
         for expected in ["1000", "16", "999", "17"] {
+            assert!(schedule.upcoming(4).iter().any(|(next, _)| next.as_str() == expected));
             now += PROBE_INTERVAL;
             let probe = schedule.start_turn(now).unwrap();
             assert_eq!(probe.namespace.as_str(), expected);
