@@ -151,7 +151,7 @@ async fn signal_to_the_jobs_shell_ends_the_wait() {
 
 #[tokio::test]
 #[ignore = "needs OpenTofu"]
-async fn late_approval_does_not_undo_a_newer_deployment() {
+async fn newer_deployment_makes_an_older_request_stale() {
     let pipeline = Pipeline::new(CONFIGURATION).await;
     pipeline.exits_with(3).await;
     let older = pipeline.newest().await;
