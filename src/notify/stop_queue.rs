@@ -1,10 +1,10 @@
-//! Decides which stops and resumes people are notified of next. Namespaces take turns, and the same
-//! stop in many namespaces becomes one message, so that a restore cannot bury an emergency stop.
+//! Decides which stops and resumes people are notified of next. Namespaces take turns, and the
+//! stops of a restore become one message, so that they cannot bury an emergency stop.
 
 use std::collections::HashSet;
 
 use approval_api::names::{Namespace, OnBehalfOf, Principal, Text, WorkspaceId};
-use approval_core::approval::stop::StopEvent;
+use approval_core::approval::stop::{OWNER_AUTHENTICATOR, StopEvent};
 use jiff::Timestamp;
 
 use super::source::Source;
@@ -57,6 +57,10 @@ impl StopQueue {
     /// namespace was resumed after it was stopped again.
     pub(super) fn next(&self) -> Option<(&Source, Vec<Namespace>)> {
         let first = self.0.first()?;
+        // A shared message names only a few namespaces, so anybody else could hide one in it.
+        if first.content.actor.authenticator() != OWNER_AUTHENTICATOR {
+            return Some((&first.source, vec![first.source.namespace.clone()]));
+        }
         let mut seen = HashSet::new();
         let oldest = self.0.iter().filter(|stop| seen.insert(&stop.source.namespace));
         let identical = oldest.filter(|stop| stop.content == first.content);
@@ -128,6 +132,13 @@ mod tests {
     fn only_many_identical_stops_share_a_message() {
         assert_eq!(messages(stops(MAX_SEPARATE_MESSAGES)).len(), MAX_SEPARATE_MESSAGES);
         assert_eq!(messages(stops(20_000)), [(0, 20_000)]);
+    }
+
+    #[test]
+    fn approver_cannot_hide_a_resume_among_others() {
+        let actor = Principal::parse("tokens:alice").unwrap();
+        let resume = StopEvent { resumes: true, actor, ..stop() };
+        assert_eq!(messages((0..20).map(|tenant| (tenant, resume.clone()))).len(), 20);
     }
 
     #[test]
