@@ -134,7 +134,7 @@ impl Schedule {
         if has_delivered {
             self.consecutive_failures = 0;
         } else if !matches!(end, TurnEnd::Failed(_)) {
-            // The webhook subscribes to none of its events, so the turn was no probe.
+            // The webhook subscribes to none of its events, so the turn sent no request.
             self.last_start = None;
         }
         self.waiting_since.insert(backlog.namespace.clone(), event_time);

@@ -90,7 +90,7 @@ async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
         let Some(first) = jobs.first() else { continue };
         let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
         waiting.put_back(&lane, jobs.split_off(size));
-        // The first attempt never waits, so imports leave the permits to those who need them.
+        // The first attempt never waits, so imports leave the permits to blocked namespaces.
         let was_blocked = mem::take(&mut is_blocked);
         let lock_wait = if was_blocked { lock_waits.try_acquire().ok() } else { None };
         let lock_mode = if lock_wait.is_some() { LockMode::Wait } else { LockMode::SkipLocked };

@@ -43,7 +43,7 @@ RETURNING ",
 /// The result of [`Store::resume_namespaces`].
 #[derive(Debug, Default)]
 pub struct Resumed {
-    /// Leaves out the stops that somebody else had resumed already.
+    /// Excludes stops that were already resumed.
     pub count: usize,
     /// The namespaces that stay stopped, because another transaction holds their log's lock.
     pub locked: Vec<Namespace>,
