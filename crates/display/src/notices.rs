@@ -47,7 +47,8 @@ impl Notice {
     /// The whole message, with a time such as `21:04 UTC on 3 Dec`.
     pub fn text(&self, zone: TimeZone) -> String {
         let time = self.time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok());
-        let time = time.map(|time| time.to_zoned(zone).strftime("%H:%M %Z on %-d %b").to_string());
+        let time = time
+            .map(|time| time.to_zoned_datetime(zone).strftime("%H:%M %Z on %-d %b").to_string());
         format!("{}{}{}", self.before, time.unwrap_or_default(), self.after)
     }
 }

@@ -86,7 +86,7 @@ pub fn parse_time(text: &str) -> Result<Timestamp, InvalidTime> {
     // `Date` would also accept a time without an offset, and drop it.
     let date = text.parse::<Date>().ok().filter(|date| date.to_string() == text);
     let time = match date {
-        Some(date) => date.to_zoned(TimeZone::UTC).map(|midnight| midnight.timestamp()),
+        Some(date) => date.to_zoned_datetime(TimeZone::UTC).map(|midnight| midnight.timestamp()),
         None => text.parse(),
     };
     time.map_err(|_| InvalidTime)
@@ -107,6 +107,15 @@ pub fn retention_warning(deleted_until: ProtoTimestamp) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// jiff 0.2 rounded such an offset to a second.
+    #[test]
+    fn fraction_of_an_offset_is_kept() {
+        assert_eq!(
+            parse_time("2027-01-01T01:00:01+01:00:00.5").unwrap().to_string(),
+            "2027-01-01T00:00:00.5Z"
+        );
+    }
 
     #[test]
     fn date_is_midnight_in_utc_and_a_time_needs_an_offset() {

@@ -259,7 +259,7 @@ pub(in crate::inbox) fn search(
 fn midnight(day: &str, days_later: i8) -> Option<Timestamp> {
     let day = day.parse::<Date>().ok().filter(|day| day.year() > 0)?;
     let day = day.checked_add(days_later.days()).ok()?;
-    Some(day.to_zoned(TimeZone::UTC).ok()?.timestamp())
+    Some(day.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp())
 }
 
 /// The timestamp in an id.

@@ -52,7 +52,7 @@ async fn history_and_export_show_the_uses_that_the_person_may_see() {
     assert_eq!(alice.read("/history.csv").await.trim_start_matches('\u{feff}'), terminal.out);
     assert_eq!(orders(&alice.read(link).await), ["A-3", "<A-1>"]);
     assert_eq!(orders(&carol.read("/history.csv").await), ["A-3"]);
-    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+    let today = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date();
     let later = today + 2.days();
     assert_eq!(orders(&alice.read(&format!("/history.csv?since={later}")).await), [""; 0]);
 
@@ -102,7 +102,7 @@ async fn browser_groups_the_history_by_the_readers_days() {
     let Some(mut phone) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
     let bob = site.process.caller("bob").await;
-    let first = Timestamp::now().to_zoned(TimeZone::UTC).date() - 3.days();
+    let first = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date() - 3.days();
     let second = first + 1.days();
     for (workspace, time) in [
         ("w1", first.at(12, 0, 0, 0)),

@@ -361,7 +361,7 @@ async fn pages_show_the_reason_the_workspace_and_earlier_requests() {
         &[],
     );
 
-    let today = Timestamp::now().to_zoned(TimeZone::UTC).date();
+    let today = Timestamp::now().to_zoned_datetime(TimeZone::UTC).date();
     let [before, after] = [today - 2.days(), today + 1.day()].map(|day| format!("until={day}"));
     let deleted = "Delete workspace <bdi>w1";
     let written = "Write a secret in <bdi>w2";

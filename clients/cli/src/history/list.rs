@@ -209,14 +209,13 @@ impl List {
             return Err(CommandFailure::new(Exit::Usage, why));
         }
         let authority = self.connection.open().await?;
-        let time = |time: Timestamp| std::time::SystemTime::from(time).into();
         let request = ListApprovalsRequest {
             person: self.person,
             on_behalf_of: self.on_behalf_of,
             before_id: self.before,
             page_token: self.page_token,
-            start_time: self.since.map(time),
-            end_time: self.until.map(time),
+            start_time: self.since.map(times::to_proto),
+            end_time: self.until.map(times::to_proto),
             budget_uses: budget_uses(&self.states).into(),
             ..self.filter.request(self.states.into_iter().filter_map(State::of_approval))
         };

@@ -18,7 +18,7 @@ use crate::{
     authority::CommonArgs,
     exit::CommandFailure,
     history::list::WorkspaceFilter,
-    output::{print_stderr, table::Table},
+    output::{print_stderr, table::Table, times},
 };
 
 #[derive(Args)]
@@ -48,13 +48,12 @@ impl Stats {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         let (workspace_ids, include_descendants) = self.workspace_filter.workspaces();
-        let time = |time: Timestamp| std::time::SystemTime::from(time).into();
         let request = GetStatsRequest {
             namespace: authority.namespace.clone(),
             workspace_ids,
             include_descendants,
-            start_time: self.since.map(time),
-            end_time: self.until.map(time),
+            start_time: self.since.map(times::to_proto),
+            end_time: self.until.map(times::to_proto),
         };
         let stats = authority.report(request, async |mut api, it| api.get_stats(it).await).await?;
         output.print(&stats, || describe(&stats))?;

@@ -1,6 +1,6 @@
 //! `policy compare`: applies another policy to the recorded requests.
 
-use std::{fmt::Write, path::PathBuf, time::SystemTime};
+use std::{fmt::Write, path::PathBuf};
 
 use approval_api::{
     escape::Sentence,
@@ -21,7 +21,7 @@ use jiff::{SignedDuration, Timestamp};
 use crate::{
     authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
-    output::{paged, table::Table},
+    output::{paged, table::Table, times},
 };
 
 #[derive(Args)]
@@ -51,7 +51,7 @@ impl Compare {
         let tree = Tree(workspaces.iter().filter_map(node).collect());
         let oldest = Timestamp::now().checked_sub(self.since).unwrap_or_default();
         let mut request = ListApprovalsRequest {
-            start_time: Some(SystemTime::from(oldest.max(Timestamp::UNIX_EPOCH)).into()),
+            start_time: Some(times::to_proto(oldest.max(Timestamp::UNIX_EPOCH))),
             budget_uses: BudgetUses::Included.into(),
             ..Default::default()
         };
