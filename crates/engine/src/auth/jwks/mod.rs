@@ -40,7 +40,7 @@ pub type Thumbprint = Arc<str>;
 impl VerifyingKey {
     /// Reads a JWK. The error says why the key is not used.
     fn read(jwk: Value) -> Result<Self, String> {
-        let jwk = Jwk::deserialize(jwk).map_err(|_| "has an unknown key type")?;
+        let jwk = Jwk::deserialize(jwk).map_err(|_| "is not a valid JWK")?;
         let common = &jwk.common;
         if !matches!(common.public_key_use, None | Some(PublicKeyUse::Signature)) {
             return Err("is not a signature key".to_owned());
@@ -69,7 +69,8 @@ impl VerifyingKey {
             return Err("is for an algorithm other than RS256, ES256 or EdDSA".to_owned());
         }
         let key = DecodingKey::from_jwk(&jwk).map_err(|error| error.to_string())?;
-        let thumbprint = jwk.thumbprint(ThumbprintHash::SHA256).into();
+        let thumbprint =
+            jwk.thumbprint(ThumbprintHash::SHA256).map_err(|error| error.to_string())?.into();
         Ok(Self { id: jwk.common.key_id, algorithm, key, thumbprint })
     }
 
