@@ -6,7 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
+    fmt, mem,
     sync::{Arc, LazyLock},
 };
 
@@ -14,7 +14,7 @@ use approval_api::names::{Tag, WorkspaceId};
 use approval_core::approval::workspace::Placement;
 use approval_shell::{RuleSet, field::ShellLine};
 use cel::{
-    Context, Env, IdedExpr, Program, Value,
+    Context, Env, ExecutionError, IdedExpr, Value,
     common::ast::{CallExpr, ComprehensionExpr, Expr, LiteralValue, SelectExpr, operators as op},
 };
 use serde::Deserialize;
@@ -27,6 +27,9 @@ const STRING_FUNCTIONS: [&str; 3] = ["contains", "startsWith", "endsWith"];
 
 /// The variable with the ids of the shell rules that match.
 const RULES_VARIABLE: &str = "rules";
+
+/// The name of [`reject_nan`] in an expression. No condition can spell it.
+const REJECT_NAN: &str = "@reject_nan";
 
 /// The type of a context field that conditions read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -85,7 +88,9 @@ fn matching_rules<'a>(
 #[derive(Clone)]
 pub struct Condition {
     text: Arc<str>,
-    program: Arc<Program>,
+    expression: Arc<IdedExpr>,
+    /// `expression` after [`guard_arithmetic`].
+    guarded: Arc<IdedExpr>,
     /// The context fields that it reads.
     pub reads: BTreeSet<String>,
     /// Whether it reads `path` or `tags`.
@@ -136,12 +141,22 @@ impl Condition {
         }
         let TypeChecker { reads, reads_placement, reads_rules, .. } = check;
         let rules = reads_rules.then(|| rules.clone());
-        Ok(Self { text: text.into(), program: Arc::new(program), reads, reads_placement, rules })
+        let expression = program.expression().clone();
+        let mut guarded = expression.clone();
+        guard_arithmetic(&mut guarded);
+        Ok(Self {
+            text: text.into(),
+            expression: Arc::new(expression),
+            guarded: Arc::new(guarded),
+            reads,
+            reads_placement,
+            rules,
+        })
     }
 
     /// The parsed CEL expression.
     pub(super) fn expression(&self) -> &IdedExpr {
-        self.program.expression()
+        &self.expression
     }
 
     /// The condition as it was written.
@@ -182,10 +197,49 @@ impl Condition {
             let rules = matching_rules(fields, inputs.context, rules)?.into_iter().map(text);
             context.add_variable_from_value(RULES_VARIABLE, rules.collect::<Vec<Value>>());
         }
-        match self.program.execute(&context) {
+        context.add_function(REJECT_NAN, reject_nan).ok()?;
+        match context.resolve(&self.guarded) {
             Ok(Value::Bool(holds)) => Some(holds),
             Ok(_) | Err(_) => None,
         }
+    }
+}
+
+/// Passes the result of each calculation through [`reject_nan`].
+///
+/// Since cel 0.16, NaN compares as false, as in IEEE 754. A requester who causes `0.0 / 0.0` would
+/// then escape a refusal on `a / b > 0.5`, and match a case on its negation.
+fn guard_arithmetic(expression: &mut IdedExpr) {
+    match &mut expression.expr {
+        Expr::Call(call) => {
+            call.args.iter_mut().for_each(guard_arithmetic);
+            if matches!(
+                call.func_name.as_str(),
+                op::ADD | op::SUBSTRACT | op::MULTIPLY | op::DIVIDE
+            ) {
+                let args = vec![mem::take(expression)];
+                expression.expr =
+                    Expr::Call(CallExpr { func_name: REJECT_NAN.to_owned(), target: None, args });
+            }
+        }
+        Expr::List(list) => list.elements.iter_mut().for_each(guard_arithmetic),
+        Expr::Comprehension(comprehension) => guard_arithmetic(&mut comprehension.loop_step),
+        // The type checker allows no calculation inside these.
+        Expr::Ident(_)
+        | Expr::Literal(_)
+        | Expr::Select(_)
+        | Expr::Map(_)
+        | Expr::Struct(_)
+        | Expr::Unspecified => {}
+    }
+}
+
+fn reject_nan(value: Value) -> Result<Value, ExecutionError> {
+    match value {
+        Value::Float(number) if number.is_nan() => {
+            Err(ExecutionError::function_error(REJECT_NAN, "the result is not a number"))
+        }
+        value => Ok(value),
     }
 }
 
@@ -464,6 +518,26 @@ mod tests {
         ] {
             let result = holds(condition, refund(json!(20)), None);
             assert_eq!(result, Some(expected), "{condition}");
+        }
+    }
+
+    #[test]
+    fn calculation_without_a_result_makes_the_condition_unknown() {
+        for (condition, expected) in [
+            ("context.amount / context.amount > 0.5", None),
+            ("!(context.amount / context.amount > 0.5)", None),
+            ("context.amount / context.amount != 1", None),
+            ("!(1 in [context.amount / context.amount])", None),
+            ("1.0 / context.amount * 0.0 <= 1", None),
+            ("path.exists(one, context.amount / context.amount > 1)", None),
+            ("context.amount > 0 && context.amount / context.amount > 0.5", Some(false)),
+            ("1.0 / context.amount > 1 + 1", Some(true)),
+        ] {
+            assert_eq!(
+                holds(condition, json!({ "amount": 0 }), Some(&["w1"])),
+                expected,
+                "{condition}"
+            );
         }
     }
 
