@@ -113,10 +113,7 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 /// The authority and the backend then read them in the same way.
 pub(super) fn normalise_http2(headers: &mut HeaderMap) -> Result<(), &'static str> {
     let invalid = "a header is not valid in HTTP/1.1";
-    for (name, value) in headers.iter_mut() {
-        if HeaderName::from_bytes(name.as_str().as_bytes()).is_err() {
-            return Err(invalid);
-        }
+    for value in headers.values_mut() {
         let trimmed = value.as_bytes().trim_ascii();
         if trimmed.len() < value.len() {
             *value = HeaderValue::from_bytes(trimmed).map_err(|_| invalid)?;

@@ -117,7 +117,12 @@ async fn authority_follows_the_rule_for_host_and_headers_get_their_http1_form() 
     let got = scene.backend.last();
     assert_eq!(got.headers().get_all("host").iter().collect::<Vec<_>>(), ["api"]);
     assert_eq!(got.headers()["cookie"], "a=1; b=2");
-    assert_eq!(client.send("GET /", &[("x-\"quoted", "1")], b"").await.status(), 400);
+    // Since http 1.6, HTTP/2 cannot carry a name that HTTP/1.1 forbids.
+    for byte in 0..=u8::MAX {
+        assert!(
+            HeaderName::from_lowercase(&[byte]).is_err() || HeaderName::from_bytes(&[byte]).is_ok()
+        );
+    }
 
     // The approval shows that the authority saw the value as the backend does.
     let held = client.send(DELETE, &[("x-mode", " dry ")], b"").await;
