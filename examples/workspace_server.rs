@@ -4,10 +4,7 @@
 //!     cargo run --example workspace_server -- http://127.0.0.1:50051 TOKEN_FILE
 //!     curl -X DELETE -H 'authorization: Bearer sam-secret' http://127.0.0.1:8081/workspaces/w1
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use approval_client::{
     Gate, Operation, User,
@@ -21,6 +18,7 @@ use axum::{
     response::Response,
     routing::{delete, get},
 };
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 
 #[tokio::main]
@@ -86,7 +84,7 @@ fn operation(request: &Parts) -> Gating {
 }
 
 async fn list(State(workspaces): State<Workspaces>) -> String {
-    let workspaces = workspaces.lock().unwrap_or_else(PoisonError::into_inner);
+    let workspaces = workspaces.lock();
     workspaces.iter().fold(String::new(), |list, id| list + id + "\n")
 }
 
@@ -97,7 +95,7 @@ async fn remove(
     Extension(permit): Extension<RequestPermit>,
 ) -> StatusCode {
     let Some(allowed) = permit.take() else { return StatusCode::CONFLICT };
-    let mut workspaces = workspaces.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut workspaces = workspaces.lock();
     if workspaces.remove(allowed.operation.workspace_id()) {
         StatusCode::OK
     } else {

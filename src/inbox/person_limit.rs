@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use approval_api::names::Principal;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub(super) struct PersonLimit {
@@ -21,7 +22,7 @@ impl PersonLimit {
 
     /// `None` if the person has reached the limit.
     pub(super) fn try_acquire(&self, principal: &Principal) -> Option<OwnedSemaphorePermit> {
-        let mut in_use = self.in_use.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut in_use = self.in_use.lock();
         in_use.retain(|_, permits| permits.strong_count() > 0);
         let known = in_use.get(principal).and_then(Weak::upgrade);
         let permits = known.unwrap_or_else(|| {

@@ -3,7 +3,7 @@
 use std::{
     mem,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -15,6 +15,7 @@ use approval_runtime::{
     connections::{BusyGuard, ConnectionHandle, UnauthenticatedCall},
     telemetry::metrics::METRICS,
 };
+use parking_lot::Mutex;
 
 use super::{
     memory::MemoryBudget,
@@ -106,10 +107,10 @@ impl CallLimits {
         connection: &Arc<ConnectionHandle>,
     ) -> Result<Arc<CallSlot>, Error> {
         let slots = &self.pool(kind).slots;
-        locked(slots).take(principal)?;
+        slots.lock().take(principal)?;
         if kind == CallKind::Stream {
-            let added = locked(&self.stream_connections).add_stream(principal, connection);
-            added.inspect_err(|_| locked(slots).release(principal))?;
+            let added = self.stream_connections.lock().add_stream(principal, connection);
+            added.inspect_err(|_| slots.lock().release(principal))?;
         }
         Ok(self.slot(kind, Some(principal.clone()), connection, Some(connection.busy()), None))
     }
@@ -168,10 +169,6 @@ impl CallLimits {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// The slot of a call. It becomes free when both the work and the response have finished.
 #[derive(Debug)]
 pub(crate) struct CallSlot {
@@ -192,9 +189,9 @@ impl CallSlot {
     /// Reserves memory until the result is dropped. Fails if there is none left and the principal
     /// uses most of it.
     pub(crate) fn reserve(self: &Arc<Self>, bytes: usize) -> Result<ReservedMemory, Error> {
-        let held = *locked(&self.held);
+        let held = *self.held.lock();
         let more = self.counted(held + bytes) - self.counted(held);
-        if more > 0 && !locked(&self.pool().memory).has_room(&self.principal, more) {
+        if more > 0 && !self.pool().memory.lock().has_room(&self.principal, more) {
             METRICS.refused_by_principal_limit.inc();
             return Err(Error::TooManyCalls);
         }
@@ -208,19 +205,19 @@ impl CallSlot {
     }
 
     fn count(&self, bytes: usize) {
-        let mut held = locked(&self.held);
+        let mut held = self.held.lock();
         let more = self.counted(*held + bytes) - self.counted(*held);
         if more > 0 {
-            locked(&self.pool().memory).add(&self.principal, &self.connection, more);
+            self.pool().memory.lock().add(&self.principal, &self.connection, more);
         }
         *held += bytes;
     }
 
     fn uncount(&self, bytes: usize) {
-        let mut held = locked(&self.held);
+        let mut held = self.held.lock();
         let less = self.counted(*held) - self.counted(*held - bytes);
         if less > 0 {
-            locked(&self.pool().memory).remove(&self.principal, &self.connection, less);
+            self.pool().memory.lock().remove(&self.principal, &self.connection, less);
         }
         *held -= bytes;
     }
@@ -239,7 +236,7 @@ impl CallSlot {
     pub(crate) fn release(&self) {
         let Some(principal) = &self.principal else { return };
         if !self.released.swap(true, Ordering::Relaxed) {
-            locked(&self.pool().slots).release(principal);
+            self.pool().slots.lock().release(principal);
         }
     }
 
@@ -261,9 +258,9 @@ impl Drop for CallSlot {
     fn drop(&mut self) {
         self.release();
         if self.kind == CallKind::Stream {
-            locked(&self.call_limits.stream_connections).remove_stream(&self.connection);
+            self.call_limits.stream_connections.lock().remove_stream(&self.connection);
         }
-        let held = *locked(&self.held);
+        let held = *self.held.lock();
         self.uncount(held);
     }
 }
@@ -282,7 +279,7 @@ impl Burst {
     pub(crate) fn record(&mut self, arrived: usize) {
         if arrived > self.largest {
             let more = (arrived - self.largest) * BYTES_PER_QUEUED_CALL;
-            locked(&self.calls.memory).add(&None, &self.connection, more);
+            self.calls.memory.lock().add(&None, &self.connection, more);
             self.largest = arrived;
         }
     }
@@ -291,7 +288,7 @@ impl Burst {
 impl Drop for Burst {
     fn drop(&mut self) {
         let bytes = (self.largest - UNCOUNTED_BURST_CALLS) * BYTES_PER_QUEUED_CALL;
-        locked(&self.calls.memory).remove(&None, &self.connection, bytes);
+        self.calls.memory.lock().remove(&None, &self.connection, bytes);
     }
 }
 
@@ -422,6 +419,6 @@ pub(super) mod tests {
             .expect("a slot");
         let _ = slot.charge(UNCOUNTED_BYTES_PER_CALL * 2);
         drop(slot);
-        assert!(locked(&call_limits.calls.memory).has_room(&None, 1_000));
+        assert!(call_limits.calls.memory.lock().has_room(&None, 1_000));
     }
 }

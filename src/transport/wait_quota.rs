@@ -1,13 +1,11 @@
 //! Limits the calls that wait for a decision. Each holds its slot for up to a minute, so without
 //! this limit one tenant of a platform could take all calls of the platform's principal.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use approval_api::names::{Namespace, Principal};
 use approval_runtime::telemetry::metrics::METRICS;
+use parking_lot::Mutex;
 
 /// Half of a server's calls may wait, and half of each principal's.
 #[derive(Debug)]
@@ -62,7 +60,7 @@ impl WaitQuota {
         principal: &Principal,
         namespace: &Namespace,
     ) -> Option<WaitSlot> {
-        let mut usage = self.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.usage.lock();
         let unused = Counts::default();
         let own = usage.by_principal.get(principal).unwrap_or(&unused);
         if !own.has_room(namespace, self.principal_limit)
@@ -91,7 +89,7 @@ pub(crate) struct WaitSlot {
 
 impl Drop for WaitSlot {
     fn drop(&mut self) {
-        let mut usage = self.quota.usage.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut usage = self.quota.usage.lock();
         METRICS.waiting_calls.dec();
         usage.server.remove(&self.namespace);
         let Some(own) = usage.by_principal.get_mut(&self.principal) else { return };
@@ -119,7 +117,7 @@ mod tests {
         let taken = ["a", "b", "c", "d", "e"].map(|tenant| take_all(&quota, "platform", tenant));
         assert_eq!(taken.each_ref().map(Vec::len), [4, 2, 1, 1, 0]);
         drop(taken);
-        let usage = quota.usage.lock().unwrap();
+        let usage = quota.usage.lock();
         assert!(usage.by_principal.is_empty() && usage.server.by_namespace.is_empty());
     }
 

@@ -1,13 +1,10 @@
 //! Closes connections whose client does not read a response in time. Otherwise the transport would
 //! buffer the response indefinitely.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use approval_runtime::connections::ConnectionHandle;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// The unread responses of a server. Cheap to clone.
@@ -39,7 +36,7 @@ impl UnreadTracker {
 
     /// Adds a response that the client must read from now on.
     pub(crate) fn add(&self, connection: &Arc<ConnectionHandle>) -> UnreadResponse {
-        let mut responses = self.responses();
+        let mut responses = self.responses.lock();
         responses.last_id += 1;
         let id = responses.last_id;
         responses.due.insert(id, (Instant::now() + self.timeout, connection.clone()));
@@ -57,7 +54,7 @@ impl UnreadTracker {
 
     /// Returns when the next response is due.
     fn close_due(&self) -> Option<Instant> {
-        let mut responses = self.responses();
+        let mut responses = self.responses.lock();
         while let Some(oldest) = responses.due.first_entry() {
             if oldest.get().0 > Instant::now() {
                 return Some(oldest.get().0);
@@ -67,15 +64,11 @@ impl UnreadTracker {
         }
         None
     }
-
-    fn responses(&self) -> MutexGuard<'_, Responses> {
-        self.responses.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for UnreadResponse {
     fn drop(&mut self) {
-        self.unread.responses().due.remove(&self.id);
+        self.unread.responses.lock().due.remove(&self.id);
     }
 }
 
@@ -107,6 +100,6 @@ mod tests {
         drop((read, forgotten));
         tokio::time::sleep(LIMIT).await;
         assert!(!reads.connection().closing().is_cancelled());
-        assert!(unread.responses().due.is_empty());
+        assert!(unread.responses.lock().due.is_empty());
     }
 }

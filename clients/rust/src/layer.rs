@@ -27,11 +27,12 @@ use std::{
     future, mem,
     panic::resume_unwind,
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
 use http::{HeaderValue, Request, Response, StatusCode, header, request::Parts};
+use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinError};
 use tower_layer::Layer;
 use tower_service::Service;
@@ -68,7 +69,7 @@ impl RequestPermit {
     /// Takes the operation. Later calls return `None` and must not execute it: some other layer has
     /// repeated the request.
     pub fn take(&self) -> Option<PermittedOperation> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 

@@ -4,10 +4,10 @@ use std::{
     fmt,
     path::PathBuf,
     pin::Pin,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use tonic::{
     Status,
     metadata::{Ascii, MetadataValue},
@@ -105,7 +105,7 @@ impl TokenFile {
     /// replaced, returns the last token.
     async fn current(&self) -> Credential {
         let read = read(&self.path).await;
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         match read {
             Ok(token) => last.0 = token,
             Err(error) => {
@@ -119,7 +119,7 @@ impl TokenFile {
     /// `None` tells one caller to read the file. The others keep the last token meanwhile, because
     /// each concurrent read would occupy a thread.
     fn cached(&self) -> Option<Credential> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         if last.1.elapsed() < MAX_AGE {
             return Some(last.0.clone());
         }
@@ -162,7 +162,7 @@ mod tests {
     fn only_one_caller_reloads_an_old_token() {
         let last = Mutex::new((credential("one").unwrap(), Instant::now()));
         let token = TokenFile { path: PathBuf::new(), last };
-        token.last.lock().expect("not poisoned").1 -= MAX_AGE;
+        token.last.lock().1 -= MAX_AGE;
         assert!(token.cached().is_none());
         assert!(token.cached().is_some());
     }

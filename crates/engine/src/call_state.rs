@@ -1,11 +1,9 @@
 //! How far a call has got when it times out, so that its error says truthfully what has changed.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use approval_core::error::Error;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long a commit may stay in doubt before its outcome is reported as unknown. This outlasts a
@@ -37,7 +35,7 @@ impl CallState {
     ///
     /// Fails with the call's timeout error if it has timed out.
     pub fn begin_commit(&self) -> Result<(), Error> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if state.is_timed_out {
             return Err(state.timeout_error());
         }
@@ -47,30 +45,26 @@ impl CallState {
 
     /// Records that the commit is known to have had no effect.
     pub fn roll_back(&self) {
-        self.lock().commit_start = None;
+        self.0.lock().commit_start = None;
     }
 
     /// Records that a step has left the call with a pending request. Further steps may follow.
     pub fn hold(&self) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         (state.commit_start, state.has_request) = (None, true);
     }
 
     /// Refuses all further commits. Returns the start of the commit in progress, or else the
     /// call's timeout error.
     pub fn time_out(&self) -> Result<Instant, Error> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.is_timed_out = true;
         state.commit_start.ok_or_else(|| state.timeout_error())
     }
 
     /// The call's error, if it has timed out with no commit in progress.
     pub fn timeout_error(&self) -> Option<Error> {
-        let state = self.lock();
+        let state = self.0.lock();
         (state.is_timed_out && state.commit_start.is_none()).then(|| state.timeout_error())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

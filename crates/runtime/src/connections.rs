@@ -7,11 +7,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum number of calls without a credential on one connection. Some of them are streams.
@@ -44,7 +45,7 @@ impl Connections {
     /// busy.
     pub fn slot(self: &Arc<Self>) -> Option<ConnectionSlot> {
         let closing = CancellationToken::new();
-        let mut open = self.open();
+        let mut open = self.open.lock();
         if open.count >= self.limit && !open.evict_idle() {
             return None;
         }
@@ -63,11 +64,7 @@ impl Connections {
 
     /// Closes the first idle connection, because the process has run out of file descriptors.
     pub fn make_room(&self) {
-        self.open().evict_idle();
-    }
-
-    fn open(&self) -> MutexGuard<'_, OpenConnections> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().evict_idle();
     }
 }
 
@@ -99,8 +96,8 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         // Its last calls may still be finishing. They must not mark it as idle again.
         self.0.closing.cancel();
-        let usage = self.0.usage();
-        let mut open = self.0.connections.open();
+        let usage = self.0.usage.lock();
+        let mut open = self.0.connections.open.lock();
         open.idle.remove(&usage.rank);
         open.count -= 1;
     }
@@ -137,9 +134,9 @@ impl ConnectionHandle {
 
     /// Marks the connection as authenticated and busy until the result is dropped.
     pub fn busy(self: &Arc<Self>) -> BusyGuard {
-        let mut usage = self.usage();
+        let mut usage = self.usage.lock();
         if usage.calls == 0 {
-            self.connections.open().idle.remove(&usage.rank);
+            self.connections.open.lock().idle.remove(&usage.rank);
         }
         usage.calls += 1;
         usage.is_authenticated = true;
@@ -148,7 +145,7 @@ impl ConnectionHandle {
 
     /// Whether a call on it had a valid credential.
     pub fn is_authenticated(&self) -> bool {
-        self.usage().is_authenticated
+        self.usage.lock().is_authenticated
     }
 
     /// Counts a call without a credential. `None` if the connection has too many.
@@ -156,10 +153,6 @@ impl ConnectionHandle {
         let call = UnauthenticatedCall { connection: self.clone(), share };
         let others = self.unauthenticated_calls.fetch_add(share, Ordering::Relaxed);
         (others + share <= MAX_UNAUTHENTICATED_CALLS).then_some(call)
-    }
-
-    fn usage(&self) -> MutexGuard<'_, Usage> {
-        self.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -169,11 +162,11 @@ pub struct BusyGuard(Arc<ConnectionHandle>);
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        let mut usage = self.0.usage();
+        let mut usage = self.0.usage.lock();
         usage.calls -= 1;
         if usage.calls == 0 && !self.0.closing.is_cancelled() {
             usage.rank =
-                self.0.connections.open().mark_idle(usage.is_authenticated, &self.0.closing);
+                self.0.connections.open.lock().mark_idle(usage.is_authenticated, &self.0.closing);
         }
     }
 }
@@ -237,11 +230,11 @@ mod tests {
         let busy = slot.connection().busy();
         let busy_too = slot.connection().busy();
         drop(busy);
-        assert!(connections.open().idle.is_empty(), "it is still in use");
+        assert!(connections.open.lock().idle.is_empty(), "it is still in use");
         drop(slot);
         drop(busy_too);
         let released = || {
-            let open = connections.open();
+            let open = connections.open.lock();
             (open.count, open.idle.len())
         };
         assert_eq!(released(), (0, 0));

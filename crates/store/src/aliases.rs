@@ -1,8 +1,6 @@
 //! The aliases that principals have used. A token can omit the name that its issuer vouches for,
 //! but a stop of that name must still apply to its principal.
 
-use std::sync::PoisonError;
-
 use approval_api::names::Principal;
 use approval_core::approval::people::{Actor, target::alias_keys};
 use tokio::task::JoinHandle;
@@ -23,7 +21,7 @@ impl Store {
     /// Stores the aliases of a caller in a separate task, if this server has not yet done so.
     pub fn use_aliases(&self, caller: &Actor) -> Option<JoinHandle<()>> {
         caller.alias.as_ref()?;
-        let mut stored = self.stored_aliases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut stored = self.stored_aliases.lock();
         if stored.contains(caller) {
             return None;
         }
@@ -36,8 +34,7 @@ impl Store {
         Some(tokio::spawn(async move {
             if let Err(failure) = store.insert_aliases(&caller).await {
                 tracing::info!(%failure, "cannot store the alias of a caller yet");
-                let mut stored =
-                    store.stored_aliases.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut stored = store.stored_aliases.lock();
                 stored.remove(&caller);
             }
         }))

@@ -5,7 +5,7 @@ use std::{
     collections::{HashMap, HashSet},
     hash::Hash,
     path::PathBuf,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use approval_api::names::{Namespace, Principal};
@@ -15,6 +15,7 @@ use deadpool::{
     managed::{Pool, PoolError},
 };
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use prometheus::PullingGauge;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -66,7 +67,7 @@ impl<Owner, const PERMITS: usize> Default for Shares<Owner, PERMITS> {
 
 impl<Owner: Clone + Eq + Hash, const PERMITS: usize> Shares<Owner, PERMITS> {
     fn of(&self, owner: &Owner) -> Arc<Semaphore> {
-        let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shares = self.0.lock();
         // Only before the map grows, because thousands of principals may have streams.
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| share.strong_count() > 0);

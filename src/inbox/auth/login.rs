@@ -5,7 +5,7 @@
 //! code that the browser hands over is useless to anyone else.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -19,6 +19,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::{
@@ -79,7 +80,7 @@ impl OneTimeLink {
 
     /// Whether the key is correct. A key works only once.
     fn take(&self, key: &str) -> bool {
-        let mut known = self.key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.key.lock();
         let is_right = *known == Some(key_hash(key)) && Instant::now() < self.deadline;
         if is_right {
             *known = None;

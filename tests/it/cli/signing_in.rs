@@ -148,7 +148,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     assert!(nobody.err.contains("`approvalctl login URL`"), "{nobody:?}");
 
     let an_hour_ago = jiff::Timestamp::now().as_second() - 3600;
-    *provider.forged.lock().expect("no panic") = json!({"auth_time": an_hour_ago});
+    *provider.forged.lock() = json!({"auth_time": an_hour_ago});
     let login = home.logs_in(&[&page], Url::to_string).await;
     let LoggedIn { address, pages, code, out, err } = login;
     assert_eq!(code, Some(0), "{out} {err}");
@@ -170,7 +170,7 @@ async fn a_person_logs_in_through_the_browser_and_decides() {
     let stale = approve("deprovision_workspace").await;
     assert_eq!(stale.code, Some(4), "{stale:?}");
     assert!(stale.err.contains("`approvalctl login --again`"), "{stale:?}");
-    *provider.forged.lock().expect("no panic") = json!({});
+    *provider.forged.lock() = json!({});
     let again = home.logs_in(&["--again"], Url::to_string).await;
     assert!(again.address.starts_with(&page) && again.address.ends_with("&again=1"));
     let approved = approve("deprovision_workspace").await;

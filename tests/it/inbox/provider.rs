@@ -1,10 +1,6 @@
 //! An OpenID provider of the tests' own: a person logs in by pressing a button with their name.
 
-use std::{
-    collections::HashMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, net::SocketAddr, sync::Arc};
 
 use axum::{
     Router,
@@ -14,6 +10,7 @@ use axum::{
     routing::{get, post},
 };
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use reqwest::Url;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -99,7 +96,7 @@ async fn discovery(State(provider): State<Arc<Provider>>) -> String {
 async fn userinfo(State(provider): State<Arc<Provider>>, headers: HeaderMap) -> Response {
     match headers.get(header::AUTHORIZATION) {
         Some(token) if token == "Bearer access" => {
-            provider.userinfo.lock().expect("no panic").to_string().into_response()
+            provider.userinfo.lock().to_string().into_response()
         }
         _ => StatusCode::UNAUTHORIZED.into_response(),
     }
@@ -132,17 +129,13 @@ async fn authorize(State(provider): State<Arc<Provider>>, RawQuery(query): RawQu
         "iss": provider.issuer, "aud": CLIENT, "sub": name, "groups": ["approvers"], "nonce": asked["nonce"],
         "iat": now, "exp": now + 3600, "auth_time": now,
     });
-    for (claim, value) in provider.forged.lock().expect("no panic").as_object().expect("claims") {
+    for (claim, value) in provider.forged.lock().as_object().expect("claims") {
         claims[claim] = value.clone();
     }
     let code = Uuid::new_v4().to_string();
     let challenge = asked["code_challenge"].clone();
     let redirect_uri = asked["redirect_uri"].clone();
-    provider
-        .logins
-        .lock()
-        .expect("no panic")
-        .insert(code.clone(), PendingLogin { claims, challenge, redirect_uri });
+    provider.logins.lock().insert(code.clone(), PendingLogin { claims, challenge, redirect_uri });
     let mut back = Url::parse(&asked["redirect_uri"]).expect("a URL");
     back.query_pairs_mut().append_pair("code", &code).append_pair("state", &asked["state"]);
     Redirect::to(back.as_str()).into_response()
@@ -164,7 +157,7 @@ async fn token(
     {
         return refused("invalid_client");
     }
-    let login = provider.logins.lock().expect("no panic").remove(&asked["code"]);
+    let login = provider.logins.lock().remove(&asked["code"]);
     match login {
         Some(login)
             if login.challenge == encoded(Sha256::digest(&asked["code_verifier"]))

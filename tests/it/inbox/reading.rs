@@ -57,7 +57,7 @@ impl<'a> Reader<'a> {
     }
 
     async fn logs_in_at(site: &Site, login: &str, name: &str, claims: &Value) -> Response {
-        *site.provider.forged.lock().expect("no panic") = claims.clone();
+        *site.provider.forged.lock() = claims.clone();
         let client = client();
         let see = async |url: &str, cookie: &str| {
             client.get(url).header(header::COOKIE, cookie).send().await.expect("an answer")
@@ -452,7 +452,7 @@ async fn a_session_ends_after_eight_hours() {
 async fn groups_can_come_from_the_userinfo() {
     let site = Site::new().await;
     let userinfo = json!({ "sub": "alice", "groups": ["approvers"] });
-    *site.provider.userinfo.lock().expect("no panic") = userinfo;
+    *site.provider.userinfo.lock() = userinfo;
     let page = async |name| Reader::logs_in(&site, name, &json!({ "groups": null })).await;
     assert_eq!(page("alice").await.status(), StatusCode::SEE_OTHER);
     let other = page("bob").await.text().await.expect("a page");

@@ -46,7 +46,7 @@ async fn session_ends_when_a_reload_removes_its_roles() {
 async fn a_person_without_a_role_sees_nothing() {
     let Some(mut browser) = Browser::new(PHONE).await else { return };
     let site = Site::new().await;
-    *site.provider.forged.lock().expect("no panic") = json!({ "groups": [] });
+    *site.provider.forged.lock() = json!({ "groups": [] });
     browser.open(&site.url("/")).await;
     browser.press("link", "Log in as nobody").await;
     browser.see("You are signed in as corp:nobody, and the policy gives this name no role.").await;
@@ -60,7 +60,7 @@ async fn on_behalf_of_person_sees_only_the_state() {
         "\n[actions.wipe]\ntitle = 'Wipe {disk} in {workspace}'\nfields = { disk = 'number' }\n",
     )
     .await;
-    *site.provider.forged.lock().expect("no panic") = json!({ "groups": [] });
+    *site.provider.forged.lock() = json!({ "groups": [] });
     let for_name = async |workspace: &str, name: &str| {
         let on_behalf_of = name.to_owned();
         let context = Some(context(&[("disk", 4711.0)]));
@@ -167,7 +167,7 @@ async fn login_with_invalid_id_token_claims_is_rejected() {
         json!({ "iss": "https://elsewhere.example" }),
         json!({ "exp": 1 }),
     ] {
-        *site.provider.forged.lock().expect("no panic") = forged.clone();
+        *site.provider.forged.lock() = forged.clone();
         browser.open(&site.url("/")).await;
         browser.press("link", "Log in as alice").await;
         browser.see("Sign-in failed").await;
@@ -235,7 +235,7 @@ async fn a_silent_login_is_not_a_fresh_one() {
     let approval = site.request("w1", "wipe").await;
     // The provider recognises the person, and asks for no password.
     let earlier = jiff::Timestamp::now().as_second() - 100;
-    *site.provider.forged.lock().expect("no panic") = json!({ "auth_time": earlier });
+    *site.provider.forged.lock() = json!({ "auth_time": earlier });
     site.log_in(&mut browser, "alice", &format!("/approvals/{approval}")).await;
     browser.see("Sign in again to decide").await;
 }

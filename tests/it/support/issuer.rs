@@ -1,6 +1,6 @@
 //! Issuers of the tests' own: keys, the tokens that they sign, and a server for the keys.
 
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, LazyLock};
 
 use approval_engine::auth::{
     jwks::{KeySet, Keys},
@@ -13,6 +13,7 @@ use aws_lc_rs::{
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::SignedDuration;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
@@ -141,7 +142,7 @@ impl JwksServer {
         let current = answer.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let answer = current.lock().expect("no panic").clone();
+                let answer = current.lock().clone();
                 count.send_modify(|count| *count += 1);
                 if let Some(json) = answer {
                     reply(socket, &json).await;
@@ -156,12 +157,12 @@ impl JwksServer {
     }
 
     pub fn answer_with(&self, text: &str) {
-        *self.answer.lock().expect("no panic") = Some(text.to_owned());
+        *self.answer.lock() = Some(text.to_owned());
     }
 
     /// Closes each new connection.
     pub fn go_away(&self) {
-        *self.answer.lock().expect("no panic") = None;
+        *self.answer.lock() = None;
     }
 
     /// The number of key fetches so far.

@@ -5,11 +5,12 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
     net::{TcpListener, TcpStream, UnixStream},
@@ -92,7 +93,7 @@ impl Proxy {
 
     /// Sets the function that decides the fate of each COMMIT.
     pub fn each(&self, action: impl FnMut() -> CommitAction + Send + 'static) {
-        *self.shared.actions.lock().unwrap_or_else(PoisonError::into_inner) = Box::new(action);
+        *self.shared.actions.lock() = Box::new(action);
     }
 
     /// Accepts everything from now on, in both directions, and passes nothing.
@@ -159,8 +160,8 @@ async fn client_to_server(
     let mut message = read(&mut from, STARTUP_HEADER).await?;
     loop {
         if message[0] == QUERY && message[HEADER..] == *b"COMMIT\0" {
-            let chosen = shared.actions.lock().unwrap_or_else(PoisonError::into_inner)();
-            *action.lock().unwrap_or_else(PoisonError::into_inner) = chosen;
+            let chosen = shared.actions.lock()();
+            *action.lock() = chosen;
             if chosen == CommitAction::Lost {
                 shared.disrupted.send_modify(|disrupted| *disrupted += 1);
                 return Ok(());
@@ -190,7 +191,7 @@ async fn server_to_client(
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
-        let action = *action.lock().unwrap_or_else(PoisonError::into_inner);
+        let action = *action.lock();
         // The responses to the statements that were sent together with the COMMIT come first.
         let is_end = message[0] == COMMAND_COMPLETE
             && [&b"COMMIT\0"[..], b"ROLLBACK\0"].contains(&&message[HEADER..]);

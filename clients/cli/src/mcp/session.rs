@@ -3,12 +3,13 @@
 use std::{
     collections::HashMap,
     io::{self, Write},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use approval_api::{ext_authz::tool_error, names::Text, proto};
 use approval_core::approval::gate::Consumes;
+use parking_lot::Mutex;
 use serde_json::{Value, json, value::RawValue};
 use tokio::{
     sync::{self, mpsc, oneshot},
@@ -107,16 +108,12 @@ impl Session {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn is_open(&self, id: &Value) -> bool {
-        self.state().calls.contains_key(&key(id))
+        self.state.lock().calls.contains_key(&key(id))
     }
 
     pub(super) fn cancel(&self, id: &Value) {
-        if let Some(call) = self.state().calls.get(&key(id)) {
+        if let Some(call) = self.state.lock().calls.get(&key(id)) {
             call.cancelled.cancel();
         }
     }
@@ -135,12 +132,12 @@ impl Session {
 
     /// The warning for approvers about a call's arguments.
     pub(super) fn warning(&self, tool: &str, arguments: Option<&RawValue>) -> Option<Text> {
-        self.state().schemas.warning(tool, arguments?)
+        self.state.lock().schemas.warning(tool, arguments?)
     }
 
     /// Records a server response before the client has received all of it.
     pub(super) fn observe(&self, Response { id, result, tools }: Response) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let key = key(&id);
         state.schemas.extend(tools);
         if state.calls.get(&key).is_some_and(|call| call.result.is_some())
@@ -182,7 +179,7 @@ impl Session {
     ) {
         let cancelled = CancellationToken::new();
         let (decided, newest_call) = oneshot::channel();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.calls.insert(key(&id), OpenCall { cancelled: cancelled.clone(), result: None });
         let previous_call = state.newest_call.replace(newest_call);
         let call = Call { id, line, warning, deadline: Instant::now() + self.wait, cancelled };
@@ -210,7 +207,7 @@ impl Session {
                 self.checker.report(approval, result, detail).await;
             }
             permit => {
-                self.state().calls.remove(&key(&call.id));
+                self.state.lock().calls.remove(&key(&call.id));
                 match permit {
                     // A cancelled request gets no response.
                     _ if call.cancelled.is_cancelled() => {}
@@ -289,7 +286,7 @@ impl Session {
         to_server: ToServer,
     ) -> (proto::OperationResult, &'static str) {
         let (sender, result) = oneshot::channel();
-        if let Some(open) = self.state().calls.get_mut(&key(&call.id)) {
+        if let Some(open) = self.state.lock().calls.get_mut(&key(&call.id)) {
             open.result = Some(sender);
         }
         let is_abandoned = call.cancelled.is_cancelled() || self.closed.is_cancelled();
@@ -312,7 +309,7 @@ impl Session {
         } else {
             (proto::OperationResult::Failed, "the call was cancelled before it reached the server")
         };
-        self.state().calls.remove(&key(&call.id));
+        self.state.lock().calls.remove(&key(&call.id));
         unanswered
     }
 }

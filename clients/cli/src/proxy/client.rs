@@ -8,11 +8,12 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
 use approval_runtime::{connections::BusyGuard, listener::ClientConnection};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit},
@@ -79,7 +80,7 @@ impl Client {
 
     /// Keeps the connection from being closed to make room for another one.
     pub(super) fn busy(&self) -> Busy {
-        let connection = self.shared().connection.peer().connection.busy();
+        let connection = self.shared.lock().connection.peer().connection.busy();
         Busy {
             _connection: connection,
             _permits: self.permits.clone(),
@@ -101,14 +102,14 @@ impl Client {
     /// If so, the response must close the connection. The client then sends its pipelined requests
     /// again (RFC 9112, section 9.3.2).
     pub(super) fn has_lost_input(&self) -> bool {
-        self.shared().discarded_bytes > 0
+        self.shared.lock().discarded_bytes > 0
     }
 
     fn poll_disconnected(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.is_http2() {
             return Poll::Pending;
         }
-        let mut shared = self.shared();
+        let mut shared = self.shared.lock();
         let mut bytes = [0; 16 * 1024];
         while shared.discarded_bytes <= MAX_DISCARDED_BYTES {
             let mut buffer = ReadBuf::new(&mut bytes);
@@ -120,10 +121,6 @@ impl Client {
         }
         Poll::Ready(())
     }
-
-    fn shared(&self) -> MutexGuard<'_, Shared> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl AsyncRead for Client {
@@ -132,7 +129,7 @@ impl AsyncRead for Client {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.shared().connection).poll_read(cx, buffer)
+        Pin::new(&mut self.shared.lock().connection).poll_read(cx, buffer)
     }
 }
 
@@ -142,14 +139,14 @@ impl AsyncWrite for Client {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.shared().connection).poll_write(cx, bytes)
+        Pin::new(&mut self.shared.lock().connection).poll_write(cx, bytes)
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.shared().connection).poll_flush(cx)
+        Pin::new(&mut self.shared.lock().connection).poll_flush(cx)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.shared().connection).poll_shutdown(cx)
+        Pin::new(&mut self.shared.lock().connection).poll_shutdown(cx)
     }
 }

@@ -7,7 +7,7 @@ use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -23,6 +23,7 @@ use hyper_util::{
     client::legacy::connect::{Connection as _, HttpConnector},
     rt::TokioExecutor,
 };
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::codegen::Service;
 
@@ -103,7 +104,7 @@ impl Pool {
     }
 
     fn with_room(&self) -> Option<Lease> {
-        let mut open = self.open();
+        let mut open = self.open.lock();
         open.retain(|sender| !sender.is_closed());
         open.iter().find(|sender| Arc::strong_count(sender) <= MAX_STREAMS).cloned()
     }
@@ -122,7 +123,7 @@ impl Pool {
             return Ok(lease);
         }
         let lease = self.connect().await?;
-        self.open().push(lease.clone());
+        self.open.lock().push(lease.clone());
         Ok(lease)
     }
 
@@ -146,10 +147,6 @@ impl Pool {
         let (sender, driver) = builder.handshake::<_, RequestBody>(stream).await?;
         tokio::spawn(driver);
         Ok(Arc::new(sender))
-    }
-
-    fn open(&self) -> MutexGuard<'_, Vec<Lease>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

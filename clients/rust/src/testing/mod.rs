@@ -3,10 +3,11 @@
 use std::{
     any::{Any, type_name},
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tonic::{Code, Status, transport::Endpoint};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -94,7 +95,7 @@ pub(crate) struct State {
 
 impl FakeAuthority {
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Answers the call that has this type of request.

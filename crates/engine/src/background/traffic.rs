@@ -3,7 +3,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -18,6 +18,7 @@ use approval_policy::{
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{Store, StoreError};
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
@@ -72,10 +73,6 @@ struct LoggedRefusals {
     full_since: Option<Instant>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Traffic {
     pub fn new(store: Store) -> Self {
         // A counter must exist at zero, or `rate()` misses its first increase.
@@ -106,11 +103,11 @@ impl Traffic {
             );
         }
         let count = Count::once(Timestamp::now(), names);
-        lock(&self.0.unstored).entry(backend).or_default().add(group, count);
+        self.0.unstored.lock().entry(backend).or_default().add(group, count);
     }
 
     fn is_first_refusal(&self, backend: &BackendKey, group: &Group) -> bool {
-        let mut logged = lock(&self.0.logged);
+        let mut logged = self.0.logged.lock();
         let logged = logged.entry(backend.clone()).or_default();
         if logged.full_since.is_some_and(|time| time.elapsed() >= LOG_BACKOFF) {
             *logged = LoggedRefusals::default();
@@ -135,7 +132,7 @@ impl Traffic {
     /// for the next attempt.
     pub async fn store(&self) {
         let _storing = self.0.storing.lock().await;
-        let unstored = std::mem::take(&mut *lock(&self.0.unstored));
+        let unstored = std::mem::take(&mut *self.0.unstored.lock());
         for (backend, tally) in unstored {
             let counts = tally.into_counts();
             let name = backend.1.as_str();
@@ -144,7 +141,7 @@ impl Traffic {
                 Ok(()) | Err(StoreError::Unknown) => {}
                 Err(failure) => {
                     failure.log("cannot store the counts of requests yet");
-                    let mut unstored = lock(&self.0.unstored);
+                    let mut unstored = self.0.unstored.lock();
                     let tally = unstored.entry(backend).or_default();
                     counts.into_iter().for_each(|(group, count)| tally.add(group, count));
                 }

@@ -5,12 +5,10 @@
 //! would need another batch. A batch costs the database as much as a dozen commands. A single
 //! caller never waits.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
 
 use approval_api::names::Namespace;
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, timeout_at},
@@ -62,7 +60,7 @@ impl<J> Queues<J> {
     /// start one.
     #[must_use]
     pub(super) fn push(&self, lane: &Lane, jobs: Vec<J>) -> bool {
-        let mut queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.by_lane.lock();
         match queues.get_mut(lane) {
             Some(queue) => {
                 queue.extend(jobs);
@@ -77,7 +75,7 @@ impl<J> Queues<J> {
     }
 
     pub(super) fn waiting(&self, lane: &Lane) -> usize {
-        let queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let queues = self.by_lane.lock();
         queues.get(lane).map_or(0, Vec::len)
     }
 
@@ -93,13 +91,13 @@ impl<J> Queues<J> {
     /// The lane for a namespace's jobs.
     pub(super) fn lane_of(&self, namespace: &Namespace) -> Lane {
         let own = Lane::Of(namespace.clone());
-        let queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let queues = self.by_lane.lock();
         if queues.contains_key(&own) { own } else { Lane::Shared }
     }
 
     /// Takes all waiting jobs. Returns `None` if there are none, and the worker must then exit.
     pub(super) fn take(&self, lane: &Lane) -> Option<Vec<J>> {
-        let mut queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.by_lane.lock();
         match queues.get_mut(lane) {
             Some(queue) if !queue.is_empty() => Some(std::mem::take(queue)),
             Some(_) | None => {
@@ -114,7 +112,7 @@ impl<J> Queues<J> {
         if jobs.is_empty() {
             return;
         }
-        let mut queues = self.by_lane.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.by_lane.lock();
         let queue = queues.entry(lane.clone()).or_default();
         jobs.append(queue);
         *queue = jobs;

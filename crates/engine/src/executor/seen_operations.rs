@@ -11,14 +11,12 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
 };
 
 use approval_api::names::Namespace;
 use approval_core::approval::{Approval, Operation, gate::Require};
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 /// How many operations are remembered, in half a megabyte. Beyond that, new ones evict others.
@@ -51,7 +49,7 @@ impl SeenOperations {
     pub(super) fn approve(&self, approval: &Approval) {
         let request = &approval.request;
         let hash = self.hash(&request.namespace, &request.operation);
-        let mut approved = self.approved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut approved = self.approved.lock();
         if approved.len() >= CAPACITY {
             approved.clear();
         }
@@ -64,7 +62,7 @@ impl SeenOperations {
             return None;
         }
         let hash = self.hash(&call.namespace, &call.operation);
-        self.approved.lock().unwrap_or_else(PoisonError::into_inner).remove(&hash)
+        self.approved.lock().remove(&hash)
     }
 
     fn hash(&self, namespace: &Namespace, operation: &Operation) -> u64 {

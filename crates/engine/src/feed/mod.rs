@@ -8,7 +8,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use approval_api::names::{Namespace, Principal};
 use approval_core::approval::Operation;
 use approval_runtime::{restart::restart_on_panic, telemetry::metrics::METRICS};
 use approval_store::{Store, log::Position};
+use parking_lot::Mutex;
 use tokio::sync::broadcast;
 
 mod cache;
@@ -96,7 +97,7 @@ impl Feed {
     }
 
     fn tail(&self, namespace: &Namespace) -> Arc<Tail> {
-        let mut tails = locked(&self.tails);
+        let mut tails = self.tails.lock();
         if let Some(tail) = tails.get(namespace).and_then(Weak::upgrade) {
             return tail;
         }
@@ -107,12 +108,12 @@ impl Feed {
     }
 
     fn existing_tail(&self, namespace: &Namespace) -> Option<Arc<Tail>> {
-        locked(&self.tails).get(namespace)?.upgrade()
+        self.tails.lock().get(namespace)?.upgrade()
     }
 
     /// The namespaces that somebody follows. Forgets the others.
     fn in_use(&self) -> Vec<Namespace> {
-        let mut tails = locked(&self.tails);
+        let mut tails = self.tails.lock();
         tails.retain(|_, tail| tail.strong_count() > 0);
         tails.keys().cloned().collect()
     }
@@ -183,8 +184,4 @@ impl Feed {
             lag.observe(namespace, published.map(|log| log.end()), log.end());
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,13 +1,12 @@
 //! The in-memory state of a log that has subscribers or waiting calls.
 
-use std::sync::{Mutex, MutexGuard};
-
 use approval_api::names::Namespace;
 use approval_core::error::Error;
 use approval_store::log::{Log, Position, events::LoggedEvent};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::{cache::EventCache, locked, subscribers::Subscribers, waiting::Waiters};
+use super::{cache::EventCache, subscribers::Subscribers, waiting::Waiters};
 
 /// Numbers the requests to read a log, from 1.
 pub(super) type Ticket = u64;
@@ -57,7 +56,7 @@ impl Tail {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, TailState> {
-        locked(&self.state)
+        self.state.lock()
     }
 
     /// Waits until the tailer has answered a ticket.

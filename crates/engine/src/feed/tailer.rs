@@ -3,7 +3,7 @@
 use std::{
     collections::VecDeque,
     ops::RangeInclusive,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
 use approval_core::error::Error;
@@ -12,10 +12,11 @@ use approval_store::{
     Store,
     log::{events::LoggedEvent, tails::TailPage},
 };
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
-    RETRY_DELAY, locked,
+    RETRY_DELAY,
     tail::{Tail, Ticket},
 };
 use crate::retry::log_retry;
@@ -65,7 +66,7 @@ impl Tailer {
         state.last_ticket += 1;
         if !state.is_queued {
             state.is_queued = true;
-            locked(&self.queue).push_back(Arc::downgrade(tail));
+            self.queue.lock().push_back(Arc::downgrade(tail));
             self.has_work.notify_one();
         }
         state.last_ticket
@@ -74,7 +75,7 @@ impl Tailer {
     /// Counts a page that was just cached, and evicts the oldest pages to make room for it. The
     /// caller must not hold the lock of any tail.
     pub(super) fn count_cached(&self, page: CachedPage) {
-        let mut cached = locked(&self.cached);
+        let mut cached = self.cached.lock();
         cached.bytes += page.bytes;
         while cached.bytes > MAX_CACHE_BYTES
             && let Some(oldest) = cached.pages.pop_front()
@@ -99,7 +100,7 @@ impl Tailer {
     }
 
     fn take_queued(&self) -> Vec<(Arc<Tail>, Ticket)> {
-        let queued = std::iter::from_fn(|| locked(&self.queue).pop_front());
+        let queued = std::iter::from_fn(|| self.queue.lock().pop_front());
         let tails: Vec<_> =
             queued.filter_map(|tail| tail.upgrade()).take(MAX_READ_SIZE.into()).collect();
         // Only now may they be queued again, or one read could have the same log twice.

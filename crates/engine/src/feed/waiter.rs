@@ -1,6 +1,6 @@
 //! A call that waits for a decision.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use approval_api::digest::RequestHash;
 use approval_core::approval::{Approval, Operation, OperationKey};
@@ -24,8 +24,7 @@ impl Waiter {
         let request_hash = operation.request_hash;
         let operation = operation.key();
         let woken = {
-            let mut by_request =
-                tail.waiting.by_request.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut by_request = tail.waiting.by_request.lock();
             by_request
                 .entry(request_hash)
                 .or_default()
@@ -67,8 +66,7 @@ impl Waiter {
 
 impl Drop for Waiter {
     fn drop(&mut self) {
-        let mut by_request =
-            self.tail.waiting.by_request.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_request = self.tail.waiting.by_request.lock();
         // Under the lock, so that the second of two simultaneous waiters sees that it is the last.
         drop(self.woken.take());
         let Some(waiting) = by_request.get_mut(&self.request_hash) else { return };
@@ -90,7 +88,7 @@ mod tests {
     #[test]
     fn dropped_waiters_are_unregistered() {
         let tail = Arc::new(Tail::new(Namespace::default_namespace()));
-        let known = |tail: &Tail| tail.waiting.by_request.lock().expect("unharmed").len();
+        let known = |tail: &Tail| tail.waiting.by_request.lock().len();
         let operation = Operation::example();
         let [one, two] = [(); 2].map(|()| Waiter::new(tail.clone(), &operation));
         assert_eq!(known(&tail), 1);

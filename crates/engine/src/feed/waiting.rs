@@ -1,12 +1,10 @@
 //! Wakes waiting calls when their approval changes.
 
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::{HashMap, VecDeque};
 
 use approval_api::digest::RequestHash;
 use approval_core::approval::{Approval, CancelCause, Event, OperationKey, State};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -52,7 +50,7 @@ impl Waiters {
             return;
         }
         let operation = &event.approval.request.operation;
-        let by_request = self.by_request.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_request = self.by_request.lock();
         let Some(waiting) = by_request.get(&operation.request_hash) else { return };
         if change == WakeReason::Denied {
             let retried = event.approval.allows_retry().then(|| operation.key());
@@ -77,7 +75,7 @@ impl Waiters {
 
     /// Wakes every call, because an event may have been missed.
     pub(super) fn notify_all(&self) {
-        let by_request = self.by_request.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_request = self.by_request.lock();
         by_request
             .values()
             .flat_map(HashMap::values)

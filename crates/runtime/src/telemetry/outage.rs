@@ -6,14 +6,12 @@
 use std::{
     borrow::Cow,
     fmt::Display,
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
     time::{Duration, Instant},
 };
 
 use approval_api::names::Namespace;
+use parking_lot::Mutex;
 use prometheus::IntGauge;
 
 use super::metrics::METRICS;
@@ -92,7 +90,7 @@ impl Outage {
         if !self.is_ongoing() {
             return;
         }
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.failure.lock();
         if let Some(over) = failure.take_if(|failure| failure.last.elapsed() >= self.recovery_time)
         {
             self.is_failing.store(false, Ordering::Release);
@@ -115,7 +113,7 @@ impl Outage {
 
     /// Records a failure. Returns the age of the outage if a log line is due.
     fn line_due(&self, is_error: bool, now: Instant) -> Option<Duration> {
-        let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failure = self.failure.lock();
         self.is_failing.store(true, Ordering::Release);
         let is_new = failure.is_none();
         if is_new {

@@ -3,14 +3,10 @@
 //! Wake-ups name the changed logs. They can be lost, so a sweep also visits all logs: every second
 //! in a small installation, and less often the more logs there are.
 
-use std::{
-    collections::BTreeSet,
-    mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::{Store, StoreError, client::rows::Columns};
@@ -43,7 +39,7 @@ struct Changes {
 
 impl ChangedLogs {
     pub fn insert(&self, namespace: &Namespace) {
-        let mut changes = self.lock();
+        let mut changes = self.0.lock();
         changes.namespaces.insert(namespace.clone());
         if changes.namespaces.len() > MAX_CHANGED_LOGS {
             *changes = Changes::default();
@@ -52,7 +48,7 @@ impl ChangedLogs {
 
     /// Makes the next round a sweep. Call it when wake-ups may have been lost, or a round failed.
     pub fn insert_all(&self) {
-        *self.lock() = Changes::default();
+        *self.0.lock() = Changes::default();
     }
 
     /// The logs for the next round, possibly none. Reinsert any that the round does not finish.
@@ -61,17 +57,13 @@ impl ChangedLogs {
     }
 
     fn take_at(&self, now: Instant, sweep_interval: Duration) -> Selector<Namespace> {
-        let mut changes = self.lock();
+        let mut changes = self.0.lock();
         let namespaces = mem::take(&mut changes.namespaces);
         if changes.last_sweep.is_some_and(|last| now < last + sweep_interval) {
             return Selector::Some(namespaces.into_iter().collect());
         }
         changes.last_sweep = Some(now);
         Selector::All
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Changes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -82,15 +74,14 @@ impl Store {
     /// The shortest time between two visits of all logs by one job: 5 ms for each log, and at most
     /// 25 s.
     pub async fn sweep_interval(&self) -> Result<Duration, StoreError> {
-        let cached = *self.log_count.lock().unwrap_or_else(PoisonError::into_inner);
+        let cached = *self.log_count.lock();
         let logs = match cached {
             Some((logs, counted)) if counted.elapsed() < LOG_COUNT_TTL => logs,
             Some(_) | None => {
                 let lease = self.reading_connection().await?;
                 let row = lease.with_timeout(lease.query_one(COUNT_LOGS, &[])).await?;
                 let logs = Columns::of(&row).count("count")?;
-                *self.log_count.lock().unwrap_or_else(PoisonError::into_inner) =
-                    Some((logs, Instant::now()));
+                *self.log_count.lock() = Some((logs, Instant::now()));
                 logs
             }
         };

@@ -2,12 +2,13 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use approval_api::names::Namespace;
 use futures_util::StreamExt;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast};
 use tokio_postgres::AsyncMessage;
 
@@ -53,7 +54,7 @@ impl Announcer {
     /// Announces a committed change.
     pub fn announce(&self, namespace: &Namespace) {
         self.wake(namespace);
-        self.outgoing.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
+        self.outgoing.lock().insert(namespace.clone());
         self.has_outgoing.notify_one();
     }
 
@@ -65,7 +66,7 @@ impl Announcer {
     /// Collects the logs that change from now on, on any server. Its first round is a sweep.
     pub fn changed_logs(&self) -> Arc<ChangedLogs> {
         let changed = Arc::default();
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&changed));
+        self.jobs.lock().push(Arc::downgrade(&changed));
         changed
     }
 
@@ -76,12 +77,12 @@ impl Announcer {
     }
 
     fn for_each_job(&self, update: impl Fn(&ChangedLogs)) {
-        let mut jobs = self.jobs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut jobs = self.jobs.lock();
         jobs.retain(|job| job.upgrade().inspect(|changed| update(changed)).is_some());
     }
 
     fn take(&self) -> Vec<Namespace> {
-        let mut outgoing = self.outgoing.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut outgoing = self.outgoing.lock();
         std::mem::take(&mut *outgoing).into_iter().collect()
     }
 }

@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
     net::{Shutdown, SocketAddr},
     os::fd::AsFd,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
 };
 
@@ -17,6 +17,7 @@ use approval_client::{
     },
 };
 use futures_util::{StreamExt, future::BoxFuture, stream, stream::BoxStream};
+use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{
@@ -81,7 +82,7 @@ impl Fake {
         let connections = TcpListenerStream::new(listener).inspect(move |connection| {
             let connection = connection.as_ref().expect("a connection");
             let same = connection.as_fd().try_clone_to_owned().expect("another descriptor");
-            let mut connections = lock(&shared.connections);
+            let mut connections = shared.connections.lock();
             // A closed connection has no peer. Its descriptor would otherwise stay open.
             connections.retain(|_, connection| connection.peer_addr().is_ok());
             if let Ok(client) = connection.peer_addr() {
@@ -95,7 +96,7 @@ impl Fake {
 
     /// The keys of the calls so far.
     pub fn keys(&self) -> Vec<String> {
-        lock(&self.shared.asked).iter().map(|asked| asked.idempotency_key.clone()).collect()
+        self.shared.asked.lock().iter().map(|asked| asked.idempotency_key.clone()).collect()
     }
 
     /// Returns the status, unless it stands for something else.
@@ -104,7 +105,7 @@ impl Fake {
             SILENCE => std::future::pending().await,
             LOST => {
                 let connection =
-                    client.and_then(|client| lock(&self.shared.connections).remove(&client));
+                    client.and_then(|client| self.shared.connections.lock().remove(&client));
                 if let Some(connection) = connection {
                     // The client may have closed it already.
                     let _ = connection.shutdown(Shutdown::Both);
@@ -123,10 +124,6 @@ fn check_namespace<Asked: Namespaced>(request: &Request<Asked>) -> Result<(), St
         return Err(Status::invalid_argument(format!("{NAMESPACE_KEY} is {named:?}")));
     }
     Ok(())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A response that allows the operation.
@@ -165,14 +162,14 @@ impl UnaryService<RequireApprovalRequest> for Fake {
         let credential = request.metadata().get("authorization").cloned();
         let named = check_namespace(&request);
         let asked = request.into_inner();
-        let mut answer = named.and_then(|()| lock(&self.shared.gate)(&asked));
+        let mut answer = named.and_then(|()| self.shared.gate.lock()(&asked));
         if let (Ok(answer), Some(credential)) = (&mut answer, credential)
             && let Some(approval) = &mut answer.approval
         {
             // So that a client sees which token it sent.
             approval.requested_by = credential.to_str().expect("ASCII").to_owned();
         }
-        lock(&self.shared.asked).push(asked);
+        self.shared.asked.lock().push(asked);
         Box::pin(async move {
             match answer {
                 Ok(answer) => Ok(Response::new(answer)),
@@ -191,7 +188,7 @@ impl ServerStreamingService<WatchApprovalsRequest> for Fake {
         let fake = self.clone();
         let client = request.remote_addr();
         let (messages, end) = match check_namespace(&request) {
-            Ok(()) => lock(&self.shared.streams)(request.get_ref()),
+            Ok(()) => self.shared.streams.lock()(request.get_ref()),
             Err(refused) => (Vec::new(), refused),
         };
         let end = stream::once(async move {

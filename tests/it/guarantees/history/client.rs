@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,6 +13,7 @@ use approval_client::proto::{
     RevokeApprovalRequest, StopRequest, WithdrawApprovalRequest,
 };
 use approval_core::approval::{Decision, OperationResult, State};
+use parking_lot::Mutex;
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
 
@@ -48,7 +49,7 @@ pub struct RecentApprovals(Mutex<Vec<(Seen, &'static str)>>);
 
 impl RecentApprovals {
     fn post(&self, seen: Seen, requester: &'static str) {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         recent.retain(|(other, _)| other.approval != seen.approval);
         recent.push((seen, requester));
         let excess = recent.len().saturating_sub(RECENT_APPROVALS);
@@ -56,7 +57,7 @@ impl RecentApprovals {
     }
 
     fn any(&self, rng: &mut Rng) -> Option<(Seen, &'static str)> {
-        rng.pick(&self.0.lock().unwrap_or_else(PoisonError::into_inner)).copied()
+        rng.pick(&self.0.lock()).copied()
     }
 }
 

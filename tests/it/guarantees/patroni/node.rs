@@ -5,10 +5,10 @@ use std::{
     os::unix::fs::chown,
     path::PathBuf,
     process::{Child, Command},
-    sync::{Mutex, PoisonError},
 };
 
 use nix::{sys::signal::Signal, unistd::User};
+use parking_lot::Mutex;
 
 use super::cluster::ETCD;
 use crate::{database::installation, processes::signal};
@@ -98,7 +98,7 @@ postgresql:
         command.args([&python, "-m", "patroni"]).arg(self.dir.join("patroni.yml"));
         command.current_dir("/").stdout(log.try_clone().expect("the log")).stderr(log);
         let patroni = command.spawn().expect("patroni");
-        *self.patroni.lock().unwrap_or_else(PoisonError::into_inner) = Some(patroni);
+        *self.patroni.lock() = Some(patroni);
     }
 
     /// Kills PostgreSQL's first process. Patroni lives.
@@ -112,7 +112,7 @@ postgresql:
     pub fn die(&self) {
         self.unplug();
         signal(&self.processes(), Signal::SIGKILL);
-        let mut patroni = self.patroni.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut patroni = self.patroni.lock();
         patroni.take().expect("running").wait().expect("ended");
     }
 

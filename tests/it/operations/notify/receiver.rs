@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     net::SocketAddr,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -16,6 +16,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode, Uri, header},
 };
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
     net::TcpListener,
@@ -122,13 +123,13 @@ impl Receiver {
     /// The response from now on.
     pub fn answers(&self, status: StatusCode, header: Option<(header::HeaderName, &str)>) {
         let header = header.map(|(name, value)| (name, value.to_owned()));
-        *self.desk.answer.lock().expect("unharmed") = (status, header);
+        *self.desk.answer.lock() = (status, header);
     }
 
     /// Queues a response for one request.
     pub fn answers_once(&self, status: StatusCode, (name, value): (header::HeaderName, &str)) {
         let answer = (status, Some((name, value.to_owned())));
-        self.desk.first.lock().expect("unharmed").push_back(answer);
+        self.desk.first.lock().push_back(answer);
     }
 
     /// Refuses messages as ntfy does: with 400 if the text is too long for a message, and with 413
@@ -139,7 +140,7 @@ impl Receiver {
 
     /// From now on, responds with a status if the body contains a string.
     pub fn rejects_text(&self, rejection: Option<(&'static str, StatusCode)>) {
-        *self.desk.rejection.lock().unwrap() = rejection;
+        *self.desk.rejection.lock() = rejection;
     }
 
     /// Takes the next request, and never responds to it.
@@ -189,8 +190,8 @@ async fn take(
     if uri.path().ends_with("/clear") && !desk.can_clear.load(Ordering::Acquire) {
         return (StatusCode::NOT_FOUND, HeaderMap::new());
     }
-    let first = desk.first.lock().expect("unharmed").pop_front();
-    let (mut status, header) = first.unwrap_or(desk.answer.lock().expect("unharmed").clone());
+    let first = desk.first.lock().pop_front();
+    let (mut status, header) = first.unwrap_or(desk.answer.lock().clone());
     let most = desk.message_size.load(Ordering::Acquire);
     if body.len() >= most.saturating_mul(2) {
         status = StatusCode::PAYLOAD_TOO_LARGE;
@@ -200,7 +201,7 @@ async fn take(
             status = StatusCode::BAD_REQUEST;
         }
     }
-    let rejection = *desk.rejection.lock().unwrap();
+    let rejection = *desk.rejection.lock();
     if let Some((text, rejected)) = rejection
         && String::from_utf8_lossy(&body).contains(text)
     {

@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -16,6 +16,7 @@ use approval_client::{
 use approval_core::approval::{Decision, OperationResult};
 use futures_util::future::join_all;
 use jiff::SignedDuration;
+use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinHandle, time::timeout};
 use uuid::Uuid;
 
@@ -83,7 +84,7 @@ struct Recorder {
 impl Recorder {
     fn write(&self, began: Duration, by: &str, ask: Ask, answer: Answer) {
         let call = Call { began, ended: self.began.elapsed(), by: by.to_owned(), ask, answer };
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        self.calls.lock().push(call);
     }
 
     fn record_error(&self, fault: &dyn std::fmt::Display) -> Answer {
@@ -178,9 +179,7 @@ impl Load {
 
         drop(servers);
         let (events, rows) = read(&connect(url).await).await;
-        let calls = std::mem::take(
-            &mut *self.recorder.calls.lock().unwrap_or_else(PoisonError::into_inner),
-        );
+        let calls = std::mem::take(&mut *self.recorder.calls.lock());
         let calls = with_keys(calls, &rows);
         println!(
             "{} calls, {} operations executed, {} events in {} messages, {} faults",

@@ -1,14 +1,9 @@
 //! A real Envoy in front of a backend that knows nothing of approvals. The backend's own log shows
 //! what was executed.
 
-use std::{
-    fmt::Write,
-    net::SocketAddr,
-    path::Path,
-    process::Stdio,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{fmt::Write, net::SocketAddr, path::Path, process::Stdio, sync::Arc};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::{
@@ -133,7 +128,7 @@ impl Backend {
 
     /// All requests that it has executed.
     pub fn executed(&self) -> Vec<Executed> {
-        self.executed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.executed.lock().clone()
     }
 
     pub fn lines(&self) -> Vec<String> {
@@ -169,7 +164,7 @@ async fn execute(
     connection.read_exact(&mut vec![0; length]).await?;
     let line = line.trim().trim_end_matches(" HTTP/1.1").to_owned();
     let count = {
-        let mut record = record.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut record = record.lock();
         record.push(Executed { line, approvals, has_timeout });
         record.len()
     };

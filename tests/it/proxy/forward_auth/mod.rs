@@ -1,16 +1,13 @@
 //! A real nginx and a real Caddy ask at `/check`, with the configurations of the examples. The
 //! backend's own log shows what was executed.
 
-use std::{
-    net::SocketAddr,
-    process::Stdio,
-    sync::{Arc, Mutex},
-};
+use std::{net::SocketAddr, process::Stdio, sync::Arc};
 
 use http::{Request, Response};
 use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::{
     net::{TcpListener, UnixStream},
@@ -90,7 +87,7 @@ impl Backend {
                 let (head, body) = request.into_parts();
                 let is_broken = head.uri.path().ends_with("/broken");
                 let body = body.collect().await.expect("a body").to_bytes();
-                log.lock().expect("the log").push(Request::from_parts(head, body));
+                log.lock().push(Request::from_parts(head, body));
                 if is_broken { Err("broken") } else { Ok(Response::new("done".to_owned())) }
             }
         });
@@ -104,11 +101,11 @@ impl Backend {
     }
 
     fn last(&self) -> Request<Bytes> {
-        self.executed.lock().expect("the log").last().expect("a request").clone()
+        self.executed.lock().last().expect("a request").clone()
     }
 
     fn lines(&self) -> Vec<String> {
-        let executed = self.executed.lock().expect("the log");
+        let executed = self.executed.lock();
         executed.iter().map(|one| format!("{} {}", one.method(), one.uri())).collect()
     }
 }

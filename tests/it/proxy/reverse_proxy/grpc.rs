@@ -1,15 +1,12 @@
 //! gRPC calls between a tonic client and a tonic server.
 
-use std::{
-    net::SocketAddr,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use approval_client::proto::{ApprovalState, OperationResult};
 use futures_util::{StreamExt, stream};
 use http::{HeaderMap, uri::PathAndQuery};
 use nix::sys::signal::Signal;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     sync::{Notify, mpsc},
@@ -98,7 +95,7 @@ impl Echo {
     }
 
     fn calls(&self) -> Vec<(String, HeaderMap)> {
-        self.state.calls.lock().expect("the calls").clone()
+        self.state.calls.lock().clone()
     }
 }
 
@@ -107,7 +104,7 @@ async fn echo(
     request: axum::extract::Request,
 ) -> http::Response<tonic::body::Body> {
     let call = (request.uri().to_string(), request.headers().clone());
-    state.calls.lock().expect("the calls").push(call);
+    state.calls.lock().push(call);
     if request.uri().path() == MISSING {
         return Status::not_found("no such thing").into_http();
     }

@@ -1,11 +1,7 @@
 //! `approvalctl proxy`, as a process between raw sockets and a backend that records what it
 //! gets. The tests of ways around the gate are in `envoy`, and run through this proxy, too.
 
-use std::{
-    net::SocketAddr,
-    process::Stdio,
-    sync::{Arc, Mutex},
-};
+use std::{net::SocketAddr, process::Stdio, sync::Arc};
 
 use approval_client::proto;
 use http::{Request, Response};
@@ -16,6 +12,7 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -215,11 +212,11 @@ impl Backend {
     }
 
     fn last(&self) -> Request<Bytes> {
-        self.executed.lock().expect("the log").last().expect("a request").clone()
+        self.executed.lock().last().expect("a request").clone()
     }
 
     fn count(&self) -> usize {
-        self.executed.lock().expect("the log").len()
+        self.executed.lock().len()
     }
 }
 
@@ -231,7 +228,7 @@ async fn execute(stream: impl AsyncRead + AsyncWrite + Unpin, log: Executed) {
             let last = head.uri.path().rsplit('/').next().unwrap_or_default().to_owned();
             let body = body.collect().await.map_err(|_| "the body ends early")?;
             assert!(body.trailers().is_none(), "nobody has checked them");
-            log.lock().expect("the log").push(Request::from_parts(head, body.to_bytes()));
+            log.lock().push(Request::from_parts(head, body.to_bytes()));
             let response = Response::builder().status(last.parse::<u16>().unwrap_or(200));
             let response = response.header("location", "/moved").header("set-cookie", "session=1");
             let response = response.body("done".to_owned()).expect("a response");

@@ -1,10 +1,8 @@
 //! A cache of verified tokens. Checking a signature costs more than the rest of a call.
 
-use std::{
-    collections::HashMap,
-    fmt,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, fmt, sync::Arc};
+
+use parking_lot::Mutex;
 
 use super::Verified;
 
@@ -30,7 +28,7 @@ struct Entries {
 impl TokenCache {
     /// The caller must check that the token has not expired, and that its key is still in use.
     pub(super) fn get(&self, digest: &TokenDigest) -> Option<Arc<Verified>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).by_digest.get(digest).cloned()
+        self.0.lock().by_digest.get(digest).cloned()
     }
 
     pub(super) fn insert(&self, digest: TokenDigest, verified: Arc<Verified>) {
@@ -38,7 +36,7 @@ impl TokenCache {
         let names = identity.groups.iter().chain([&identity.principal]).map(|name| name.as_str());
         let names = names.chain(identity.alias.as_ref().map(|alias| alias.as_str()));
         let bytes = ENTRY_BYTES + names.map(|name| NAME_BYTES + name.len()).sum::<usize>();
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.lock();
         if entries.bytes + bytes > MAX_CACHE_BYTES {
             *entries = Entries::default();
         }

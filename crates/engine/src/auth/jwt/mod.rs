@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     mem,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -12,6 +12,7 @@ use approval_api::names::{Alias, Principal};
 use approval_core::{approval::people::join_aliases, error::Error};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
+use parking_lot::Mutex;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
@@ -368,7 +369,7 @@ impl RefusalLogLimiter {
     /// `None` if this refusal must not be logged. Otherwise the number of refusals that were
     /// suppressed since the last logged one.
     fn try_log(&self, now: Instant) -> Option<u64> {
-        let mut window = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.0.lock();
         if window.since.is_none_or(|since| now >= since + Duration::from_secs(1)) {
             (window.since, window.logged) = (Some(now), 0);
         }
