@@ -10,13 +10,14 @@ use approval_engine::{
     auth::{Scope, commit_permissions::CommitPermissions},
     executor::Executor,
 };
+use fastrand::Rng;
 use futures_util::{StreamExt, future::join_all, stream::FuturesOrdered};
 use jiff::Timestamp;
 
 use super::*;
 use crate::{
     database,
-    rng::Rng,
+    rng::seeded_rng,
     service::principal,
     tcp_proxy::{CommitAction, Proxy},
 };
@@ -180,18 +181,18 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
 }
 
 fn random_change(rng: &mut Rng, ids: &[WorkspaceId]) -> (Change, Scope) {
-    let [id, parent, scope] = [(); 3].map(|()| rng.pick(ids).unwrap().clone());
-    let kind = if rng.one_in(6) {
-        ChangeKind::Delete { force: rng.one_in(2) }
+    let [id, parent, scope] = [(); 3].map(|()| rng.choice(ids).unwrap().clone());
+    let kind = if rng.u8(..6) == 0 {
+        ChangeKind::Delete { force: rng.bool() }
     } else {
-        let tag = Tag::parse(rng.within(0..2).to_string()).unwrap();
+        let tag = Tag::parse(rng.u64(0..2).to_string()).unwrap();
         ChangeKind::Put {
-            parent_id: (!rng.one_in(5)).then_some(parent),
-            display_name: rng.within(0..2).to_string(),
-            tags: rng.one_in(4).then(|| [tag].into()),
+            parent_id: (rng.u8(..5) != 0).then_some(parent),
+            display_name: rng.u64(0..2).to_string(),
+            tags: (rng.u8(..4) == 0).then(|| [tag].into()),
         }
     };
-    let scope = if rng.one_in(4) { Scope::Subtrees(vec![scope]) } else { Scope::All };
+    let scope = if rng.u8(..4) == 0 { Scope::Subtrees(vec![scope]) } else { Scope::All };
     (Change { id, kind, actor: principal("admin") }, scope)
 }
 
@@ -202,7 +203,7 @@ async fn storm_of_changes_has_the_results_of_running_them_in_order() {
     let (database, server) = TestServer::new().await;
     let backend = server.caller("backend").await;
     let executor = Executor::new(database.store());
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     let ids: Vec<WorkspaceId> = (0..16).map(|n| workspace(&format!("w{n}"))).collect();
     let mut tree = Tree::default();
     for _ in 0..30 {
@@ -211,7 +212,7 @@ async fn storm_of_changes_has_the_results_of_running_them_in_order() {
         open.retain(|id| !tree.node(id).is_deleted);
         assert_eq!(asked.iter().flatten().count(), open.len(), "{asked:?}");
 
-        let size = rng.within(1..14);
+        let size = rng.u64(1..14);
         let changes: Vec<_> = (0..size).map(|_| random_change(&mut rng, &ids)).collect();
         let calls =
             changes.iter().map(|(change, scope)| submit(&executor, change.clone(), scope.clone()));

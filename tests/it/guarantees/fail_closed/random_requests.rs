@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use approval_client::proto;
 use approval_engine::auth::permissions::Rpc;
+use fastrand::Rng;
 use http_body_util::{BodyExt, Full};
 use proptest::test_runner::Config;
 use prost::Message;
@@ -18,7 +19,7 @@ use tonic::{
 
 use crate::{
     harness::{TestServer, context, id},
-    rng::Rng,
+    rng::seeded_rng,
 };
 
 /// Longer than a call with a deadline of 2 s takes.
@@ -38,10 +39,10 @@ fn good(rng: &mut Rng, path: &str, approval_id: &str) -> Vec<u8> {
     let namespace = String::new();
     let approval_id = approval_id.to_owned();
     let calls = ["RequireApproval", "Decide", "PutWorkspace", "ListApprovals", "WatchApprovals"];
-    let own = calls.iter().position(|call| path.ends_with(call)).filter(|_| !rng.one_in(8));
-    match own.unwrap_or_else(|| rng.index(0..calls.len())) {
+    let own = calls.iter().position(|call| path.ends_with(call)).filter(|_| rng.u8(..8) != 0);
+    match own.unwrap_or_else(|| rng.usize(0..calls.len())) {
         0 => proto::RequireApprovalRequest {
-            workspace_id: format!("w{}", rng.within(0..4)),
+            workspace_id: format!("w{}", rng.u64(0..4)),
             action: "secret_write".to_owned(),
             context: Some(context(&[("a", 1.0), ("b", -0.5)])),
             wait: Some(prost_types::Duration { seconds: 0, nanos: 1_000_000 }),
@@ -73,35 +74,35 @@ fn good(rng: &mut Rng, path: &str, approval_id: &str) -> Vec<u8> {
 }
 
 fn bytes(rng: &mut Rng, most: u64) -> Vec<u8> {
-    (0..rng.within(0..most)).map(|_| rng.next() as u8).collect()
+    (0..rng.u64(0..most)).map(|_| rng.u8(..)).collect()
 }
 
 /// A body: a valid message, a damaged one, or random bytes, mostly in valid gRPC framing.
 fn body(rng: &mut Rng, path: &str, approval_id: &str) -> Vec<u8> {
     let mut message = good(rng, path, approval_id);
-    for _ in 0..rng.within(0..4) {
-        let at = rng.index(0..message.len() + 1);
-        match rng.within(0..4) {
+    for _ in 0..rng.u64(0..4) {
+        let at = rng.usize(0..message.len() + 1);
+        match rng.u64(0..4) {
             0 => message.truncate(at),
             1 => drop(message.splice(at..at, bytes(rng, 8))),
             2 => drop(message.splice(at..at, good(rng, path, approval_id))),
             _ => {
                 if let Some(byte) = message.get_mut(at) {
-                    *byte ^= 1 << rng.within(0..8);
+                    *byte ^= 1 << rng.u64(0..8);
                 }
             }
         }
     }
-    if rng.one_in(8) {
+    if rng.u8(..8) == 0 {
         message = bytes(rng, 1_000);
     }
     let mut length = u32::try_from(message.len()).expect("short");
-    if rng.one_in(16) {
-        length = rng.next() as u32 >> rng.within(0..32);
+    if rng.u8(..16) == 0 {
+        length = rng.u32(..) >> rng.u64(0..32);
     }
-    let flag = u8::from(rng.one_in(32));
+    let flag = u8::from(rng.u8(..32) == 0);
     let body = [&[flag], &length.to_be_bytes()[..], &message].concat();
-    if rng.one_in(16) { bytes(rng, 1_000) } else { body }
+    if rng.u8(..16) == 0 { bytes(rng, 1_000) } else { body }
 }
 
 /// The status of a call. OK for a stream that has begun.
@@ -137,7 +138,7 @@ async fn every_request_body_gets_a_status() {
     let approval_id = id(&backend.require("w0", "delete_workspace").await);
     let endpoint = Endpoint::from_shared(format!("http://{}", server.address)).expect("an address");
     let mut channel = endpoint.connect().await.expect("a connection");
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     let mut seen = BTreeMap::<String, u32>::new();
     for rpc in Rpc::ALL.iter().cycle().take(Config::default().cases as usize * 4) {
         let path = rpc.path();

@@ -13,6 +13,7 @@ use approval_client::proto::{
     RevokeApprovalRequest, StopRequest, WithdrawApprovalRequest,
 };
 use approval_core::approval::{Decision, OperationResult, State};
+use fastrand::Rng;
 use parking_lot::Mutex;
 use tonic::{Code, Request, Response, Status};
 use uuid::Uuid;
@@ -21,10 +22,7 @@ use super::{
     faults::Address,
     record::{Answer, Ask, Call, Operation, Seen},
 };
-use crate::{
-    harness::{Caller, context, refusal},
-    rng::Rng,
-};
+use crate::harness::{Caller, context, refusal};
 
 /// How long a client waits for a response.
 const CALL_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -57,7 +55,7 @@ impl RecentApprovals {
     }
 
     fn any(&self, rng: &mut Rng) -> Option<(Seen, &'static str)> {
-        rng.pick(&self.0.lock()).copied()
+        rng.choice(self.0.lock().iter()).copied()
     }
 }
 
@@ -74,29 +72,29 @@ pub struct Client {
 impl Client {
     /// Makes one random call.
     pub async fn step(&mut self) {
-        if self.rng.one_in(25) {
+        if self.rng.u8(..25) == 0 {
             return self.stop_or_resume().await;
         }
-        if self.rng.one_in(60) {
+        if self.rng.u8(..60) == 0 {
             return self.change_tree().await;
         }
-        let chance = self.rng.within(0..100);
+        let chance = self.rng.u64(0..100);
         let Some((seen, requester)) = self.board.any(&mut self.rng).filter(|_| chance >= 40) else {
             return self.require_approval().await;
         };
         let approval = seen.approval;
-        let approver = *self.rng.pick(APPROVERS).expect("some");
+        let approver = *self.rng.choice(APPROVERS).expect("some");
         let (by, ask) = match chance {
             40..50 if seen.state == State::Denied => (approver, Ask::Lift { approval }),
             40..85 => {
-                let deny = self.rng.one_in(20);
+                let deny = self.rng.u8(..20) == 0;
                 let decision = if deny { Decision::Deny } else { Decision::Approve };
                 (approver, Ask::Decide { approval, decision })
             }
             85..88 => (requester, Ask::Withdraw { approval }),
             88..91 => (approver, Ask::Revoke { approval }),
             _ => {
-                let result = *self.rng.pick(RESULTS).expect("some");
+                let result = *self.rng.choice(RESULTS).expect("some");
                 (requester, Ask::Report { approval, result })
             }
         };
@@ -111,9 +109,9 @@ impl Client {
         const PLACES: [(&str, &str); 4] =
             [("w1", "tree"), ("w1", "spare"), ("w2", "w1"), ("w2", "spare")];
         let admin = self.caller("admin");
-        let (id, parent) = *self.rng.pick(&PLACES).unwrap();
-        let deletes = self.rng.one_in(5);
-        let tags: &[&str] = if self.rng.one_in(6) { &["sandbox"] } else { &[] };
+        let (id, parent) = *self.rng.choice(&PLACES).unwrap();
+        let deletes = self.rng.u8(..5) == 0;
+        let tags: &[&str] = if self.rng.u8(..6) == 0 { &["sandbox"] } else { &[] };
         let change = async {
             if deletes {
                 admin.delete_workspace(id, true).await
@@ -134,7 +132,7 @@ impl Client {
         let listed =
             with_deadline(ListStopsRequest::default(), |it| approvals.list_stops(it)).await;
         let Ok(ListStopsResponse { stops, .. }) = listed else { return };
-        if stops.is_empty() && self.rng.one_in(8) {
+        if stops.is_empty() && self.rng.u8(..8) == 0 {
             let stop = StopRequest {
                 workspace_id: "w3".to_owned(),
                 reason: reason.clone(),
@@ -152,8 +150,8 @@ impl Client {
     /// Requires an approval. Repeats the call, at any server, if there was no response, and
     /// sometimes if there was one.
     async fn require_approval(&mut self) {
-        let requester = *self.rng.pick(REQUESTERS).expect("some");
-        let mut any = |among: &[&str]| (*self.rng.pick(among).expect("some")).to_owned();
+        let requester = *self.rng.choice(REQUESTERS).expect("some");
+        let mut any = |among: &[&str]| (*self.rng.choice(among).expect("some")).to_owned();
         let operation = Operation {
             workspace: any(WORKSPACES),
             action: any(ACTIONS),
@@ -170,11 +168,11 @@ impl Client {
             }
             _ => None,
         });
-        let operation = held.filter(|_| self.rng.one_in(3)).unwrap_or(operation);
-        let key = match self.rng.within(0..10) {
+        let operation = held.filter(|_| self.rng.u8(..3) == 0).unwrap_or(operation);
+        let key = match self.rng.u64(0..10) {
             0..3 => None,
             // A key that several clients use by mistake for different operations.
-            3 => Some(format!("key {}", self.rng.within(0..20))),
+            3 => Some(format!("key {}", self.rng.u64(0..20))),
             _ => Some(format!("attempt {} of {}", self.calls.len(), self.number)),
         };
         let ask = Ask::Require { operation, key };
@@ -182,13 +180,13 @@ impl Client {
             let answer = self.call(requester, ask.clone()).await;
             match answer {
                 Answer::Unknown => {}
-                Answer::LetThrough { seen, .. } if self.rng.one_in(4) => {
+                Answer::LetThrough { seen, .. } if self.rng.u8(..4) == 0 => {
                     self.board.post(seen, requester);
                 }
                 Answer::LetThrough { seen, .. } | Answer::Held(seen) => {
                     return self.board.post(seen, requester);
                 }
-                Answer::Allowed { .. } if self.rng.one_in(4) => {}
+                Answer::Allowed { .. } if self.rng.u8(..4) == 0 => {}
                 Answer::Allowed { .. } | Answer::Done(_) | Answer::Refused(_) => return,
             }
         }
@@ -210,7 +208,7 @@ impl Client {
     fn caller(&mut self, subject: &'static str) -> Caller {
         let there = self.servers.iter().map(|address| *address.borrow()).enumerate();
         let there: Vec<_> = there.filter_map(|(n, address)| Some((n, address?))).collect();
-        let (server, address) = *self.rng.pick(&there).expect("one is alive at any time");
+        let (server, address) = *self.rng.choice(&there).expect("one is alive at any time");
         let known = self.callers.get(&(server, subject)).filter(|(at, _)| *at == address);
         if let Some((_, caller)) = known {
             return caller.clone();

@@ -8,6 +8,7 @@ use std::{
 };
 
 use approval_store::postgres::{Cluster, Keep};
+use fastrand::Rng;
 use nix::sys::signal::Signal;
 use tokio::sync::watch;
 
@@ -15,7 +16,6 @@ use super::outcome::Figures;
 use crate::{
     database::{cluster_dir, installation},
     processes::{processes, signal},
-    rng::Rng,
     server::{Process, ServerBuilder},
     tcp_proxy::{CommitAction, Proxy},
 };
@@ -73,7 +73,7 @@ impl Replica {
     pub async fn start(url: &str, policy: &str, mut rng: Rng) -> Self {
         let proxy = Proxy::new(url).await;
         let process = ServerBuilder::new(&proxy.url).policy(policy).spawn().await;
-        proxy.each(move || match rng.next() {
+        proxy.each(move || match rng.u64(..) {
             chance if chance % RESPONSE_LOST_ONE_IN == 0 => CommitAction::AnswerLost,
             chance if chance % COMMIT_LOST_ONE_IN == 1 => CommitAction::Lost,
             _ => CommitAction::Passed,
@@ -125,17 +125,17 @@ pub async fn inject(
     figures: &mut Figures,
 ) -> Postgres {
     for fault in 1..=FAULTS {
-        tokio::time::sleep(Duration::from_millis(rng.within(200..800))).await;
-        let replica = rng.pick(replicas).expect("some");
+        tokio::time::sleep(Duration::from_millis(rng.u64(200..800))).await;
+        let replica = rng.choice(replicas).expect("some");
         if fault % CRASH_EVERY == 0 {
             let keep = if fault == FAULTS { Keep::Nothing } else { Keep::Data };
             postgres = postgres.crash(keep).await;
             figures.crashes += 1;
         } else if fault % 2 == 0 {
-            replica.kill_and_restart(Duration::from_millis(rng.within(0..500))).await;
+            replica.kill_and_restart(Duration::from_millis(rng.u64(0..500))).await;
             figures.kills += 1;
         } else {
-            replica.stop_for_a_while(Duration::from_millis(rng.within(1000..3000))).await;
+            replica.stop_for_a_while(Duration::from_millis(rng.u64(1000..3000))).await;
             figures.stops += 1;
         }
     }

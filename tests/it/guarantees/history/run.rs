@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use fastrand::Rng;
 use futures_util::future::join_all;
 use jiff::SignedDuration;
 use tokio_util::sync::CancellationToken;
@@ -16,7 +17,7 @@ use super::{
     record::{History, Terms},
     traffic::{Traffic, TrafficConfig},
 };
-use crate::{database::deploy, harness::BINDINGS, rng::Rng};
+use crate::{database::deploy, harness::BINDINGS, rng::seeded_rng};
 
 const DATABASE: &str = "approvals";
 const REPLICAS: usize = 3;
@@ -103,7 +104,7 @@ const REQUIRED_COVERAGE: &[&str] = &[
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn random_histories_satisfy_all_invariants() {
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     let mut missing = REQUIRED_COVERAGE.to_vec();
     // On a busy machine, approvals expire before much happens to them. Then it takes more runs.
     for _ in 0..3 {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use approval_client::proto::{WatchApprovalsResponse, WatchStart};
+use fastrand::Rng;
 use tokio::sync::watch;
 use tonic::{Code, Status};
 
 use super::faults::Address;
 use crate::{
     harness::{Caller, refusal},
-    rng::Rng,
     watch::{after, from, revision},
 };
 
@@ -24,7 +24,7 @@ pub async fn follow(
     loop {
         let start = sent.last().map_or(from(WatchStart::Oldest), |last| after(&last.cursor));
         let alive: Vec<_> = servers.iter().filter_map(|address| *address.borrow()).collect();
-        let viewer = Caller::lazy(*rng.pick(&alive).expect("one is alive at any time"), subject);
+        let viewer = Caller::lazy(*rng.choice(&alive).expect("one is alive at any time"), subject);
         let mut stream = match viewer.watch(start).await {
             Ok(stream) => stream,
             Err(refused) => {
@@ -33,7 +33,7 @@ pub async fn follow(
                 continue;
             }
         };
-        for _ in 0..rng.index(1..400) {
+        for _ in 0..rng.usize(1..400) {
             let reached = sent.last().map_or(0, revision);
             tokio::select! {
                 message = stream.message() => match message {

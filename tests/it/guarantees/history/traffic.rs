@@ -11,6 +11,7 @@ use std::{
 };
 
 use approval_client::proto::WatchApprovalsResponse;
+use fastrand::Rng;
 use futures_util::future::join_all;
 use tokio::{
     sync::watch,
@@ -30,7 +31,6 @@ use crate::{
         EventCoverage, check_log, check_stream, {self as feed},
     },
     harness::Caller,
-    rng::Rng,
 };
 
 /// The workspaces and their first parents. Clients move and delete them, but only within `tree`.
@@ -140,7 +140,7 @@ async fn work(
     while client.calls.len() < calls || !enough.load(Ordering::Relaxed) {
         client.step().await;
         // Leave the processor to the others for a while.
-        tokio::time::sleep(Duration::from_millis(client.rng.within(pause.clone()))).await;
+        tokio::time::sleep(Duration::from_millis(client.rng.u64(pause.clone()))).await;
     }
     client.calls
 }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     database::Database,
     harness::Caller,
-    rng::Rng,
+    rng::seeded_rng,
     server::ServerBuilder,
     watch::{after, events, from, next, revision},
 };
@@ -86,9 +86,9 @@ async fn bookmarks_move_filtered_streams_and_no_event_comes_after_its_bookmark()
     quiets.wait_for(|quiet| *quiet).await.expect("a bookmark");
     let backend = two.caller("backend").await;
     let mut left: Vec<usize> = (0..STREAMS).collect();
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     while !left.is_empty() {
-        let number = left.swap_remove(rng.index(0..left.len()));
+        let number = left.swap_remove(rng.usize(0..left.len()));
         backend.require(&format!("w{number}"), "secret_write").await;
         tokio::time::sleep(START_INTERVAL).await;
     }

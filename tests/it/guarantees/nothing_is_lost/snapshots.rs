@@ -7,6 +7,7 @@ use approval_client::proto::{
     Approval, ApprovalState, EventType, ListApprovalsRequest, WatchApprovalsResponse, WatchStart,
     WithdrawApprovalRequest, watch_approvals_response::Message,
 };
+use fastrand::Rng;
 use futures_util::future::join_all;
 use tokio::sync::watch;
 
@@ -17,7 +18,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, id},
-    rng::Rng,
+    rng::seeded_rng,
     server::ServerBuilder,
     watch::{after, from, next},
 };
@@ -148,13 +149,13 @@ async fn take(
 /// Changes approvals in a few workspaces that other writers change, too.
 async fn write(backend: Caller, alice: Caller, mut rng: Rng, done: watch::Sender<usize>) {
     for _ in 0..CHANGES {
-        let workspace = format!("w{}", rng.index(0..30));
+        let workspace = format!("w{}", rng.usize(0..30));
         // A pending approval, or one that another writer approved.
         let asked = id(&backend.require(&workspace, "secret_write").await);
-        match rng.index(0..4) {
+        match rng.usize(0..4) {
             // A late decision is refused.
             0 => drop(alice.decide(&asked, approval_client::proto::Decision::Approve).await),
-            1 if rng.one_in(4) => {
+            1 if rng.u8(..4) == 0 => {
                 let deny = approval_client::proto::Decision::Deny;
                 drop(alice.decide(&asked, deny).await);
             }
@@ -179,7 +180,7 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     let servers = [&one, &two];
     let (done, doing) = watch::channel(0);
     let mut writers = Vec::new();
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     for writer in 0..WRITERS {
         let server = servers[writer % 2];
         let backend = server.caller("backend").await;
@@ -192,10 +193,10 @@ async fn a_snapshot_and_the_events_after_it_give_the_current_state() {
     for number in 0..SNAPSHOTS {
         let way =
             [SnapshotMethod::Page, SnapshotMethod::Pages, SnapshotMethod::Pending][number % 3];
-        let first = rng.index(0..2);
+        let first = rng.usize(0..2);
         let one = servers[first].caller("alice").await;
         let other = servers[1 - first].caller("viewer").await;
-        let moment = rng.index(0..WRITERS * CHANGES);
+        let moment = rng.usize(0..WRITERS * CHANGES);
         let mut doing = doing.clone();
         let ending = ending.clone();
         snapshots.push(tokio::spawn(async move {

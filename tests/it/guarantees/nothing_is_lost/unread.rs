@@ -15,7 +15,7 @@ use super::{
 use crate::{
     database::Database,
     harness::{Caller, refusal, request},
-    rng::Rng,
+    rng::seeded_rng,
     server::{Process, ServerBuilder},
     watch::{after, from},
 };
@@ -125,9 +125,9 @@ async fn two_hundred_stalled_subscribers_do_not_affect_an_active_one() {
     assert!(most - before < limit, "{} KiB more, and {limit} are allowed", most - before);
 
     // Finally some of them read. The others disconnect without blocking anything.
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     for number in 0..8 {
-        let at = rng.index(0..unread.len());
+        let at = rng.usize(0..unread.len());
         let (history, closed) =
             read_and_resume(process.address, unread.swap_remove(at), head).await;
         assert_eq!(check_stream(&history, EventCoverage::All), []);

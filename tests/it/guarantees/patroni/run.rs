@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use tokio::sync::watch;
 
 use super::{
@@ -17,7 +18,7 @@ use crate::{
         traffic::{Traffic, TrafficConfig},
     },
     harness::BINDINGS,
-    rng::Rng,
+    rng::seeded_rng,
     server::ServerBuilder,
 };
 
@@ -32,7 +33,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(3);
 async fn failovers_lose_nothing_and_allow_nothing_twice() {
     let minutes = std::env::var("MINUTES").expect("`make failover` sets it");
     let minutes: u64 = minutes.parse().expect("MINUTES is a whole number");
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     println!("starting three nodes");
     let cluster = Cluster::start().await;
     let until = Instant::now() + Duration::from_secs(60 * minutes);
@@ -64,7 +65,7 @@ async fn round(cluster: &Cluster, number: usize, rng: &mut Rng, summary: &mut Su
     let mut times = Vec::new();
     while !faults.is_empty() {
         tokio::time::sleep(QUIET_PERIOD).await;
-        let fault = faults.swap_remove(rng.index(0..faults.len()));
+        let fault = faults.swap_remove(rng.usize(0..faults.len()));
         let primary = cluster.until_healthy().await;
         let from = traffic.now();
         summary.cancelled += fault.inject(cluster, primary).await;

@@ -2,10 +2,11 @@
 
 use approval_api::names::Namespace;
 use approval_core::approval::budget::{Budget, Usage};
+use fastrand::Rng;
 use jiff::{SignedDuration, Timestamp};
 use tokio_postgres::Client;
 
-use crate::{database::Database, rng::Rng, service::principal};
+use crate::{database::Database, service::principal};
 
 const STEPS: usize = 150;
 
@@ -36,17 +37,17 @@ async fn total_equals_the_sum_after_clock_steps_window_changes_and_retention() {
     let namespace = Namespace::default_namespace();
     store.create_logs(&[namespace.clone()].into()).await.expect("a log");
     let hours = |count: usize| SignedDuration::from_hours(count as i64);
-    let mut rng = Rng::new(1);
+    let mut rng = Rng::with_seed(1);
     let mut now: Timestamp = "2027-01-01T00:00:00Z".parse().expect("a time");
     let mut revision = 0_i64;
     let mut deleted_events = 0;
     for step in 0..STEPS {
         // One step in four goes back.
-        now = now + hours(rng.index(0..16)) - hours(4);
+        now = now + hours(rng.usize(0..16)) - hours(4);
         set_clock(&owner, now).await;
-        let principal = principal(["backend", "backend-2"][rng.index(0..2)]);
-        let end_time = now + hours([1, 30, 200][rng.index(0..3)]);
-        let amount = |_| format!("{}.{}", rng.index(0..20), rng.index(0..100));
+        let principal = principal(["backend", "backend-2"][rng.usize(0..2)]);
+        let end_time = now + hours([1, 30, 200][rng.usize(0..3)]);
+        let amount = |_| format!("{}.{}", rng.usize(0..20), rng.usize(0..100));
         let amounts: Vec<String> = (0..=step % 3).map(amount).collect();
         owner
             .execute(APPEND_USES, &[&revision, &principal.as_str(), &end_time, &amounts])

@@ -9,12 +9,13 @@ use approval_client::proto::{
 };
 use approval_core::approval::{Operation, State, gate::GateOutcome};
 use approval_store::approvals::listing::{Filter, Selection};
+use fastrand::Rng;
 use uuid::Uuid;
 
 use crate::{
     database::Database,
     harness::{Caller, TestServer},
-    rng::Rng,
+    rng::seeded_rng,
     server::ServerBuilder,
     service::{Service, call},
     watch::from,
@@ -54,21 +55,21 @@ impl StoredApprovals {
             parents.insert(format!("f{n}"), "few".to_owned());
         }
         let row = |n: usize| {
-            let workspace = match rng.index(0..100) {
+            let workspace = match rng.usize(0..100) {
                 at if at < if n < NEWEST_APPROVALS { 1 } else { 60 } => {
-                    format!("t{}", rng.index(0..IN_TREE))
+                    format!("t{}", rng.usize(0..IN_TREE))
                 }
                 at if at < if n < NEWEST_APPROVALS { 3 } else { 80 } => {
-                    format!("f{}", rng.index(0..10))
+                    format!("f{}", rng.usize(0..10))
                 }
-                _ => format!("apart-{}", rng.index(0..2_000)),
+                _ => format!("apart-{}", rng.usize(0..2_000)),
             };
-            let action = match rng.index(0..500) {
+            let action = match rng.usize(0..500) {
                 0 => "org_token_mint",
                 1..50 => "secret_write",
                 _ => "delete_workspace",
             };
-            let state = match rng.index(0..100) {
+            let state = match rng.usize(0..100) {
                 0..40 => State::Pending,
                 40..50 => State::Denied,
                 50..53 => State::Withdrawn,
@@ -159,24 +160,24 @@ fn known(state: State) -> ApprovalState {
 }
 
 fn drawn_request(rng: &mut Rng) -> ListApprovalsRequest {
-    let workspace = |rng: &mut Rng| match rng.index(0..7) {
+    let workspace = |rng: &mut Rng| match rng.usize(0..7) {
         0 => "top".to_owned(),
         6 => "tree".to_owned(),
         1 => "few".to_owned(),
-        2 => format!("t{}", rng.index(0..20)),
-        3 => format!("f{}", rng.index(0..10)),
-        4 => format!("t{}", rng.index(0..IN_TREE)),
-        _ => format!("apart-{}", rng.index(0..2_000)),
+        2 => format!("t{}", rng.usize(0..20)),
+        3 => format!("f{}", rng.usize(0..10)),
+        4 => format!("t{}", rng.usize(0..IN_TREE)),
+        _ => format!("apart-{}", rng.usize(0..2_000)),
     };
     let states = [State::Pending, State::Denied, State::Withdrawn, State::Consumed, State::Revoked];
     let actions = ["delete_workspace", "secret_write", "org_token_mint", "nobodys"];
-    let few = |rng: &mut Rng| if rng.one_in(3) { 0 } else { rng.index(1..3) };
+    let few = |rng: &mut Rng| if rng.u8(..3) == 0 { 0 } else { rng.usize(1..3) };
     ListApprovalsRequest {
         workspace_ids: (0..few(rng)).map(|_| workspace(rng)).collect(),
-        include_descendants: !rng.one_in(4),
-        states: (0..few(rng)).map(|_| known(*rng.pick(&states).expect("one")).into()).collect(),
-        actions: (0..few(rng)).map(|_| (*rng.pick(&actions).expect("one")).to_owned()).collect(),
-        page_size: *rng.pick(&[20, 50, 500]).expect("one"),
+        include_descendants: rng.u8(..4) != 0,
+        states: (0..few(rng)).map(|_| known(*rng.choice(&states).expect("one")).into()).collect(),
+        actions: (0..few(rng)).map(|_| (*rng.choice(&actions).expect("one")).to_owned()).collect(),
+        page_size: *rng.choice(&[20, 50, 500]).expect("one"),
         ..Default::default()
     }
 }
@@ -221,7 +222,7 @@ async fn all_pending(caller: &Caller, request: proto::WatchApprovalsRequest) -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn every_list_equals_a_simple_search() {
-    let mut rng = Rng::from_env();
+    let mut rng = seeded_rng();
     let held = StoredApprovals::drawn(&mut rng);
     let database = Database::new().await;
     held.write(&database).await;

@@ -10,13 +10,13 @@ use approval_authority::proto::envoy::{
 use approval_client::proto::{
     self, ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest,
 };
+use fastrand::Rng;
 use serde_json::{Value, json};
 
 use super::{Scene, call, eventually};
 use crate::{
     guarantees::fail_closed::stops::{resume, stop},
     harness::Caller,
-    rng::Rng,
     server::policy_text,
 };
 
@@ -205,7 +205,7 @@ fn read(response: HttpResponse) -> (ToolCallOutcome, String, String) {
 
 fn message(rng: &mut Rng) -> String {
     let refund = |arguments| call(1, "refund", arguments).to_string();
-    match rng.within(0..16) {
+    match rng.u64(0..16) {
         0 => call(1, "read", json!({})).to_string(),
         1 => call(1, "unlisted", json!({})).to_string(),
         2 => json!({ "jsonrpc": "2.0", "id": 1, "result": { "action": "accept" } }).to_string(),
@@ -213,29 +213,29 @@ fn message(rng: &mut Rng) -> String {
         4 => refund(json!({ "amount": 1 })),
         5 => refund(json!({ "amount": 5, "unnamed": true })),
         6 => refund(json!({ "amount": "many" })),
-        7..10 => refund(json!({ "amount": rng.within(5..8) })),
-        _ => refund(json!({ "amount": rng.within(100..130) })),
+        7..10 => refund(json!({ "amount": rng.u64(5..8) })),
+        _ => refund(json!({ "amount": rng.u64(100..130) })),
     }
 }
 
 /// `checks`: the earlier checks, each with the approval of its answer.
 fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> Step {
-    let recent = rng.pick(&checks[checks.len().saturating_sub(4)..]).cloned();
+    let recent = rng.choice(&checks[checks.len().saturating_sub(4)..]).cloned();
     let id = checks.len();
-    let consume = !rng.one_in(4);
-    match (rng.within(0..30), recent) {
+    let consume = rng.u8(..4) != 0;
+    match (rng.u64(0..30), recent) {
         (0..8, _) if is_stopped => Step::Resume,
-        (0, _) => Step::Stop(if rng.one_in(2) { "sam" } else { "" }),
+        (0, _) => Step::Stop(if rng.bool() { "sam" } else { "" }),
         (1..8, Some((_, Some(at)))) => Step::Decide(at, Decision::Approve),
         (8, Some((_, Some(at)))) => Step::Decide(at, Decision::Deny),
         (9..11, Some((_, Some(at)))) => Step::Report(at),
         // Its response was lost, so it has the same request id.
         (11..17, Some((check, _))) => check,
         (17..26, Some((Step::Check { message, user, .. }, approval))) => {
-            Step::Check { message, user, consume, named: approval.filter(|_| rng.one_in(2)), id }
+            Step::Check { message, user, consume, named: approval.filter(|_| rng.bool()), id }
         }
         _ => {
-            let user = if rng.one_in(3) { "kim" } else { "sam" };
+            let user = if rng.u8(..3) == 0 { "kim" } else { "sam" };
             Step::Check { message: message(rng), user, consume, named: None, id }
         }
     }
@@ -246,9 +246,10 @@ fn step(rng: &mut Rng, checks: &[(Step, Option<usize>)], is_stopped: bool) -> St
 async fn typed_call_and_envoy_check_agree_on_random_steps() {
     let mut outcomes = BTreeSet::new();
     let mut events = BTreeSet::<String>::new();
-    for seed in 1..=2 {
+    let wanted = ["CONSUMED", "BUDGET_USED", "DENIED", "STOPPED", "RESULT_REPORTED"];
+    for seed in 1..=20 {
         let (mut typed, mut envoy) = tokio::join!(Side::new(true), Side::new(false));
-        let mut rng = Rng::new(seed);
+        let mut rng = Rng::with_seed(seed);
         let mut checks = Vec::new();
         for number in 0..STEPS {
             let step = step(&mut rng, &checks, typed.stop.is_some());
@@ -261,9 +262,9 @@ async fn typed_call_and_envoy_check_agree_on_random_steps() {
         }
         assert_eq!(typed.events().await, envoy.events().await, "seed {seed}");
         events.extend(typed.events().await);
+        if seed >= 2 && outcomes.len() == 5 && wanted.iter().all(|event| events.contains(*event)) {
+            return;
+        }
     }
-    assert_eq!(outcomes.len(), 5, "{outcomes:?}");
-    for event in ["CONSUMED", "BUDGET_USED", "DENIED", "STOPPED", "RESULT_REPORTED"] {
-        assert!(events.contains(event), "{event}: {events:?}");
-    }
+    panic!("some outcomes or events were never reached: {outcomes:?} {events:?}");
 }
