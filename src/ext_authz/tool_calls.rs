@@ -65,29 +65,27 @@ impl ToolCallService for AuthorizationService {
 }
 
 fn parse(request: CheckToolCallRequest) -> Result<(StdioCheck, Extensions), Error> {
-    let mut fields = FieldParser::default();
-    let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
-    let named = fields.optional("approval_id", &request.approval_id, |id| {
-        Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
-    });
-    let wait = fields.wait(request.wait);
-    let warning = fields.optional("warning", &request.warning, |text| {
-        if text.chars().count() > MAX_WARNING_CHARS {
-            return Err(format!("must have at most {MAX_WARNING_CHARS} characters"));
-        }
-        Text::parse(text).map_err(|error| error.to_string())
-    });
-    let (Some(user), Some(named), Some(wait), Some(warning)) = (user, named, wait, warning) else {
-        return Err(fields.into_error());
-    };
-    let extensions = Extensions {
-        backend: Some(request.backend).filter(|name| !name.is_empty()),
-        user: Some(user),
-        request_id: Some(request.request_id).filter(|id| !id.is_empty()),
-        consumes: Consumes::new(named, request.consume),
-        ..Extensions::default()
-    };
-    Ok((StdioCheck { line: request.message, warning, wait }, extensions))
+    FieldParser::run(|fields| {
+        let user = fields.check("on_behalf_of", OnBehalfOf::parse(&request.on_behalf_of));
+        let named = fields.optional("approval_id", &request.approval_id, |id| {
+            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+        });
+        let wait = fields.wait(request.wait);
+        let warning = fields.optional("warning", &request.warning, |text| {
+            if text.chars().count() > MAX_WARNING_CHARS {
+                return Err(format!("must have at most {MAX_WARNING_CHARS} characters"));
+            }
+            Text::parse(text).map_err(|error| error.to_string())
+        });
+        let extensions = Extensions {
+            backend: Some(request.backend).filter(|name| !name.is_empty()),
+            user: Some(user?),
+            request_id: Some(request.request_id).filter(|id| !id.is_empty()),
+            consumes: Consumes::new(named?, request.consume),
+            ..Extensions::default()
+        };
+        Some((StdioCheck { line: request.message, warning: warning?, wait: wait? }, extensions))
+    })
 }
 
 #[cfg(test)]

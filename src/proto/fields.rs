@@ -27,16 +27,23 @@ const MAX_VIOLATIONS_PER_LIST: usize = 20;
 const MAX_ENUM_VALUES: usize = 100;
 
 /// Collects the violations in a request.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct FieldParser {
     violations: Vec<Violation>,
 }
 
 impl FieldParser {
-    /// Runs a parser. If it returns `None`, the error lists the violations that it has recorded.
+    /// Runs a parser, which checks every field before it applies `?` to any of them.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Invalid`] with all violations that the parser has recorded.
     pub fn run<T>(parse: impl FnOnce(&mut Self) -> Option<T>) -> Result<T, Error> {
-        let mut fields = Self::default();
-        parse(&mut fields).ok_or_else(|| fields.into_error())
+        let mut fields = Self { violations: Vec::new() };
+        match parse(&mut fields) {
+            Some(parsed) if fields.violations.is_empty() => Ok(parsed),
+            Some(_) | None => Err(Error::Invalid(fields.violations)),
+        }
     }
 
     /// Returns the value, or records a violation.
@@ -61,11 +68,6 @@ impl FieldParser {
     pub fn refuse(&mut self, field: &str, description: impl Into<String>) {
         self.violations
             .push(Violation { field: field.to_owned(), description: description.into() });
-    }
-
-    /// One error with all recorded violations.
-    pub fn into_error(self) -> Error {
-        Error::Invalid(self.violations)
     }
 
     /// A namespace; empty means the default.

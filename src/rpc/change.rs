@@ -32,13 +32,12 @@ impl ApprovalService {
         caller: Caller,
         request: proto::WithdrawApprovalRequest,
     ) -> Result<proto::WithdrawApprovalResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.approval_id(&request.approval_id);
-        let reason = fields.check("reason", Text::parse(&request.reason));
-        let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id, reason) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.approval_id(&request.approval_id);
+            let reason = fields.check("reason", Text::parse(&request.reason));
+            Some((namespace?, id?, reason?))
+        })?;
         let command = Command::Withdraw { requester: caller.principal.clone(), reason };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::WithdrawApprovalResponse { approval: Some(approval) })
@@ -77,16 +76,13 @@ impl ApprovalService {
         caller: Caller,
         request: proto::ReportResultRequest,
     ) -> Result<proto::ReportResultResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.approval_id(&request.approval_id);
-        let result = fields.result(request.result);
-        let detail = fields.detail(&request.detail);
-        let (Some(namespace), Some(id), Some(result), Some(detail)) =
-            (namespace, id, result, detail)
-        else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id, result, detail) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.approval_id(&request.approval_id);
+            let result = fields.result(request.result);
+            let detail = fields.detail(&request.detail);
+            Some((namespace?, id?, result?, detail?))
+        })?;
         let command = Command::Report { reporter: caller.principal.clone(), result, detail };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::ReportResultResponse { approval: Some(approval) })
@@ -194,12 +190,10 @@ fn parse_with_reason(
     id: &str,
     reason: &str,
 ) -> Result<(Namespace, Uuid, Text), Error> {
-    let mut fields = FieldParser::default();
-    let namespace = fields.namespace(namespace);
-    let id = fields.approval_id(id);
-    let reason = fields.reason(reason);
-    match (namespace, id, reason) {
-        (Some(namespace), Some(id), Some(reason)) => Ok((namespace, id, reason)),
-        _ => Err(fields.into_error()),
-    }
+    FieldParser::run(|fields| {
+        let namespace = fields.namespace(namespace);
+        let id = fields.approval_id(id);
+        let reason = fields.reason(reason);
+        Some((namespace?, id?, reason?))
+    })
 }

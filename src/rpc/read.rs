@@ -58,12 +58,11 @@ impl ApprovalService {
         caller: Caller,
         request: proto::GetApprovalRequest,
     ) -> Result<proto::GetApprovalResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.approval_id(&request.approval_id);
-        let (Some(namespace), Some(id)) = (namespace, id) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.approval_id(&request.approval_id);
+            Some((namespace?, id?))
+        })?;
         let _turn = self.store.page_turn(&caller.principal).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let notices = self.notices_from_history(&caller, &approval).await?;
@@ -131,68 +130,44 @@ impl ApprovalService {
         let token = mem::take(&mut request.page_token);
         let size = mem::take(&mut request.page_size);
         let tokens = PageTokens::new(&request);
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let workspaces =
-            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-        let states = fields.states(&request.states);
-        let parse = |name: &str| Action::parse(name);
-        let actions = fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
-        let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
-        let on_behalf_of =
-            fields.optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
-        let period = fields.period(request.start_time, request.end_time);
-        let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
-            Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
-            Ok(proto::BudgetUses::Included) => Ok(BudgetUses::Included),
-            Ok(proto::BudgetUses::Only) => Ok(BudgetUses::Only),
-            Err(_) => Err("is not a valid BudgetUses".to_owned()),
-        };
-        let budget_uses = fields.check("budget_uses", budget_uses);
-        let size = fields.page_size(size);
-        let before_id = fields.optional("before_id", &request.before_id, |id| {
-            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
-        });
-        let last = fields.page_token(&token, &tokens, |id| Uuid::from_slice(id).ok());
-        // The previous page had the same `before_id`, so its last item is already older.
-        let before = last.zip(before_id).map(|(last, before_id)| last.or(before_id));
-        let (
-            Some(namespace),
-            Some(workspaces),
-            Some(states),
-            Some(actions),
-            Some(person),
-            Some(on_behalf_of),
-            Some(period),
-            Some(budget_uses),
-            Some(size),
-            Some(before),
-        ) = (
-            namespace,
-            workspaces,
-            states,
-            actions,
-            person,
-            on_behalf_of,
-            period,
-            budget_uses,
-            size,
-            before,
-        )
-        else {
-            return Err(fields.into_error());
-        };
-        let include_descendants = request.include_descendants;
-        let search = ApprovalQuery {
-            workspaces,
-            include_descendants,
-            states,
-            actions,
-            person,
-            on_behalf_of,
-            period,
-            budget_uses,
-        };
+        let (namespace, search, before, size) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let workspaces =
+                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let states = fields.states(&request.states);
+            let parse = |name: &str| Action::parse(name);
+            let actions =
+                fields.names_up_to(MAX_FILTER_ACTIONS, "actions", &request.actions, parse);
+            let person = fields.optional("person", &request.person, |name| OnBehalfOf::parse(name));
+            let on_behalf_of = fields
+                .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
+            let period = fields.period(request.start_time, request.end_time);
+            let budget_uses = match proto::BudgetUses::try_from(request.budget_uses) {
+                Ok(proto::BudgetUses::Unspecified) => Ok(BudgetUses::Excluded),
+                Ok(proto::BudgetUses::Included) => Ok(BudgetUses::Included),
+                Ok(proto::BudgetUses::Only) => Ok(BudgetUses::Only),
+                Err(_) => Err("is not a valid BudgetUses".to_owned()),
+            };
+            let budget_uses = fields.check("budget_uses", budget_uses);
+            let size = fields.page_size(size);
+            let before_id = fields.optional("before_id", &request.before_id, |id| {
+                Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+            });
+            let last = fields.page_token(&token, &tokens, |id| Uuid::from_slice(id).ok());
+            let search = ApprovalQuery {
+                workspaces: workspaces?,
+                include_descendants: request.include_descendants,
+                states: states?,
+                actions: actions?,
+                person: person?,
+                on_behalf_of: on_behalf_of?,
+                period: period?,
+                budget_uses: budget_uses?,
+            };
+            // The previous page had the same `before_id`, so its last item is already older.
+            let before = last?.or(before_id?);
+            Some((namespace?, search, before, size?))
+        })?;
         let _turn = self.store.page_turn(&caller.principal).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;

@@ -114,39 +114,39 @@ impl ParsedRequire {
         request: proto::RequireApprovalRequest,
         caller: &Caller,
     ) -> Result<Self, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let workspace_id = fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
-        let action = fields.check("action", Action::parse(&request.action));
-        let reason = fields.check("reason", Text::parse(&request.reason));
-        let context = fields.context(request.context);
-        let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
-            IdempotencyKey::parse(key)
-        });
-        let named = fields.optional("approval_id", &request.approval_id, |id| {
-            Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
-        });
-        let wait = fields.wait(request.wait);
-        let on_behalf_of =
-            fields.optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
-        let (
-            Some(namespace),
-            Some(workspace_id),
-            Some(action),
-            Some(reason),
-            Some(context),
-            Some(key),
-            Some(named),
-            Some(wait),
-            Some(on_behalf_of),
-        ) = (namespace, workspace_id, action, reason, context, key, named, wait, on_behalf_of)
-        else {
-            return Err(fields.into_error());
-        };
-        let principal = caller.principal.clone();
-        let operation = Operation::new(workspace_id, action, context, principal, on_behalf_of);
-        let consumes = named.map_or(Consumes::Any, Consumes::Only);
-        Ok(Self { namespace, operation, proxied: None, reason, key, consumes, wait })
+        FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let workspace_id =
+                fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
+            let action = fields.check("action", Action::parse(&request.action));
+            let reason = fields.check("reason", Text::parse(&request.reason));
+            let context = fields.context(request.context);
+            let key = fields.optional("idempotency_key", &request.idempotency_key, |key| {
+                IdempotencyKey::parse(key)
+            });
+            let named = fields.optional("approval_id", &request.approval_id, |id| {
+                Uuid::try_parse(id).map_err(|_| "must be a UUID".to_owned())
+            });
+            let wait = fields.wait(request.wait);
+            let on_behalf_of = fields
+                .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
+            let principal = caller.principal.clone();
+            Some(Self {
+                namespace: namespace?,
+                operation: Operation::new(
+                    workspace_id?,
+                    action?,
+                    context?,
+                    principal,
+                    on_behalf_of?,
+                ),
+                proxied: None,
+                reason: reason?,
+                key: key?,
+                consumes: named?.map_or(Consumes::Any, Consumes::Only),
+                wait: wait?,
+            })
+        })
     }
 
     /// The command for the executor.

@@ -27,15 +27,13 @@ impl ApprovalService {
         caller: Caller,
         request: v1alpha::GetStatsRequest,
     ) -> Result<v1alpha::GetStatsResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let workspaces =
-            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-        let period = fields.period(request.start_time, request.end_time);
-        let (Some(namespace), Some(workspaces), Some(period)) = (namespace, workspaces, period)
-        else {
-            return Err(fields.into_error());
-        };
+        let (namespace, workspaces, period) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let workspaces =
+                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let period = fields.period(request.start_time, request.end_time);
+            Some((namespace?, workspaces?, period?))
+        })?;
         self.stats_of(&caller, &namespace, &workspaces, request.include_descendants, period).await
     }
 

@@ -17,10 +17,7 @@ impl ApprovalService {
         caller: Caller,
         request: proto::GetStatusRequest,
     ) -> Result<proto::GetStatusResponse, Error> {
-        let mut fields = FieldParser::default();
-        let Some(namespace) = fields.namespace(&request.namespace) else {
-            return Err(fields.into_error());
-        };
+        let namespace = FieldParser::run(|fields| fields.namespace(&request.namespace))?;
         let bindings = caller.bindings().filter(|binding| binding.namespaces.selects(&namespace));
         let roles: Vec<proto::RoleBinding> = bindings.map(role_binding).collect();
         let mut status = proto::GetStatusResponse {

@@ -42,13 +42,13 @@ impl ApprovalService {
         caller: Caller,
         request: v1alpha::GetTrafficRequest,
     ) -> Result<v1alpha::GetTrafficResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let name = fields.optional("backend", &request.backend, |name| BackendName::parse(name));
-        let since = fields.check("max_age", since(request.max_age));
-        let (Some(namespace), Some(name), Some(since)) = (namespace, name, since) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, name, since) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let name =
+                fields.optional("backend", &request.backend, |name| BackendName::parse(name));
+            let since = fields.check("max_age", since(request.max_age));
+            Some((namespace?, name?, since?))
+        })?;
         if !caller.is_allowed_for_all(&namespace) {
             return Err(Error::RoleMissing);
         }

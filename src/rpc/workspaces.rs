@@ -88,15 +88,14 @@ impl WorkspaceService {
         let token = mem::take(&mut request.page_token);
         let size = mem::take(&mut request.page_size);
         let tokens = PageTokens::new(&request);
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let size = fields.page_size(size);
-        let after = fields.page_token(&token, &tokens, |id| {
-            WorkspaceId::parse(std::str::from_utf8(id).ok()?).ok()
-        });
-        let (Some(namespace), Some(size), Some(after)) = (namespace, size, after) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, size, after) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let size = fields.page_size(size);
+            let after = fields.page_token(&token, &tokens, |id| {
+                WorkspaceId::parse(std::str::from_utf8(id).ok()?).ok()
+            });
+            Some((namespace?, size?, after?))
+        })?;
         let after = after.as_ref().map_or("", WorkspaceId::as_str);
         let scope = caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let roots = scope.roots();
@@ -118,12 +117,11 @@ impl WorkspaceService {
         caller: Caller,
         request: proto::DeleteWorkspaceRequest,
     ) -> Result<proto::DeleteWorkspaceResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
-        let (Some(namespace), Some(id)) = (namespace, id) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.check("workspace_id", WorkspaceId::parse(&request.workspace_id));
+            Some((namespace?, id?))
+        })?;
         self.change(&caller, &namespace, id.clone(), ChangeKind::Delete { force: request.force })
             .await?;
         tracing::info!(actor = %caller.principal, %namespace, workspace = %Visible(id.as_str()), "workspace deleted");
@@ -152,20 +150,21 @@ impl WorkspaceService {
 fn parse(
     workspace: Option<proto::Workspace>,
 ) -> Result<(Namespace, WorkspaceId, ChangeKind), Error> {
-    let mut fields = FieldParser::default();
-    let Some(workspace) = workspace else {
-        return Err(Error::invalid("workspace", "is required"));
-    };
-    let namespace = fields.namespace_in("workspace.namespace", &workspace.namespace);
-    let id = fields.check("workspace.id", WorkspaceId::parse(&workspace.id));
-    let parent_id =
-        fields.optional("workspace.parent_id", &workspace.parent_id, |id| WorkspaceId::parse(id));
-    let tags = fields.check("workspace.tags", workspace.tags.as_ref().map(parse_tags).transpose());
-    let (Some(namespace), Some(id), Some(parent_id), Some(tags)) = (namespace, id, parent_id, tags)
-    else {
-        return Err(fields.into_error());
-    };
-    Ok((namespace, id, ChangeKind::Put { parent_id, display_name: workspace.display_name, tags }))
+    let workspace = workspace.ok_or_else(|| Error::invalid("workspace", "is required"))?;
+    FieldParser::run(|fields| {
+        let namespace = fields.namespace_in("workspace.namespace", &workspace.namespace);
+        let id = fields.check("workspace.id", WorkspaceId::parse(&workspace.id));
+        let parent_id = fields
+            .optional("workspace.parent_id", &workspace.parent_id, |id| WorkspaceId::parse(id));
+        let tags =
+            fields.check("workspace.tags", workspace.tags.as_ref().map(parse_tags).transpose());
+        let display_name = workspace.display_name;
+        Some((
+            namespace?,
+            id?,
+            ChangeKind::Put { parent_id: parent_id?, display_name, tags: tags? },
+        ))
+    })
 }
 
 fn parse_tags(tags: &proto::WorkspaceTags) -> Result<Tags, String> {

@@ -99,13 +99,12 @@ impl ApprovalService {
         caller: Caller,
         request: proto::ResumeRequest,
     ) -> Result<proto::ResumeResponse, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let id = fields.stop_id(&request.stop_id);
-        let reason = fields.reason(&request.reason);
-        let (Some(namespace), Some(id), Some(reason)) = (namespace, id, reason) else {
-            return Err(fields.into_error());
-        };
+        let (namespace, id, reason) = FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let id = fields.stop_id(&request.stop_id);
+            let reason = fields.reason(&request.reason);
+            Some((namespace?, id?, reason?))
+        })?;
         self.resume_stop(&caller, &namespace, id, reason).await?;
         Ok(proto::ResumeResponse {})
     }
@@ -151,10 +150,7 @@ impl ApprovalService {
         caller: Caller,
         request: proto::ListStopsRequest,
     ) -> Result<proto::ListStopsResponse, Error> {
-        let mut fields = FieldParser::default();
-        let Some(namespace) = fields.namespace(&request.namespace) else {
-            return Err(fields.into_error());
-        };
+        let namespace = FieldParser::run(|fields| fields.namespace(&request.namespace))?;
         caller.scope(&namespace).ok_or(Error::RoleMissing)?;
         let _turn = self.store.page_turn(&caller.principal).await?;
         let stops = self.store.for_reader(&caller.principal).active_stops_in(&namespace).await?;

@@ -33,28 +33,27 @@ impl WatchQuery {
     }
 
     pub(super) fn parse(request: WatchApprovalsRequest) -> Result<Self, Error> {
-        let mut fields = FieldParser::default();
-        let namespace = fields.namespace(&request.namespace);
-        let workspaces =
-            fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
-        let types = event_types(&mut fields, &request.event_types);
-        let from = WatchStart::try_from(request.start);
-        if from.is_err() {
-            fields.refuse("start", "is not a valid WatchStart");
-        }
-        if !request.after_cursor.is_empty()
-            && from.is_ok_and(|start| start != WatchStart::Unspecified)
-        {
-            fields.refuse("start", "must be unset with after_cursor");
-            return Err(fields.into_error());
-        }
-        let (Some(namespace), Some(workspaces), Some(types), Ok(from)) =
-            (namespace, workspaces, types, from)
-        else {
-            return Err(fields.into_error());
-        };
-        let WatchApprovalsRequest { include_descendants, after_cursor, .. } = request;
-        Ok(Self { namespace, workspaces, include_descendants, types, from, after_cursor })
+        FieldParser::run(|fields| {
+            let namespace = fields.namespace(&request.namespace);
+            let workspaces =
+                fields.names("workspace_ids", &request.workspace_ids, |id| WorkspaceId::parse(id));
+            let types = event_types(fields, &request.event_types);
+            let from = match WatchStart::try_from(request.start) {
+                Ok(WatchStart::Unspecified) => Ok(WatchStart::Unspecified),
+                Ok(start) if request.after_cursor.is_empty() => Ok(start),
+                Ok(_) => Err("must be unset with after_cursor"),
+                Err(_) => Err("is not a valid WatchStart"),
+            };
+            let from = fields.check("start", from);
+            Some(Self {
+                namespace: namespace?,
+                workspaces: workspaces?,
+                include_descendants: request.include_descendants,
+                types: types?,
+                from: from?,
+                after_cursor: request.after_cursor,
+            })
+        })
     }
 }
 
