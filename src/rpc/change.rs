@@ -12,10 +12,13 @@ use approval_core::{
     approval::{ApprovalView, Decision, State, transition::Command},
     error::Error,
 };
-use approval_engine::auth::{
-    Caller,
-    commit_permissions::{CommitPermissions, ScopeCheck},
-    permissions::READERS_AND_REQUESTER,
+use approval_engine::{
+    attempt::{Attempt, RetryCause},
+    auth::{
+        Caller,
+        commit_permissions::{CommitPermissions, ScopeCheck},
+        permissions::READERS_AND_REQUESTER,
+    },
 };
 use approval_policy::PolicyChange;
 use uuid::Uuid;
@@ -98,49 +101,43 @@ impl ApprovalService {
         id: Uuid,
         command: impl Fn(&Caller) -> Command,
     ) -> Result<proto::Approval, Error> {
-        self.with_current_permissions(caller, |caller| {
+        let attempt = |caller: Caller, last_cause| {
             let command = command(&caller);
-            async move {
-                if command.can_permit() && !caller.may_approve {
-                    tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
-                    return Err(Error::NotAnApprover);
-                }
-                let scope_check = ScopeCheck::of(&caller, namespace, &command);
-                if scope_check.is_some() {
-                    // Otherwise unauthorised callers could lock other people's approvals and create
-                    // logs.
-                    self.visible(&caller, namespace, id).await?;
-                }
-                let permissions = CommitPermissions { scope_check, ..caller.commit_permissions() };
-                let changed = if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
-                    self.approve(&caller, namespace, id, command, permissions).await?
-                } else {
-                    self.executor.command(namespace, id, command, permissions).await?
-                };
-                convert::approval(&changed, &changed.annotations, &caller.policy)
-            }
-        })
-        .await
+            self.attempt_command(caller, namespace, id, command, last_cause)
+        };
+        self.repeat_until_done(caller, attempt).await
     }
 
-    /// Records an approval, unless the current policy would never let the request run. The executor
-    /// checks the locked row first, so that only a doubtful request costs another read.
-    async fn approve(
+    async fn attempt_command(
         &self,
-        caller: &Caller,
+        caller: Caller,
         namespace: &Namespace,
         id: Uuid,
         command: Command,
-        permissions: CommitPermissions,
-    ) -> Result<ApprovalView, Error> {
-        let terms_check = Some(caller.policy.clone());
-        let checked = CommitPermissions { terms_check, ..permissions.clone() };
-        match self.executor.command(namespace, id, command.clone(), checked).await {
-            Err(Error::TermsOutdated) => {}
-            answer => return answer,
+        last_cause: Option<RetryCause>,
+    ) -> Result<Attempt<proto::Approval>, Error> {
+        if command.can_permit() && !caller.may_approve {
+            tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
+            return Err(Error::NotAnApprover);
         }
-        self.check_can_run(caller, namespace, id).await?;
-        self.executor.command(namespace, id, command, permissions).await
+        let scope_check = ScopeCheck::of(&caller, namespace, &command);
+        if scope_check.is_some() {
+            // Otherwise unauthorised callers could lock other people's approvals and create logs.
+            self.read_in_scope(&caller, namespace, id).await?;
+        }
+        let mut permissions = CommitPermissions { scope_check, ..caller.commit_permissions() };
+        if last_cause == Some(RetryCause::TermsUnchecked) {
+            self.check_can_run(&caller, namespace, id).await?;
+        } else if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
+            // The executor looks at the locked row, so only a doubtful request costs another read.
+            permissions.terms_check = Some(caller.policy.clone());
+        }
+        match self.executor.command(namespace, id, command, permissions).await? {
+            Attempt::Done(changed) => {
+                convert::approval(&changed, &changed.annotations, &caller.policy).map(Attempt::Done)
+            }
+            Attempt::Again(cause) => Ok(Attempt::Again(cause)),
+        }
     }
 
     /// Fails if the policy now refuses a pending request, or sets stricter terms for it. This needs
@@ -151,7 +148,7 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<(), Error> {
-        let approval = self.visible(caller, namespace, id).await?;
+        let approval = self.read_in_scope(caller, namespace, id).await?;
         if approval.state() != State::Pending {
             return Ok(());
         }
@@ -173,13 +170,24 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<ApprovalView, Error> {
+        let approval = self.read_in_scope(caller, namespace, id).await?;
+        caller.check_again()?;
+        Ok(approval)
+    }
+
+    /// Like [`Self::visible`], for a command. The executor notices if the policy was reloaded.
+    async fn read_in_scope(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        id: Uuid,
+    ) -> Result<ApprovalView, Error> {
         let approval = self.store.approval(namespace, id).await?.ok_or(Error::ApprovalNotFound)?;
         let operation = &approval.request.operation;
         let scope = caller.scope_about(READERS_AND_REQUESTER, namespace, operation);
         let scope = scope.ok_or(Error::ApprovalNotFound)?;
         let is_visible =
             is_in_scope(&scope, &self.store, namespace, &operation.workspace_id).await?;
-        caller.check_again()?;
         if is_visible { Ok(approval) } else { Err(Error::ApprovalNotFound) }
     }
 }

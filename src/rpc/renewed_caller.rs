@@ -5,7 +5,10 @@ use std::{sync::Arc, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::error::Error;
-use approval_engine::auth::{Access, Caller, ReadScope};
+use approval_engine::{
+    attempt::{Attempt, RetryCause},
+    auth::{Access, Caller, ReadScope},
+};
 use jiff::Timestamp;
 use tokio::{
     sync::watch,
@@ -23,18 +26,20 @@ impl ApprovalService {
         caller.renewed(&access, Timestamp::now())
     }
 
-    /// Runs work for a caller. If a reload interrupts it, the work has had no effect, and is
-    /// retried under the new policy.
-    pub(crate) async fn with_current_permissions<T, Work: Future<Output = Result<T, Error>>>(
+    /// Runs work for a caller until it is done. Each further attempt gets the caller as the current
+    /// policy sees them, and the reason why the previous attempt had no effect.
+    pub(crate) async fn repeat_until_done<T, Work: Future<Output = Result<Attempt<T>, Error>>>(
         &self,
         mut caller: Caller,
-        work: impl Fn(Caller) -> Work,
+        work: impl Fn(Caller, Option<RetryCause>) -> Work,
     ) -> Result<T, Error> {
+        let mut last_cause = None;
         loop {
-            match work(caller.clone()).await {
-                Err(Error::PermissionsChanged) => caller = self.renewed(&caller)?,
-                done => return done,
+            match work(caller.clone(), last_cause).await? {
+                Attempt::Done(result) => return Ok(result),
+                Attempt::Again(cause) => last_cause = Some(cause),
             }
+            caller = self.renewed(&caller)?;
         }
     }
 }

@@ -21,7 +21,7 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_engine::{auth::Caller, background::stops::StopSubject};
+use approval_engine::{attempt::Attempt, auth::Caller, background::stops::StopSubject};
 use approval_policy::{Requirement, groups_in};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::Store;
@@ -180,8 +180,8 @@ impl ApprovalService {
         let work = Box::pin(async move {
             let _contexts = contexts;
             let _wait_slot = wait_slot;
-            let answer = |caller| service.answer(caller, &call, until, &disconnected);
-            service.with_current_permissions(caller, answer).await
+            let answer = |caller, _| service.answer(caller, &call, until, &disconnected);
+            service.repeat_until_done(caller, answer).await
         });
         with_deadline(deadline, wait, slot.clone(), on_timeout, work).await
     }
@@ -207,7 +207,7 @@ impl ApprovalService {
         parsed: &ParsedRequire,
         until: Option<Instant>,
         disconnected: &CancellationToken,
-    ) -> Result<proto::RequireApprovalResponse, Error> {
+    ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
         let stored = self.store.use_aliases(&caller.actor());
         let terms = match apply_policy(&caller, &self.store, parsed).await? {
             Requirement::Gated(terms) => terms,
@@ -249,7 +249,10 @@ impl ApprovalService {
                 "the policy refused an operation"
             );
         }
-        let outcome = outcome?;
+        let outcome = match outcome? {
+            Attempt::Done(outcome) => outcome,
+            Attempt::Again(cause) => return Ok(Attempt::Again(cause)),
+        };
         match &outcome {
             GateOutcome::Approved { replayed: false, .. } => METRICS.gate_approved.inc(),
             GateOutcome::Approved { replayed: true, .. } => METRICS.gate_replayed.inc(),
@@ -259,6 +262,7 @@ impl ApprovalService {
         }
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
         convert::gate_response(&outcome, blocked_reason, &caller.policy, self.inbox.as_ref())
+            .map(Attempt::Done)
     }
 
     /// Why a pending request cannot be approved. It only explains the outcome, so a failed read
@@ -279,20 +283,17 @@ impl ApprovalService {
         parsed: &ParsedRequire,
         until: Instant,
         disconnected: &CancellationToken,
-    ) -> Result<GateOutcome, Error> {
-        let once = |caller: Caller| async move {
+    ) -> Result<Attempt<GateOutcome>, Error> {
+        let once = |caller: Caller, _| async move {
             let terms = match apply_policy(&caller, &self.store, parsed).await? {
                 Requirement::Gated(terms) => terms,
-                Requirement::Unlisted | Requirement::Exempt => return Ok(None),
+                Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
             };
             let call = parsed.call(&caller, terms);
-            self.executor
-                .submit_call(call, caller.commit_permissions(), disconnected)
-                .await
-                .map(Some)
+            let permissions = caller.commit_permissions();
+            Ok(self.executor.submit_call(call, permissions, disconnected).await?.map(Some))
         };
-        let ask =
-            || async move { self.with_current_permissions(self.renewed(caller)?, once).await };
+        let ask = || async move { self.repeat_until_done(self.renewed(caller)?, once).await };
         let released = async {
             self.draining.run_until_cancelled(disconnected.cancelled()).await;
         };
@@ -308,7 +309,7 @@ impl ApprovalService {
         caller: &Caller,
         parsed: &ParsedRequire,
         count: &IntCounter,
-    ) -> Result<proto::RequireApprovalResponse, Error> {
+    ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
         let ParsedRequire { namespace, operation, proxied, .. } = parsed;
         let subject = StopSubject {
             requester: caller.actor(),
@@ -317,10 +318,11 @@ impl ApprovalService {
         };
         self.stops.check(namespace, operation, proxied.as_ref(), &subject).await?;
         // Nothing may wait between these two checks and the response.
-        caller.check_again()?;
-        count.inc();
-        let outcome = proto::Outcome::NotRequired.into();
-        Ok(proto::RequireApprovalResponse { outcome, ..Default::default() })
+        Ok(caller.commit_permissions().check()?.map(|_| {
+            count.inc();
+            let outcome = proto::Outcome::NotRequired.into();
+            proto::RequireApprovalResponse { outcome, ..Default::default() }
+        }))
     }
 }
 

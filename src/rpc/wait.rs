@@ -10,7 +10,10 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_engine::feed::Feed;
+use approval_engine::{
+    attempt::{Attempt, RetryCause},
+    feed::Feed,
+};
 use jiff::SignedDuration;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -32,19 +35,21 @@ impl WaitingCall<'_> {
     /// a decision, at `until`, or when `released` is ready.
     ///
     /// `ask` returns `None` if the policy requires no approval. That does not answer a call whose
-    /// request approvers have already seen.
+    /// request approvers have already seen, but any other call starts over.
     pub async fn ask<F: Future<Output = Result<Option<GateOutcome>, Error>>>(
         self,
         feed: &Feed,
         ask: impl Fn() -> F,
         released: impl Future<Output = ()>,
-    ) -> Result<GateOutcome, Error> {
+    ) -> Result<Attempt<GateOutcome>, Error> {
         // Before the first call, so that no decision is missed.
         let mut waiter = feed.wait_for(self.namespace, self.operation);
         // Without the database, the call below fails at once.
         let _ = timeout(TAIL_READY_TIMEOUT, waiter.ready()).await;
         tokio::pin!(released);
-        let mut outcome = ask().await?.ok_or(Error::PermissionsChanged)?;
+        let Some(mut outcome) = ask().await? else {
+            return Ok(Attempt::Again(RetryCause::NoLongerGated));
+        };
         while let GateOutcome::Pending { approval: joined, .. } = &outcome {
             tokio::select! {
                 biased;
@@ -59,11 +64,12 @@ impl WaitingCall<'_> {
             }
             // Another call would repeat the request before its requester has read the denial.
             if let Some(approval) = waiter.denied_without_cooldown(joined.id()) {
-                return Ok(GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO });
+                outcome = GateOutcome::Denied { approval, retry_after: SignedDuration::ZERO };
+                break;
             }
             let Some(next) = ask().await? else { break };
             outcome = next;
         }
-        Ok(outcome)
+        Ok(Attempt::Done(outcome))
     }
 }

@@ -137,13 +137,13 @@ impl WorkspaceService {
     ) -> Result<Node, Error> {
         let change = &Change { id, kind, actor: caller.principal.clone() };
         let executor = &self.approvals.executor;
-        let submit = |caller: Caller| async move {
+        let submit = |caller: Caller, _| async move {
             let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
             executor
                 .change_tree(namespace, change.clone(), scope, caller.commit_permissions())
                 .await
         };
-        self.approvals.with_current_permissions(caller.clone(), submit).await
+        self.approvals.repeat_until_done(caller.clone(), submit).await
     }
 }
 

@@ -221,10 +221,9 @@ errors! {
     /// The database did not confirm a COMMIT, and its outcome could not be found.
     #[error("the database did not confirm the change; the outcome is unknown")]
     OutcomeUnknown => Unavailable, "OUTCOME_UNKNOWN";
-    /// The policy and tokens were reloaded, or the workspace was moved, after the caller's
-    /// permissions and terms were chosen. Nothing was changed, and handlers repeat the call.
+    /// The policy and tokens were reloaded after the caller's permissions were checked.
     #[error("the policy was reloaded during the call and nothing was changed; try again")]
-    PermissionsChanged => Unavailable, "POLICY_RELOADED";
+    PolicyReloaded => Unavailable, "POLICY_RELOADED";
     /// The server is overloaded.
     #[error("the server is overloaded; try again later, or use another server")]
     Overloaded => Unavailable, "OVERLOADED";

@@ -10,6 +10,7 @@
 //!
 //! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
 
+pub mod attempt;
 pub mod auth;
 pub mod background;
 pub mod call_state;

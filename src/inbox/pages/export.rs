@@ -88,7 +88,13 @@ impl Export {
                 .await?;
             list_response(&found, &reader)
         };
-        let (page, rest) = service.with_current_permissions(service.renewed(caller)?, read).await?;
+        // A browser cannot retry in the middle of a download, as other callers of a list do.
+        let (page, rest) = loop {
+            match read(service.renewed(caller)?).await {
+                Err(Error::PolicyReloaded) => {}
+                page => break page?,
+            }
+        };
         self.before = rest;
         export::rows(&HistoryRecord::all(&page)).map_err(Error::internal)
     }

@@ -57,7 +57,7 @@ table! {
         => PermissionDenied, "SELF_APPROVAL", None, false;
     Error::Stale, Error::Stale
         => Aborted, "APPROVAL_STALE", None, false;
-    Error::PermissionsChanged, Error::PermissionsChanged
+    Error::PolicyReloaded, Error::PolicyReloaded
         => Unavailable, "POLICY_RELOADED", None, true;
     Error::NotAnApprover, Error::NotAnApprover
         => PermissionDenied, "NOT_AN_APPROVER", None, false;

@@ -206,7 +206,7 @@ where
     loop {
         let turn = timeout_at(deadline, store.stop_turn(namespace)).await;
         let _turn = turn.map_err(|_| Error::LogLocked)??;
-        let commit = caller.commit_permissions().begin_commit()?;
+        let commit = caller.commit_permissions().begin_commit()?.or_fail()?;
         let changed = change().await;
         drop(commit);
         match changed {

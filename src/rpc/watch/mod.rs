@@ -305,7 +305,7 @@ impl Watch {
         }
         if !self.first.is_empty() {
             // The remaining messages were chosen for the old permissions.
-            return Err(Error::PermissionsChanged);
+            return Err(Error::PolicyReloaded);
         }
         self.filter.read_scope = read_scope;
         self.ancestors = Ancestors::default();

@@ -73,7 +73,8 @@ impl Service {
     pub async fn require(&self, call: Require) -> Result<GateOutcome, Error> {
         self.executor
             .submit_call(call, CommitPermissions::default(), &CancellationToken::new())
-            .await
+            .await?
+            .or_fail()
     }
 
     /// Makes a request that is held.
@@ -99,6 +100,6 @@ impl Service {
         };
         let namespace = Namespace::default_namespace();
         let permissions = CommitPermissions::default();
-        self.executor.command(&namespace, id, verdict, permissions).await
+        self.executor.command(&namespace, id, verdict, permissions).await?.or_fail()
     }
 }

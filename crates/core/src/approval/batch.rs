@@ -79,6 +79,8 @@ pub enum Step<'a> {
 pub enum Answer {
     /// For [`Step::Require`].
     Gate(Result<GateOutcome, Error>),
+    /// For a [`Step::Require`] whose workspace [has moved](gate::has_moved). It has no effect.
+    WorkspaceMoved,
     /// For the other steps: the approval afterwards.
     Command(Result<ApprovalView, Error>),
 }
@@ -115,6 +117,9 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
     let mut answers = BTreeMap::new();
     for (index, step) in steps {
         let answer = match step {
+            Step::Require { call, inputs, .. } if gate::has_moved(call, &inputs) => {
+                Answer::WorkspaceMoved
+            }
             Step::Require { call, inputs, people, new_id } => {
                 Answer::Gate(batch.apply_call(call, *inputs, people, new_id))
             }

@@ -235,9 +235,9 @@ impl Caller {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::PermissionsChanged`] or [`Error::Unauthenticated`].
+    /// Fails with [`Error::PolicyReloaded`] or [`Error::Unauthenticated`].
     pub fn check_again(&self) -> Result<(), Error> {
-        self.commit_permissions().check().map(drop)
+        self.commit_permissions().check()?.or_fail().map(drop)
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

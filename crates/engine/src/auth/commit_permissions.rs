@@ -16,7 +16,10 @@ use super::{
     Caller,
     permissions::{Grant, READERS_AND_REQUESTER, refusal},
 };
-use crate::call_state::CallState;
+use crate::{
+    attempt::{Attempt, RetryCause},
+    call_state::CallState,
+};
 
 /// A commit in progress. A reload of the policy waits until it is dropped.
 pub type Commit = TaskTrackerToken;
@@ -93,7 +96,7 @@ pub struct CommitPermissions {
     pub expires: Option<Timestamp>,
     /// Checks the permissions for the command's approval. `None` if they apply to every approval.
     pub scope_check: Option<ScopeCheck>,
-    /// If set, the command fails with [`Error::TermsOutdated`] on a pending request that this
+    /// If set, the answer is [`RetryCause::TermsUnchecked`] for a pending request that this
     /// policy [may have outdated](Policy::may_have_outdated).
     pub terms_check: Option<Arc<Policy>>,
     /// The call that the command belongs to.
@@ -106,9 +109,11 @@ impl CommitPermissions {
     /// # Errors
     ///
     /// Fails as [`check`](Self::check) does, or if the call has timed out.
-    pub fn begin_commit(&self) -> Result<Commit, Error> {
+    pub fn begin_commit(&self) -> Result<Attempt<Commit>, Error> {
         let commit = self.check()?;
-        self.call.begin_commit()?;
+        if let Attempt::Done(_) = commit {
+            self.call.begin_commit()?;
+        }
         Ok(commit)
     }
 
@@ -116,18 +121,17 @@ impl CommitPermissions {
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionsChanged`] if the policy and tokens were reloaded,
     /// [`Error::Unauthenticated`] if the credential has expired.
-    pub fn check(&self) -> Result<Commit, Error> {
+    pub fn check(&self) -> Result<Attempt<Commit>, Error> {
         // Take the token first: `close` then either waits for it or has already closed the tracker.
         let commit = self.commits.0.token();
         if self.commits.0.is_closed() {
-            return Err(Error::PermissionsChanged);
+            return Ok(Attempt::Again(RetryCause::PolicyReloaded));
         }
         if self.expires.is_some_and(|expires| expires <= Timestamp::now()) {
             return Err(Error::Unauthenticated);
         }
-        Ok(commit)
+        Ok(Attempt::Done(commit))
     }
 }
 
@@ -144,7 +148,8 @@ mod tests {
         let commits = permissions.commits.clone();
         let mut close = Box::pin(commits.close());
         assert!(close.as_mut().now_or_never().is_none());
-        assert_eq!(permissions.begin_commit().err(), Some(Error::PermissionsChanged));
+        let refused = permissions.begin_commit().unwrap().map(drop);
+        assert_eq!(refused, Attempt::Again(RetryCause::PolicyReloaded));
         drop(commit);
         close.await;
     }

@@ -49,7 +49,7 @@ async fn recount(
     }
     for (namespace, id) in store.approved_by(distrusted).await? {
         let recounted =
-            executor.command(&namespace, id, Command::Recount, permissions.clone()).await?;
+            executor.own_command(&namespace, id, Command::Recount, permissions.clone()).await?;
         tracing::info!(%namespace, %id, state = recounted.state().as_str(),
             "recounted the verdicts of an approval, because an approver is distrusted");
     }

@@ -33,7 +33,10 @@ use super::{
     job::{Effect, Job, Task},
     queue::Lane,
 };
-use crate::auth::commit_permissions::Commit;
+use crate::{
+    attempt::{Attempt, RetryCause},
+    auth::commit_permissions::Commit,
+};
 
 /// How many times a batch is attempted if the database was unreachable or rolled it back.
 const MAX_ATTEMPTS: u32 = 2;
@@ -228,17 +231,24 @@ fn decide_jobs(jobs: &mut [Job], mut reads: BatchReads) -> (Vec<Commit>, Changes
             job.effect = effect;
             continue;
         }
-        match job.begin_commit().and_then(|commit| Ok((commit, check_scope(job, &reads)?))) {
+        let commit = match job.begin_commit() {
+            Ok(Attempt::Done(commit)) => commit,
+            Ok(Attempt::Again(cause)) => {
+                job.send_back(cause);
+                continue;
+            }
+            Err(error) => {
+                job.refuse(error);
+                continue;
+            }
+        };
+        match check_scope(job, &reads) {
             // Without inputs, we can't tell whether a denial is active.
             Ok(_) if job.call().is_some() && inputs.is_none() => {
                 job.refuse(Error::internal("a call without its inputs"));
             }
-            Ok(_) if may_be_outdated(job, &reads) => {
-                // The handler may submit the command again.
-                job.permissions.call.roll_back();
-                job.refuse(Error::TermsOutdated);
-            }
-            Ok((commit, permitted)) => {
+            Ok(_) if may_be_outdated(job, &reads) => job.send_back(RetryCause::TermsUnchecked),
+            Ok(permitted) => {
                 commits.push(commit);
                 permitted_paths.push(permitted);
                 ready.push(job);

@@ -33,7 +33,12 @@ impl Executor {
             let mut page = store.approvals(namespace, &open, before, PAGE_SIZE).await?;
             page.approvals.retain(|approval| is_affected(approval));
             let commands = page.approvals.iter().map(|approval| {
-                self.command(namespace, approval.id(), cancel.clone(), CommitPermissions::default())
+                self.own_command(
+                    namespace,
+                    approval.id(),
+                    cancel.clone(),
+                    CommitPermissions::default(),
+                )
             });
             cancelled += try_join_all(commands).await?.len();
             before = page.rest;

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::{
+    attempt::{Attempt, RetryCause},
     auth::commit_permissions::{Commit, CommitPermissions},
     call_state::CallState,
 };
@@ -62,26 +63,26 @@ pub(super) enum Effect {
 /// The reply channel to a caller. The result is prepared when the command is decided, and sent when
 /// it is durable.
 pub(super) struct Reply<T> {
-    sender: oneshot::Sender<Result<T, Error>>,
-    result: Option<Result<T, Error>>,
+    sender: oneshot::Sender<Result<Attempt<T>, Error>>,
+    result: Option<Result<Attempt<T>, Error>>,
 }
 
 impl<T> Reply<T> {
-    pub(super) fn new() -> (Self, oneshot::Receiver<Result<T, Error>>) {
+    pub(super) fn new() -> (Self, oneshot::Receiver<Result<Attempt<T>, Error>>) {
         let (sender, receiver) = oneshot::channel();
         (Self { sender, result: None }, receiver)
     }
 
-    pub(super) fn prepare(&mut self, result: Result<T, Error>) {
+    pub(super) fn prepare(&mut self, result: Result<Attempt<T>, Error>) {
         self.result = Some(result);
     }
 
     fn is_success(&self) -> bool {
-        matches!(self.result, Some(Ok(_)))
+        matches!(self.result, Some(Ok(Attempt::Done(_))))
     }
 
     /// Sends a result. A caller that has disconnected does not receive it.
-    fn send(self, result: Result<T, Error>) {
+    fn send(self, result: Result<Attempt<T>, Error>) {
         let _ = self.sender.send(result);
     }
 
@@ -172,7 +173,7 @@ impl Job {
 
     /// Begins to commit the command, unless its caller has disconnected or timed out, or the
     /// caller's permissions have changed.
-    pub(super) fn begin_commit(&self) -> Result<Commit, Error> {
+    pub(super) fn begin_commit(&self) -> Result<Attempt<Commit>, Error> {
         // Acquiring the locks may have taken a long time.
         if self.is_abandoned() {
             Err(abandoned(&self.permissions.call))
@@ -191,19 +192,31 @@ impl Job {
         }
     }
 
+    /// Asks the handler to start over. The command has no effect.
+    pub(super) fn send_back(&mut self, cause: RetryCause) {
+        self.permissions.call.roll_back();
+        self.effect = Effect::Decided;
+        match &mut self.task {
+            Task::Require(_, reply) => reply.prepare(Ok(Attempt::Again(cause))),
+            Task::Command(.., reply) => reply.prepare(Ok(Attempt::Again(cause))),
+            Task::Deadlines(_, reply) => reply.prepare(Ok(Attempt::Again(cause))),
+        }
+    }
+
     /// Prepares the reply that the rules have decided on.
     pub(super) fn accept(&mut self, answer: Answer) {
         self.effect = Effect::Decided;
         match (&mut self.task, answer) {
+            (_, Answer::WorkspaceMoved) => self.send_back(RetryCause::WorkspaceMoved),
             (Task::Require(_, reply), Answer::Gate(result)) => {
-                if result == Err(Error::PermissionsChanged) {
-                    // The workspace has moved, so the handler repeats the call.
-                    self.permissions.call.roll_back();
-                }
-                reply.prepare(result);
+                reply.prepare(result.map(Attempt::Done))
             }
-            (Task::Command(.., reply), Answer::Command(result)) => reply.prepare(result),
-            (Task::Deadlines(_, reply), Answer::Command(result)) => reply.prepare(result.map(drop)),
+            (Task::Command(.., reply), Answer::Command(result)) => {
+                reply.prepare(result.map(Attempt::Done))
+            }
+            (Task::Deadlines(_, reply), Answer::Command(result)) => {
+                reply.prepare(result.map(|_| Attempt::Done(())))
+            }
             (Task::Require(..), Answer::Command(_))
             | (Task::Command(..) | Task::Deadlines(..), Answer::Gate(_)) => {
                 self.refuse(Error::internal("a command received another command's reply"));

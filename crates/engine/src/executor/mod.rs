@@ -1,4 +1,4 @@
-//! Applies commands. Approvals change only here.
+//! Applies commands to approvals, and changes to the tree.
 //!
 //! All changes are made in batches, each of which is one transaction. A call to the gate starts
 //! with a lookup, unless it is the first for its operation, or this server has just seen the
@@ -32,7 +32,7 @@ use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
-use crate::{auth::commit_permissions::CommitPermissions, call_state::CallState};
+use crate::{attempt::Attempt, auth::commit_permissions::CommitPermissions, call_state::CallState};
 
 mod batch;
 mod cancel;
@@ -101,13 +101,13 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionsChanged`] if the permissions have to be checked again.
+    /// Those of [`gate::evaluate`], or a failure of the database.
     pub async fn submit_call(
         &self,
         require: Require,
         permissions: CommitPermissions,
         cancelled: &CancellationToken,
-    ) -> Result<GateOutcome, Error> {
+    ) -> Result<Attempt<GateOutcome>, Error> {
         let (reply, result) = Reply::new();
         let namespace = require.namespace.clone();
         let call = permissions.call.clone();
@@ -127,7 +127,7 @@ impl Executor {
             Err(_) if cancelled.is_cancelled() => Err(abandoned(&call)),
             result => received(result, &call),
         };
-        if let Ok(GateOutcome::Pending { .. }) = outcome {
+        if let Ok(Attempt::Done(GateOutcome::Pending { .. })) = outcome {
             call.hold();
         }
         outcome
@@ -137,20 +137,32 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// [`Error::PermissionsChanged`] if the caller's permissions have to be checked again.
+    /// If the approval's state or the permissions forbid the command, or the database fails.
     pub async fn command(
         &self,
         namespace: &Namespace,
         id: Uuid,
         command: Command,
         permissions: CommitPermissions,
-    ) -> Result<ApprovalView, Error> {
+    ) -> Result<Attempt<ApprovalView>, Error> {
         let (reply, result) = Reply::new();
         let task = Task::Command(id, Box::new(command), reply);
         let never_cancelled = CancellationToken::new();
         let call = permissions.call.clone();
         self.shared.commit(job(namespace.clone(), task, permissions, never_cancelled));
         received(result.await, &call)
+    }
+
+    /// Runs a command of the service itself. Its job is repeated after any error, so a reload of
+    /// the policy is one, too.
+    pub(crate) async fn own_command(
+        &self,
+        namespace: &Namespace,
+        id: Uuid,
+        command: Command,
+        permissions: CommitPermissions,
+    ) -> Result<ApprovalView, Error> {
+        self.command(namespace, id, command, permissions).await?.or_fail()
     }
 
     /// Expires or escalates an approval that is due.
@@ -165,7 +177,7 @@ impl Executor {
             permissions,
             never_cancelled,
         ));
-        received(result.await, &call)
+        received(result.await, &call)?.or_fail()
     }
 }
 
@@ -281,7 +293,7 @@ impl Shared {
             let call = job.call().filter(|call| !gate::is_affected_by_stop(call, &inputs, people));
             let answer = call.and_then(|call| gate::join(call, &inputs, now?));
             // The lookup may have been slow.
-            let answer = answer.map(|outcome| job.permissions.check().map(|_| outcome));
+            let answer = answer.map(|outcome| Ok(job.permissions.check()?.map(|_| outcome)));
             match (answer, &mut job.task) {
                 (Some(answer), Task::Require(_, reply)) => {
                     reply.prepare(answer);

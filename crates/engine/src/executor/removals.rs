@@ -39,7 +39,7 @@ impl Executor {
         let affected = self.shared.store.approved_with(removed).await?;
         for chunk in affected.chunks(MAX_BATCH_SIZE) {
             let recounts = chunk.iter().map(|(namespace, id)| {
-                self.command(namespace, *id, Command::Recount, permissions.clone())
+                self.own_command(namespace, *id, Command::Recount, permissions.clone())
             });
             try_join_all(recounts).await?;
         }

@@ -18,7 +18,10 @@ use super::{
     queue::{Lane, Queues},
     received,
 };
-use crate::auth::{Scope, commit_permissions::CommitPermissions};
+use crate::{
+    attempt::Attempt,
+    auth::{Scope, commit_permissions::CommitPermissions},
+};
 
 /// How many namespaces change their trees at once. Calls and stops need connections too.
 const MAX_TRANSACTIONS: usize = 3;
@@ -50,7 +53,7 @@ struct TreeJob {
     change: Change,
     scope: Scope,
     permissions: CommitPermissions,
-    reply: oneshot::Sender<Result<Node, Error>>,
+    reply: oneshot::Sender<Result<Attempt<Node>, Error>>,
     /// Set after a failure that any change of its transaction may have caused.
     runs_alone: bool,
 }
@@ -61,15 +64,15 @@ impl Executor {
     ///
     /// # Errors
     ///
-    /// Those of [`Tree::plan`](approval_core::approval::tree::Tree::plan), a failure of the
-    /// database, or [`Error::PermissionsChanged`] if the permissions have to be checked again.
+    /// Those of [`Tree::plan`](approval_core::approval::tree::Tree::plan), or a failure of the
+    /// database.
     pub async fn change_tree(
         &self,
         namespace: &Namespace,
         change: Change,
         scope: Scope,
         permissions: CommitPermissions,
-    ) -> Result<Node, Error> {
+    ) -> Result<Attempt<Node>, Error> {
         let (reply, result) = oneshot::channel();
         let call = permissions.call.clone();
         let job = TreeJob { change, scope, permissions, reply, runs_alone: false };
@@ -123,7 +126,7 @@ async fn run_batch(
         // A refusal may depend on an earlier change, which is in doubt.
         Err(StoreError::Unknown) => {
             for result in &mut results {
-                let is_in_doubt = result.is_ok();
+                let is_in_doubt = matches!(result, Ok(Attempt::Done(_)));
                 *result =
                     Err(if is_in_doubt { Error::OutcomeUnknown } else { Error::StoreUnavailable });
             }
@@ -156,19 +159,29 @@ async fn attempt(
     namespace: &Namespace,
     jobs: &[TreeJob],
     lock_mode: LockMode,
-    results: &mut Vec<Result<Node, Error>>,
+    results: &mut Vec<Result<Attempt<Node>, Error>>,
 ) -> Result<(), StoreError> {
     let changes: Vec<&Change> = jobs.iter().map(|job| &job.change).collect();
     let mut tx = store.begin_tree_changes(namespace, &changes, lock_mode).await?;
     // Held until the outcome of the commit is known, so that a reload waits for it.
     let mut commits = Vec::new();
     for TreeJob { change, scope, permissions, .. } in &jobs[..tx.change_count()] {
-        let planned = permissions.begin_commit().and_then(|commit| {
-            commits.push(commit);
-            tx.plan(change, &|path| scope.covers(path))
-        });
+        let planned = match permissions.begin_commit() {
+            Ok(Attempt::Done(commit)) => {
+                commits.push(commit);
+                tx.plan(change, &|path| scope.covers(path))
+            }
+            Ok(Attempt::Again(cause)) => {
+                results.push(Ok(Attempt::Again(cause)));
+                continue;
+            }
+            Err(error) => Err(error),
+        };
         match planned {
-            Ok(plan) => results.push(Ok(tx.apply(&change.id, plan, &permissions.people).await?)),
+            Ok(plan) => {
+                let node = tx.apply(&change.id, plan, &permissions.people).await?;
+                results.push(Ok(Attempt::Done(node)));
+            }
             Err(refusal) => {
                 permissions.call.roll_back();
                 results.push(Err(refusal));

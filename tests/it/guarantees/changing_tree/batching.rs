@@ -34,7 +34,10 @@ fn put(id: &str, parent: &str) -> Change {
 
 async fn submit(executor: &Executor, change: Change, scope: Scope) -> Result<Node, Error> {
     let permissions = CommitPermissions::default();
-    executor.change_tree(&Namespace::default_namespace(), change, scope, permissions).await
+    executor
+        .change_tree(&Namespace::default_namespace(), change, scope, permissions)
+        .await?
+        .or_fail()
 }
 
 async fn submit_all(executor: &Executor, changes: Vec<Change>) -> Vec<Result<Node, Error>> {
@@ -147,7 +150,10 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
     let executor = Executor::new(database.store());
     let submit_in = async |namespace: &str, change| {
         let namespace = Namespace::parse(namespace).unwrap();
-        executor.change_tree(&namespace, change, Scope::All, CommitPermissions::default()).await
+        executor
+            .change_tree(&namespace, change, Scope::All, CommitPermissions::default())
+            .await?
+            .or_fail()
     };
     for namespace in ["acme", "globex", "busy"] {
         for id in ["root", "w1"] {

@@ -55,7 +55,12 @@ async fn decide(
         passkeys: Vec::new(),
     };
     let permissions = CommitPermissions::default();
-    Ok(service.executor.command(&namespace(number), id, verdict, permissions).await?.approval)
+    Ok(service
+        .executor
+        .command(&namespace(number), id, verdict, permissions)
+        .await?
+        .or_fail()?
+        .approval)
 }
 
 /// On one thread, all of them wait before the first batch begins.

@@ -75,7 +75,7 @@ async fn an_approval_is_read_as_it_was_written() {
         let permissions = CommitPermissions::default();
         let approved =
             service.executor.command(&namespace, pending.id(), verdict, permissions).await;
-        assert_stored(&service, &approved.expect("approved")).await;
+        assert_stored(&service, &approved.expect("approved").or_fail().unwrap()).await;
         let Ok(GateOutcome::Approved { approval, .. }) = service.require(call).await else {
             panic!("not approved")
         };

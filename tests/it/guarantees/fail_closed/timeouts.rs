@@ -87,7 +87,9 @@ async fn call_that_times_out_between_its_steps_reports_its_request() {
     let service = Service::new().await;
     let permissions = CommitPermissions::default();
     let connected = CancellationToken::new();
-    let step = || service.executor.submit_call(call(), permissions.clone(), &connected);
+    let step = async || {
+        service.executor.submit_call(call(), permissions.clone(), &connected).await?.or_fail()
+    };
     let Ok(GateOutcome::Pending { approval: held, .. }) = step().await else { panic!("not held") };
     service.decide(held.id(), Decision::Approve).await.expect("approved");
     assert_eq!(permissions.call.time_out(), Err(Error::TimedOutAfterRequest));

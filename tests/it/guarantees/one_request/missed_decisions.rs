@@ -27,7 +27,7 @@ async fn wait(service: &Service, feed: &Feed) -> GateOutcome {
         consumes: *consumes,
         until: Instant::now() + LONG_WAIT,
     };
-    waiting.ask(feed, ask, std::future::pending()).await.expect("an answer")
+    waiting.ask(feed, ask, std::future::pending()).await.expect("an answer").or_fail().unwrap()
 }
 
 fn let_through(gate: &GateOutcome) -> bool {

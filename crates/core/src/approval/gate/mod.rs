@@ -1,5 +1,5 @@
 //! The gate. A call consumes an approval, joins the pending request, finds a denial, uses a budget,
-//! or creates a new request. The order of the checks is: path, key, closed named approval, stop,
+//! or creates a new request. The order of the checks is: key, closed named approval, stop,
 //! refusal, denial, deleted workspace, open request, budget.
 
 use std::sync::Arc;
@@ -39,6 +39,12 @@ const RETRY_WINDOW: SignedDuration = SignedDuration::from_hours(1);
 /// attempt.
 const MAX_REASONS: usize = 5;
 
+/// Whether the workspace's ancestors or tags have changed since the call's terms were chosen. Such
+/// a call needs new terms before it is [evaluated](evaluate).
+pub fn has_moved(call: &Require, inputs: &RequireInputs) -> bool {
+    call.terms.placement.as_deref().is_some_and(|placement| *placement != inputs.placement)
+}
+
 /// Consumes, joins or creates. `new_id` is the id of a new approval or of a budget use.
 ///
 /// An open approval with weaker terms than the call's is cancelled, and is never consumed or
@@ -53,9 +59,6 @@ pub fn evaluate(
     new_id: Uuid,
     now: Timestamp,
 ) -> Transition<GateOutcome> {
-    if call.terms.placement.as_deref().is_some_and(|placement| *placement != inputs.placement) {
-        return Transition::unchanged(Err(Error::PermissionsChanged));
-    }
     let alias = call.requester_alias.as_ref();
     let is_active = |stop: &&Arc<Stop>| !stop.is_resumed && applies_to(stop, call, alias, people);
     let stop = inputs.stops.iter().find(is_active);

@@ -217,7 +217,7 @@ fn is_serial(world: &World, calls: &[&Require]) -> bool {
     let permissions = |answers: Vec<Answer>| {
         answers.into_iter().map(|answer| match answer {
             Answer::Gate(permission) => permission,
-            Answer::Command(_) => unreachable!("a call's answer"),
+            Answer::Command(_) | Answer::WorkspaceMoved => unreachable!("a call's answer"),
         })
     };
     let inputs: Vec<Input<'_>> = calls.iter().map(|call| Input::Require(call)).collect();

@@ -119,7 +119,12 @@ impl World {
 
     pub(super) fn require(&mut self, call: &Require) -> Transition<GateOutcome> {
         let (mut answers, entries) = self.commit(&[Input::Require(call)]);
-        let Some(Answer::Gate(answer)) = answers.pop() else { unreachable!("a call's answer") };
+        let answer = match answers.pop() {
+            Some(Answer::Gate(answer)) => answer,
+            // The models repeat the call in a step of its own.
+            Some(Answer::WorkspaceMoved) => Err(Error::internal("the workspace has moved")),
+            Some(Answer::Command(_)) | None => unreachable!("a call's answer"),
+        };
         Transition {
             events: entries.iter().filter_map(Entry::of_approval).cloned().collect(),
             answer,

@@ -34,19 +34,17 @@ fn naming_an_approval_is_independent_of_consuming_it() {
 }
 
 #[test]
-fn a_call_fails_if_its_workspace_has_moved_since_its_terms_were_chosen() {
+fn a_call_starts_over_if_its_workspace_has_moved_since_its_terms_were_chosen() {
     let below = |parent: &str| Placement {
         path: ["ws-1", parent].map(|id| WorkspaceId::parse(id).unwrap()).into(),
         ..Placement::default()
     };
     let mut call = Require::example();
     call.terms.placement = Some(Arc::new(below("staging")));
-    let outcome = |placement| {
-        let inputs = RequireInputs { placement, ..no_inputs() };
-        evaluate(&call, &inputs, &People::default(), NEW_ID, consume_time())
-    };
-    assert_eq!(outcome(below("staging")).kinds(), [EventKind::Requested]);
-    assert_eq!(outcome(below("prod")), Transition::unchanged(Err(Error::PermissionsChanged)));
+    let inputs = |placement| RequireInputs { placement, ..no_inputs() };
+    assert!(!has_moved(&call, &inputs(below("staging"))));
+    assert!(has_moved(&call, &inputs(below("prod"))));
+    assert!(!has_moved(&Require::example(), &inputs(below("prod"))), "its terms apply anywhere");
 }
 
 #[test]
