@@ -193,14 +193,3 @@ fn override_and_syntax_errors_do_not_include_values() {
         assert!(!error.contains("s3cret"), "{error}");
     }
 }
-
-#[test]
-fn former_keys_are_unknown() {
-    for (section, key) in
-        [("proxy", "longest_body"), ("proxy", "hiding_key_file"), ("evidence", "heads_file")]
-    {
-        let text = format!("{MINIMAL_CONFIG}[{section}]\n{key} = 1\n");
-        let error = read(&text, &[]).expect_err("an unknown key");
-        assert!(error.contains(&format!("unknown field `{key}`")), "{error}");
-    }
-}

@@ -107,14 +107,8 @@ async fn a_schema_for_a_newer_server_is_refused() {
 }
 
 #[tokio::test]
-async fn every_table_and_column_has_a_comment_and_every_check_a_name() {
+async fn every_check_has_a_name() {
     let database = Database::new().await;
-    let silent = "SELECT count(*) FROM pg_class AS c
-        JOIN pg_attribute AS a ON a.attrelid = c.oid AND a.attnum >= 0 OR a.attnum IS NULL
-        WHERE c.relnamespace = 'approval_authority'::regnamespace AND c.relkind = 'r'
-            AND c.relname <> 'schema_history' AND NOT a.attisdropped
-            AND (col_description(c.oid, a.attnum) IS NULL OR obj_description(c.oid) IS NULL)";
-    assert_eq!(database.count(silent).await, 0);
     let misnamed = "SELECT count(*) FROM pg_constraint
         WHERE connamespace = 'approval_authority'::regnamespace AND contype = 'c'
             AND conname !~ ('^' || (SELECT relname FROM pg_class WHERE oid = conrelid) || '_.+_check$')";

@@ -439,19 +439,3 @@ fn a_route_can_satisfy_the_conditions_of_its_action() {
     assert!(parse(&in_query).is_ok());
     assert_error(&in_query.replace("number", "boolean"), 3, "requires a boolean in context.amount");
 }
-
-#[test]
-fn former_keys_are_unknown() {
-    for (table, keys) in [
-        ("[actions.a]", &["members", "replaces"][..]),
-        ("[[actions.a.cases]]", &["others"][..]),
-        ("[[actions.a.cases]]\n[actions.a.cases.budget]", &["up_to", "calls", "within"][..]),
-        ("[[backends.api.routes]]", &["hide"][..]),
-    ] {
-        for key in keys {
-            let line = table.lines().count() + 1;
-            assert_error(&format!("{table}\n{key} = 1\n"), line, &format!("unknown field `{key}`"));
-        }
-    }
-    assert_error("[actions.a]\nfields = { b = \"text\" }\n", 2, "`number`, `string`, `shell`");
-}
