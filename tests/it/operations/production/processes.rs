@@ -196,9 +196,11 @@ async fn the_server_waits_for_its_database() {
     let config = write_deployment(dir.path(), &later, "");
     let mut command = program();
     command.env("RUST_LOG", "warn").arg("serve").arg("--config").arg(config);
-    command.stdout(Stdio::piped()).stderr(Stdio::null());
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("the program");
     let stdout = child.stdout.take().expect("piped");
+    // The first attempt has failed, so only a retry can find the database.
+    crate::server::until(&mut crate::server::log_of(&mut child), "does not exist").await;
     let name = later.rsplit('=').next().expect("a name");
     let old = database.url.rsplit('=').next().expect("a name");
     let admin = crate::database::connect(&database.owner_url.replace(old, "postgres")).await;
