@@ -22,7 +22,7 @@ use guarantees::nothing_is_lost::watch;
 use operations::production::processes;
 use support::{
     certificates, database, gitea, issuer, poll, port, program, relay, rng, server, service,
-    snapshot, tcp_proxy, tool,
+    snapshot, tool,
 };
 
 #[allow(dead_code)] // its main()

@@ -14,5 +14,4 @@ pub mod service;
 mod shared_cluster;
 pub mod shared_process;
 pub mod snapshot;
-pub mod tcp_proxy;
 pub mod tool;

@@ -12,8 +12,8 @@ use tempfile::TempDir;
 use crate::{
     database::Database,
     harness::TestServer,
+    relay::{CommitAction, Relay},
     server::{ServerBuilder, policy_text, tokens_text},
-    tcp_proxy::{CommitAction, Proxy},
     watch,
 };
 
@@ -174,7 +174,7 @@ async fn a_gate_waits_for_the_decision() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_without_a_response_is_repeated_and_consumes_once() {
     let database = Database::new().await;
-    let proxy = Proxy::new(&database.url).await;
+    let proxy = Relay::to_database(&database.url).await;
     let (mut behind, beside) = tokio::join!(
         ServerBuilder::new(&proxy.url).spawn(),
         ServerBuilder::new(&database.url).spawn()

@@ -17,9 +17,9 @@ use jiff::Timestamp;
 use super::*;
 use crate::{
     database,
+    relay::{CommitAction, Relay},
     rng::seeded_rng,
     service::principal,
-    tcp_proxy::{CommitAction, Proxy},
 };
 
 fn workspace(id: &str) -> WorkspaceId {
@@ -129,7 +129,7 @@ async fn change_that_the_database_refuses_fails_no_other() {
 #[tokio::test]
 async fn no_result_is_certain_after_an_unconfirmed_commit() {
     let database = Database::new().await;
-    let proxy = Proxy::new(&database.url).await;
+    let proxy = Relay::to_database(&database.url).await;
     let executor = Executor::new(database::store(&proxy.url));
     submit(&executor, put("a", ""), Scope::All).await.unwrap();
     // The second change closes a cycle only if the first has taken effect.

@@ -16,8 +16,8 @@ use super::outcome::Figures;
 use crate::{
     database::{cluster_dir, installation},
     processes::{processes, signal},
+    relay::{CommitAction, Relay},
     server::{Process, ServerBuilder},
-    tcp_proxy::{CommitAction, Proxy},
 };
 
 /// One in so many COMMITs loses its response, or does not arrive.
@@ -64,14 +64,14 @@ pub type Address = watch::Receiver<Option<SocketAddr>>;
 
 /// A server behind a proxy.
 pub struct Replica {
-    proxy: Proxy,
+    proxy: Relay,
     process: tokio::sync::Mutex<Process>,
     address: watch::Sender<Option<SocketAddr>>,
 }
 
 impl Replica {
     pub async fn start(url: &str, policy: &str, mut rng: Rng) -> Self {
-        let proxy = Proxy::new(url).await;
+        let proxy = Relay::to_database(url).await;
         let process = ServerBuilder::new(&proxy.url).policy(policy).spawn().await;
         proxy.each(move || match rng.u64(..) {
             chance if chance % RESPONSE_LOST_ONE_IN == 0 => CommitAction::AnswerLost,

@@ -14,20 +14,20 @@ use super::{
 use crate::{
     database::Database,
     harness::id,
+    relay::Relay,
     server::{Process, ServerBuilder},
-    tcp_proxy::Proxy,
 };
 
 /// A server that gets no notifications, and a stream that keeps its cache filled.
 struct Replica {
     server: Process,
     _stream: Streaming<WatchApprovalsResponse>,
-    _proxy: Proxy,
+    _proxy: Relay,
 }
 
 impl Replica {
     async fn caching(database: &Database, revision: i64) -> Self {
-        let proxy = Proxy::new(&database.url).await;
+        let proxy = Relay::to_database(&database.url).await;
         let settings = [("DATABASE__NOTIFY_URL", proxy.url.as_str())];
         let server = ServerBuilder::new(&database.url).settings(&settings).spawn().await;
         let mut stream =

@@ -11,8 +11,8 @@ use super::{
 };
 use crate::{
     database::Database,
+    relay::Relay,
     server::{Process, ServerBuilder},
-    tcp_proxy::Proxy,
     watch::{from, next},
 };
 
@@ -29,7 +29,7 @@ const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
 /// A server that listens through a proxy, and another one that writes.
 struct Scene {
     database: Database,
-    proxy: Proxy,
+    proxy: Relay,
     watched: Process,
     written: Process,
     stream: Streaming<WatchApprovalsResponse>,
@@ -39,7 +39,7 @@ struct Scene {
 impl Scene {
     async fn new() -> Self {
         let database = Database::new().await;
-        let proxy = Proxy::new(&database.url).await;
+        let proxy = Relay::to_database(&database.url).await;
         let settings = [("DATABASE__NOTIFY_URL", proxy.url.as_str())];
         let (watched, written) = tokio::join!(
             ServerBuilder::new(&database.url).settings(&settings).spawn(),

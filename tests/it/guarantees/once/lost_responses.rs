@@ -10,8 +10,8 @@ use tonic_types::StatusExt;
 use crate::{
     database::Database,
     harness::{Caller, id, outcome_and_state, refusal, request},
+    relay::{CommitAction, Relay},
     server::{Process, ServerBuilder, policy_text},
-    tcp_proxy::{CommitAction, Proxy},
 };
 
 /// A server behind a proxy, and another beside it on the same database.
@@ -19,13 +19,13 @@ struct Scene {
     database: Database,
     behind: Process,
     beside: Process,
-    proxy: Proxy,
+    proxy: Relay,
 }
 
 impl Scene {
     async fn new() -> Self {
         let database = Database::new().await;
-        let proxy = Proxy::new(&database.url).await;
+        let proxy = Relay::to_database(&database.url).await;
         let (behind, beside) = tokio::join!(
             ServerBuilder::new(&proxy.url).spawn(),
             ServerBuilder::new(&database.url).spawn()

@@ -12,8 +12,8 @@ use super::{SERVICE, numbers, until_page};
 use crate::{
     database::Database,
     harness::{id, request},
+    relay::{CommitAction, Relay},
     server::ServerBuilder,
-    tcp_proxy::{CommitAction, Proxy},
     watch,
 };
 
@@ -157,7 +157,7 @@ async fn the_duration_of_a_decision_is_from_the_request_to_the_verdict() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn commits_without_a_response_are_counted_by_their_outcome() {
     let database = Database::new().await;
-    let proxy = Proxy::new(&database.url).await;
+    let proxy = Relay::to_database(&database.url).await;
     let mut process = ServerBuilder::new(&proxy.url).spawn().await;
     let admin = process.admin().await;
     let backend = process.caller("backend").await;

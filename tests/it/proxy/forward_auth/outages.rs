@@ -1,19 +1,17 @@
 //! The authority, the database or the backend fails. Nothing runs without an approval, or twice.
 
+use std::time::Duration;
+
 use nix::sys::signal::Signal;
-use tokio::{
-    io::AsyncReadExt,
-    net::{TcpListener, TcpStream},
-};
 
 use super::{CONFIG, DELETE, ProxyKind, Scene, with_each_proxy};
-use crate::{database::Database, tcp_proxy::Proxy as DatabaseProxy};
+use crate::{database::Database, poll, relay::Relay};
 
 with_each_proxy!(nothing_gated_passes_while_the_authority_fails, a_failed_request_is_not_repeated);
 
 async fn nothing_gated_passes_while_the_authority_fails(kind: ProxyKind) {
     let database = Database::new().await;
-    let link = DatabaseProxy::new(&database.url).await;
+    let link = Relay::to_database(&database.url).await;
     let mut scene = Scene::on(&link.url, CONFIG).await;
     let proxy = scene.proxy(kind, &[]).await;
     scene.approve(&proxy, DELETE, &[]).await;
@@ -53,23 +51,20 @@ async fn a_failed_request_is_not_repeated(kind: ProxyKind) {
 #[tokio::test]
 #[ignore = "needs nginx and Caddy"]
 async fn nginx_recovers_a_lost_allow_response_from_the_next_server() {
-    let (_database, scene) = Scene::new().await;
+    let (database, scene) = Scene::new().await;
     scene.approve(&scene.proxy(ProxyKind::Nginx, &[]).await, DELETE, &[]).await;
-    let first = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let both = format!("{}; server 127.0.0.1:50051 backup", first.local_addr().expect("bound"));
+    let first = Relay::new(scene.server.address, Duration::ZERO).await;
+    first.pause(true);
+    let both = format!("{}; server 127.0.0.1:50051 backup", first.address);
     let proxy = scene.proxy(ProxyKind::Nginx, &[("127.0.0.1:50051", &both)]).await;
     let lose_response = async {
-        let (mut nginx, _) = first.accept().await.expect("a check");
-        let mut server = TcpStream::connect(scene.server.address).await.expect("a server");
-        let (mut responses, mut requests) = server.split();
-        let mut status = [0; 12];
-        tokio::select! {
-            _ = tokio::io::copy(&mut nginx, &mut requests) => {}
-            _ = responses.read_exact(&mut status) => {}
+        let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
+        while database.count(used).await == 0 {
+            poll::pause().await;
         }
-        status
+        first.cut();
     };
-    let (passed, lost) = tokio::join!(proxy.send(DELETE, &[], ""), lose_response);
-    assert_eq!((&lost, passed.status), (b"HTTP/1.1 200", 200));
+    let (passed, ()) = tokio::join!(proxy.send(DELETE, &[], ""), lose_response);
+    assert_eq!((first.connections(), passed.status), (1, 200));
     assert_eq!(scene.backend.lines(), [DELETE]);
 }

@@ -14,9 +14,8 @@ use crate::{
     operations::telemetry::numbers,
     poll,
     port::unused_address,
-    relay::Relay,
+    relay::{CommitAction, Relay},
     server::{ServerBuilder, admin_of, policy_text, until},
-    tcp_proxy::{CommitAction, Proxy},
 };
 
 const KEY: (&str, &str) = ("idempotency-key", "k1");
@@ -88,7 +87,7 @@ async fn check_is_retried_after_a_lost_response_and_the_request_runs_at_most_onc
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn check_is_retried_after_an_unknown_outcome_and_the_request_runs_at_most_once() {
     let database = Database::new().await;
-    let commits = Proxy::new(&database.url).await;
+    let commits = Relay::to_database(&database.url).await;
     let mut server =
         ServerBuilder::new(&commits.url).policy(&(policy_text() + ROUTES)).spawn().await;
     let admin = server.admin().await;

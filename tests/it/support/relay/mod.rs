@@ -1,7 +1,9 @@
-//! A proxy between a client and a server that can be slow, stop reading, or close its connections.
+//! A TCP relay in front of a server or a database. It can be slow, stop reading, close its
+//! connections, or lose a COMMIT.
 
 use std::{
     net::SocketAddr,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -17,18 +19,31 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::postgres::CommitAction;
 use crate::harness::{TestServer, request};
 
-/// A proxy in front of a server. Dropping it closes its connections.
+mod postgres;
+
+/// Dropping it closes its connections.
 pub struct Relay {
     pub address: SocketAddr,
+    /// The URL of the server or the database through the relay.
+    pub url: String,
     shared: Arc<Shared>,
     cuts: watch::Sender<usize>,
     _listening: AbortOnDropHandle<()>,
 }
 
+#[derive(Clone)]
+enum Upstream {
+    Server(SocketAddr),
+    /// The path of its socket.
+    Postgres(PathBuf),
+}
+
 struct Shared {
-    server: SocketAddr,
+    upstream: Upstream,
+    faults: postgres::Faults,
     /// The delay of each piece.
     delay: Duration,
     /// A new connection stops reading from the server after so many bytes.
@@ -40,12 +55,17 @@ struct Shared {
 
 impl Relay {
     pub async fn new(server: SocketAddr, delay: Duration) -> Self {
+        Self::start(Upstream::Server(server), delay).await
+    }
+
+    async fn start(upstream: Upstream, delay: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let room = AtomicUsize::new(usize::MAX);
         let connections = AtomicUsize::new(0);
         let shared = Arc::new(Shared {
-            server,
+            upstream,
+            faults: Default::default(),
             delay,
             room,
             connections,
@@ -53,7 +73,8 @@ impl Relay {
         });
         let (cuts, cut) = watch::channel(0);
         let listening = tokio::spawn(listen(listener, shared.clone(), cut));
-        Self { address, shared, cuts, _listening: AbortOnDropHandle::new(listening) }
+        let url = format!("http://{address}");
+        Self { address, url, shared, cuts, _listening: AbortOnDropHandle::new(listening) }
     }
 
     /// Creates a hundred pending approvals, and a relay that stops before it has passed all of
@@ -98,17 +119,28 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>, cut: watch::Receiver
         let mut cut = cut.clone();
         cut.mark_unchanged();
         tokio::spawn(async move {
-            let Ok(server) = TcpStream::connect(shared.server).await else { return };
-            let (from_caller, to_caller) = caller.into_split();
-            let (from_server, to_server) = server.into_split();
-            let room = shared.room.load(Ordering::Acquire);
             tokio::select! {
                 biased;
                 _ = cut.changed() => {}
-                _ = pass(from_caller, to_server, shared.delay, usize::MAX, None) => {}
-                _ = pass(from_server, to_caller, shared.delay, room, Some(&shared.is_paused)) => {}
+                _ = forward(caller, &shared) => {}
             }
         });
+    }
+}
+
+async fn forward(caller: TcpStream, shared: &Shared) -> std::io::Result<()> {
+    let server = match shared.upstream.clone() {
+        Upstream::Server(address) => TcpStream::connect(address).await?,
+        Upstream::Postgres(socket) => {
+            return postgres::forward_session(caller, &socket, &shared.faults).await;
+        }
+    };
+    let (from_caller, to_caller) = caller.into_split();
+    let (from_server, to_server) = server.into_split();
+    let room = shared.room.load(Ordering::Acquire);
+    tokio::select! {
+        ended = pass(from_caller, to_server, shared.delay, usize::MAX, None) => ended,
+        ended = pass(from_server, to_caller, shared.delay, room, Some(&shared.is_paused)) => ended,
     }
 }
 

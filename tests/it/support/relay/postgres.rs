@@ -1,23 +1,22 @@
-//! A proxy between a server and PostgreSQL that can lose a COMMIT or its response.
+//! Faults in PostgreSQL's protocol: the relay can lose a COMMIT, its response, or a LISTEN.
 
 use std::{
     collections::VecDeque,
     io,
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
 };
 
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufRead, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter},
-    net::{TcpListener, TcpStream, UnixStream},
+    net::{TcpStream, UnixStream},
     sync::watch,
-    task::{JoinHandle, JoinSet},
 };
 use tokio_postgres::{Config, config::Host};
+
+use super::{Relay, Upstream};
 
 /// The length of a message's header. The first message of a session has no type (PostgreSQL
 /// documentation, "Message Formats").
@@ -29,7 +28,7 @@ const QUERY: u8 = b'Q';
 const UNLISTEN: &[u8] = b"Q\0\0\0\x0fUNLISTEN *\0";
 const COMMAND_COMPLETE: u8 = b'C';
 
-/// How the proxy handles a COMMIT.
+/// How the relay handles a COMMIT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitAction {
     /// Passes the COMMIT and its response.
@@ -42,50 +41,41 @@ pub enum CommitAction {
     Lost,
 }
 
-/// A proxy in front of a database. Dropping it closes its connections.
-pub struct Proxy {
-    /// The URL of the database through the proxy.
-    pub url: String,
-    shared: Arc<Shared>,
-    listening: JoinHandle<()>,
-}
-
-struct Shared {
-    socket: PathBuf,
+pub(super) struct Faults {
     actions: Mutex<Box<dyn FnMut() -> CommitAction + Send>>,
     disrupted: watch::Sender<usize>,
     swallows: AtomicBool,
     unlistens: AtomicBool,
 }
 
-impl Proxy {
-    /// Starts a proxy that passes everything.
-    pub async fn new(url: &str) -> Self {
-        let config: Config = url.parse().expect("a URL");
-        let [Host::Unix(dir)] = config.get_hosts() else { panic!("one socket: {url}") };
-        let user = config.get_user();
-        let name = config.get_dbname();
-        let shared = Arc::new(Shared {
-            socket: dir.join(".s.PGSQL.5432"),
+impl Default for Faults {
+    fn default() -> Self {
+        Self {
             actions: Mutex::new(Box::new(|| CommitAction::Passed)),
             disrupted: watch::Sender::new(0),
             swallows: AtomicBool::new(false),
             unlistens: AtomicBool::new(false),
-        });
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let port = listener.local_addr().expect("an address").port();
-        Self {
-            url: format!(
-                "host=127.0.0.1 port={port} user={} dbname={}",
-                user.expect("a user"),
-                name.expect("a database")
-            ),
-            listening: tokio::spawn(listen(listener, shared.clone())),
-            shared,
         }
     }
+}
 
-    /// Sets the fates of the next COMMITs. The proxy passes all later ones.
+fn socket_of(config: &Config) -> Upstream {
+    let [Host::Unix(dir)] = config.get_hosts() else { panic!("not one socket: {config:?}") };
+    Upstream::Postgres(dir.join(".s.PGSQL.5432"))
+}
+
+impl Relay {
+    /// Starts a relay in front of a database. At first it passes everything.
+    pub async fn to_database(url: &str) -> Self {
+        let config: Config = url.parse().expect("a URL");
+        let user = config.get_user().expect("a user");
+        let name = config.get_dbname().expect("a database");
+        let relay = Self::start(socket_of(&config), Duration::ZERO).await;
+        let port = relay.address.port();
+        Self { url: format!("host=127.0.0.1 port={port} user={user} dbname={name}"), ..relay }
+    }
+
+    /// Sets the fates of the next COMMITs. The relay passes all later ones.
     pub fn next(&self, actions: &[CommitAction]) {
         let mut actions: VecDeque<CommitAction> = actions.iter().copied().collect();
         self.each(move || actions.pop_front().unwrap_or(CommitAction::Passed));
@@ -93,60 +83,45 @@ impl Proxy {
 
     /// Sets the function that decides the fate of each COMMIT.
     pub fn each(&self, action: impl FnMut() -> CommitAction + Send + 'static) {
-        *self.shared.actions.lock() = Box::new(action);
+        *self.shared.faults.actions.lock() = Box::new(action);
     }
 
     /// Accepts everything from now on, in both directions, and passes nothing.
     pub fn swallow(&self) {
-        self.shared.swallows.store(true, Ordering::Relaxed);
+        self.shared.faults.swallows.store(true, Ordering::Relaxed);
     }
 
     /// From now on replaces LISTEN, so that the session gets a response and does not listen.
     pub fn unlisten(&self) {
-        self.shared.unlistens.store(true, Ordering::Relaxed);
+        self.shared.faults.unlistens.store(true, Ordering::Relaxed);
     }
 
     /// How many COMMITs did not pass, or their responses. These count once PostgreSQL has
     /// committed.
     pub fn disrupted(&self) -> usize {
-        *self.shared.disrupted.borrow()
+        *self.shared.faults.disrupted.borrow()
     }
 
     /// Waits until `disrupted` has reached a number.
     pub async fn until_disrupted(&self, times: usize) {
-        let mut disrupted = self.shared.disrupted.subscribe();
+        let mut disrupted = self.shared.faults.disrupted.subscribe();
         disrupted.wait_for(|disrupted| *disrupted >= times).await.expect("the sender is ours");
     }
 }
 
-impl Drop for Proxy {
-    fn drop(&mut self) {
-        self.listening.abort();
-    }
-}
-
-async fn listen(listener: TcpListener, shared: Arc<Shared>) {
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            accepted = listener.accept() => {
-                let (client, _) = accepted.expect("a connection");
-                connections.spawn(forward_session(client, shared.clone()));
-            }
-            Some(_) = connections.join_next() => {}
-        }
-    }
-}
-
 /// Passes the messages of one session until one side closes it, or a fate does.
-async fn forward_session(client: TcpStream, shared: Arc<Shared>) -> io::Result<()> {
+pub(super) async fn forward_session(
+    client: TcpStream,
+    socket: &Path,
+    faults: &Faults,
+) -> io::Result<()> {
     client.set_nodelay(true)?;
     let (from_client, to_client) = client.into_split();
-    let (from_server, to_server) = UnixStream::connect(&shared.socket).await?.into_split();
+    let (from_server, to_server) = UnixStream::connect(socket).await?.into_split();
     let action = Mutex::new(CommitAction::Passed);
     tokio::select! {
-        ended = client_to_server(BufReader::new(from_client), BufWriter::new(to_server), &action, &shared) => ended,
-        ended = server_to_client(BufReader::new(from_server), BufWriter::new(to_client), &action, &shared) => ended,
+        ended = client_to_server(BufReader::new(from_client), BufWriter::new(to_server), &action, faults) => ended,
+        ended = server_to_client(BufReader::new(from_server), BufWriter::new(to_client), &action, faults) => ended,
     }
 }
 
@@ -154,26 +129,26 @@ async fn client_to_server(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
     action: &Mutex<CommitAction>,
-    shared: &Shared,
+    faults: &Faults,
 ) -> io::Result<()> {
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
     loop {
         if message[0] == QUERY && message[HEADER..] == *b"COMMIT\0" {
-            let chosen = shared.actions.lock()();
+            let chosen = faults.actions.lock()();
             *action.lock() = chosen;
             if chosen == CommitAction::Lost {
-                shared.disrupted.send_modify(|disrupted| *disrupted += 1);
+                faults.disrupted.send_modify(|disrupted| *disrupted += 1);
                 return Ok(());
             }
         }
         if message[0] == QUERY
             && message[HEADER..].starts_with(b"LISTEN ")
-            && shared.unlistens.load(Ordering::Relaxed)
+            && faults.unlistens.load(Ordering::Relaxed)
         {
             message = UNLISTEN.to_vec();
         }
-        if !shared.swallows.load(Ordering::Relaxed) {
+        if !faults.swallows.load(Ordering::Relaxed) {
             to.write_all(&message).await?;
         }
         if from.buffer().is_empty() {
@@ -187,7 +162,7 @@ async fn server_to_client(
     mut from: BufReader<impl AsyncRead + Unpin>,
     mut to: impl AsyncWrite + Unpin,
     action: &Mutex<CommitAction>,
-    shared: &Shared,
+    faults: &Faults,
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
@@ -196,13 +171,13 @@ async fn server_to_client(
         let is_end = message[0] == COMMAND_COMPLETE
             && [&b"COMMIT\0"[..], b"ROLLBACK\0"].contains(&&message[HEADER..]);
         if is_end && action != CommitAction::Passed {
-            shared.disrupted.send_modify(|disrupted| *disrupted += 1);
+            faults.disrupted.send_modify(|disrupted| *disrupted += 1);
             if action == CommitAction::AnswerHeld {
                 std::future::pending::<()>().await;
             }
             return Ok(());
         }
-        if !shared.swallows.load(Ordering::Relaxed) {
+        if !faults.swallows.load(Ordering::Relaxed) {
             to.write_all(&message).await?;
         }
         if from.buffer().is_empty() {
