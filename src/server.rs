@@ -25,7 +25,7 @@ use tonic_reflection::pb;
 use crate::{
     ext_authz::{AuthorizationService, Proxy, forward_auth},
     inbox,
-    notify::{EndpointGroup, Notifier},
+    notify::{Delays, EndpointGroup, Notifier},
     proto::{
         DESCRIPTORS,
         approval_service_server::ApprovalServiceServer,
@@ -75,6 +75,7 @@ pub struct Server {
     /// The inbox page. `None` if there is none.
     pub inbox: Option<inbox::Settings>,
     pub notify: Vec<EndpointGroup>,
+    pub notify_delays: Delays,
     pub reflection: bool,
     /// Whether the server is ready for callers.
     pub readiness: Readiness,
@@ -107,6 +108,7 @@ impl Server {
         let has_passkeys = self.inbox.as_ref().is_some_and(inbox::Settings::has_passkeys);
         let notifier = Notifier::new(
             self.notify,
+            self.notify_delays,
             &self.store,
             &self.access,
             public_url,

@@ -4,16 +4,13 @@ use std::{fmt, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use approval_engine::auth::http_client;
-use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
 use crate::config::is_secure_url;
 
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// The delay after the first failure. It doubles with each further one.
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest delay, so that an endpoint gets its messages soon after it recovers.
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
@@ -148,30 +145,23 @@ fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
 }
 
 /// The backoff across consecutive failures.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Backoff {
-    delays: ExponentialBackoff,
     pub(super) failures: usize,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        // The limits are halved because jitter adds up to 100% after they are applied.
-        let builder = ExponentialBuilder::new()
-            .with_min_delay(MIN_RETRY_DELAY / 2)
-            .with_max_delay(MAX_RETRY_DELAY / 2)
-            .with_jitter()
-            .without_max_times();
-        Self { delays: builder.build(), failures: 0 }
-    }
 }
 
 impl Backoff {
     /// The delay after another failure. It has jitter, so that endpoints that fail together do not
     /// retry together.
-    pub(super) fn next_delay(&mut self, failure: &SendError) -> Duration {
+    pub(super) fn next_delay(&mut self, failure: &SendError, first_retry: Duration) -> Duration {
+        // The limits are halved because jitter adds up to 100% after they are applied.
+        let delays = ExponentialBuilder::new()
+            .with_min_delay(first_retry / 2)
+            .with_max_delay(MAX_RETRY_DELAY / 2)
+            .with_jitter()
+            .without_max_times();
+        let usual = delays.build().nth(self.failures).unwrap_or(MAX_RETRY_DELAY);
         self.failures += 1;
-        let usual = self.delays.next().unwrap_or(MAX_RETRY_DELAY);
         let asked = match failure {
             // Pause until another server takes over or an operator requests a replay.
             SendError::Gone => return Duration::MAX,
@@ -185,6 +175,8 @@ impl Backoff {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 
     #[test]
     fn receiver_url_must_be_secure_and_is_never_printed() {
@@ -204,7 +196,7 @@ mod tests {
         let failure = SendError::retryable("500");
         for _ in 0..FAILURES_UNTIL_FALLBACK {
             assert!(!failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
-            backoff.next_delay(&failure);
+            backoff.next_delay(&failure, MIN_RETRY_DELAY);
         }
         assert!(failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
         assert!(!failure.may_be_due_to_content(backoff.failures, SEND_TIMEOUT));
@@ -216,7 +208,8 @@ mod tests {
     fn backoff_grows_and_respects_retry_after() {
         let mut backoff = Backoff::default();
         let retryable = SendError::retryable("no");
-        let delays: Vec<Duration> = (0..40).map(|_| backoff.next_delay(&retryable)).collect();
+        let delays: Vec<Duration> =
+            (0..40).map(|_| backoff.next_delay(&retryable, MIN_RETRY_DELAY)).collect();
         assert!(delays[0] <= MIN_RETRY_DELAY && delays[0] >= MIN_RETRY_DELAY / 2);
         assert!(delays[5] >= 16 * MIN_RETRY_DELAY && delays[5] <= 32 * MIN_RETRY_DELAY);
         assert!(delays[39] >= MAX_RETRY_DELAY / 2 && delays[39] <= MAX_RETRY_DELAY);
@@ -231,8 +224,8 @@ mod tests {
             why: String::new(),
             delay: asked("120").map(Duration::from_secs),
         };
-        assert_eq!(Backoff::default().next_delay(&asks), Duration::from_secs(120));
+        assert_eq!(Backoff::default().next_delay(&asks, MIN_RETRY_DELAY), Duration::from_secs(120));
         let for_ever = SendError::Retryable { why: String::new(), delay: Some(Duration::MAX) };
-        assert_eq!(Backoff::default().next_delay(&for_ever), MAX_RETRY_AFTER);
+        assert_eq!(Backoff::default().next_delay(&for_ever, MIN_RETRY_DELAY), MAX_RETRY_AFTER);
     }
 }

@@ -22,21 +22,15 @@ use tokio::{sync::mpsc, time::Instant};
 use uuid::Uuid;
 
 use super::{
+    Delays,
     announced::Announced,
     delivery::Backoff,
     endpoint::Channel,
     message::{Message, Notice},
     source::{Source, reread_erased},
     stop_queue::StopQueue,
-    worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
+    worker::{EndpointWorker, MAX_READ_SIZE},
 };
-
-/// How long to wait for more events after the first one.
-const BATCH_WINDOW: Duration = Duration::from_secs(2);
-
-/// The usual interval between two messages, because people mute a phone that rings more often. See
-/// [`Digest::skips_interval`] for the exceptions.
-const MIN_MESSAGE_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The maximum number of approvals in one message. The others are in the next one.
 const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
@@ -68,18 +62,20 @@ struct Digest {
 }
 
 impl Digest {
-    /// Whether a request must not wait for [`MIN_MESSAGE_INTERVAL`]: it has high severity, or the
+    /// Whether a request must not wait for the message interval: it has high severity, or the
     /// approvers have dealt with the previous message.
     fn skips_interval(&self) -> bool {
         let mut requests = self.notices.values().filter(|notice| notice.is_pending());
         requests.any(|request| request.is_severe || self.undecided.is_empty())
     }
 
-    fn is_due(&self, last_message: Option<Instant>) -> bool {
+    fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
         let interval_start = last_message.filter(|_| !self.skips_interval());
         // A full digest must not wait: further events would not be read, and one may be a stop.
         self.notices.len() >= MAX_NOTICES_PER_MESSAGE
-            || self.since.is_some_and(|(_, since)| Instant::now() >= due(since, interval_start))
+            || self
+                .since
+                .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
     }
 
     /// Removes the positions of the logs that have no unsent stop or resume.
@@ -132,7 +128,7 @@ impl EndpointWorker {
             let message = Message::about(notices, None);
             let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
             // More messages would use up the chat's rate limit, and requests need it.
-            self.sleep_unless_draining(MIN_MESSAGE_INTERVAL).await;
+            self.sleep_unless_draining(self.delays.message_interval).await;
         }
     }
 
@@ -170,7 +166,7 @@ impl EndpointWorker {
             if sends_stop {
                 sent = self.send_stop(&mut backoff, channel, &mut digest.stops).await?;
             }
-            if sent.is_ok() && digest.is_due(last_message) {
+            if sent.is_ok() && digest.is_due(last_message, self.delays) {
                 self.refresh_erased(&mut digest).await?;
                 sent = self.send_notices(&mut backoff, channel, &mut digest).await;
                 if sent.is_ok() {
@@ -193,7 +189,7 @@ impl EndpointWorker {
             }
             self.report_oldest_event(&digest);
             if digest.stops.is_empty() {
-                self.sleep_unless_draining(POLL_INTERVAL).await;
+                self.sleep_unless_draining(self.delays.poll_interval).await;
             }
         }
         Ok(())
@@ -422,9 +418,9 @@ impl EndpointWorker {
 }
 
 /// When to send the events that have accumulated since `since`.
-fn due(since: Instant, last_message: Option<Instant>) -> Instant {
-    let gathered = since + BATCH_WINDOW;
-    last_message.map_or(gathered, |last| gathered.max(last + MIN_MESSAGE_INTERVAL))
+fn due(since: Instant, last_message: Option<Instant>, delays: Delays) -> Instant {
+    let gathered = since + delays.batch_window;
+    last_message.map_or(gathered, |last| gathered.max(last + delays.message_interval))
 }
 
 #[cfg(test)]
@@ -435,6 +431,7 @@ mod tests {
     fn message_is_due_after_both_the_window_and_the_interval() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
+        let due = |since, last_message| due(since, last_message, Delays::default());
         assert_eq!(due(at(1), None), at(3));
         assert_eq!(due(at(1), Some(start)), at(30));
         assert_eq!(due(at(29), Some(start)), at(31));

@@ -16,7 +16,7 @@
 //! | `new_passkeys` | announces each new passkey |
 //! | `message`, `escape` | message content and escaping |
 //! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
-//! | `delivery` | HTTP requests and retry backoff |
+//! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 
 use approval_api::names::OnBehalfOf;
 use std::{collections::HashMap, mem, sync::Arc};
@@ -31,6 +31,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::config::PublicUrl;
 
 mod announced;
+mod delays;
 mod delivery;
 mod digest;
 mod email;
@@ -50,6 +51,7 @@ mod webhook;
 mod webhook_worker;
 mod worker;
 
+pub use delays::Delays;
 pub use delivery::SendError;
 pub use endpoint::Endpoint;
 pub use topics::EndpointGroup;
@@ -58,6 +60,7 @@ use worker::{EndpointMetrics, EndpointWorker};
 /// Delivers to all endpoints.
 pub(crate) struct Notifier {
     groups: Vec<EndpointGroup>,
+    delays: Delays,
     store: Store,
     access: watch::Receiver<Arc<Access>>,
     public_url: Option<PublicUrl>,
@@ -71,6 +74,7 @@ impl Notifier {
     /// `access` has the titles of approvals, and `public_url` the page that messages link to.
     pub(crate) fn new(
         groups: Vec<EndpointGroup>,
+        delays: Delays,
         store: &Store,
         access: &watch::Receiver<Arc<Access>>,
         public_url: Option<&PublicUrl>,
@@ -79,6 +83,7 @@ impl Notifier {
     ) -> Self {
         Self {
             groups,
+            delays,
             // Endpoints that are far behind must not delay other readers.
             store: store.with_own_share(),
             access: access.clone(),
@@ -141,6 +146,7 @@ impl Notifier {
             endpoint,
             team,
             start,
+            delays: self.delays,
             store: self.store.clone(),
             changed: self.store.announcer().changed_logs(),
             access: self.access.clone(),

@@ -11,7 +11,10 @@ use approval_store::log::Position;
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::delivery::{Backoff, SendError};
+use super::{
+    Delays,
+    delivery::{Backoff, SendError},
+};
 
 /// The maximum number of concurrent turns, and so of requests to one receiver.
 const MAX_TURNS: usize = 16;
@@ -29,6 +32,8 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The namespaces with undelivered events.
 #[derive(Default)]
 pub(super) struct Schedule {
+    delays: Delays,
+
     /// Namespaces whose last turn did not fail.
     ready: VecDeque<Backlog>,
     /// Namespaces whose backoff is over.
@@ -80,6 +85,10 @@ pub(super) enum TurnEnd {
 }
 
 impl Schedule {
+    pub(super) fn new(delays: Delays) -> Self {
+        Self { delays, ..Self::default() }
+    }
+
     /// Queues a namespace, unless it is scheduled already.
     pub(super) fn insert(&mut self, namespace: Namespace, cursor: Position) {
         if !self.waiting_since.contains_key(&namespace) {
@@ -147,7 +156,8 @@ impl Schedule {
                 self.stuck += 1;
                 self.consecutive_failures += 1;
                 let backoff = backoff.filter(|_| !has_delivered).unwrap_or_default();
-                let delay = backlog.backoff.insert(backoff).next_delay(&failure);
+                let delay =
+                    backlog.backoff.insert(backoff).next_delay(&failure, self.delays.first_retry);
                 // The delay after `410 Gone` has no end.
                 if let Some(due) = now.checked_add(delay) {
                     self.backing_off.insert((due, backlog.namespace.clone()), backlog);

@@ -20,7 +20,7 @@ use super::{
     endpoint::Endpoint,
     schedule::{Backlog, PROBE_INTERVAL, Schedule, Turn, TurnEnd},
     webhook::Webhook,
-    worker::{EndpointWorker, MAX_READ_SIZE, POLL_INTERVAL},
+    worker::{EndpointWorker, MAX_READ_SIZE},
 };
 use crate::proto::{self, convert};
 
@@ -63,7 +63,8 @@ impl EndpointWorker {
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
-        let mut deliveries = Deliveries::default();
+        let mut deliveries =
+            Deliveries { schedule: Schedule::new(self.delays), ..Default::default() };
         let mut turns = FuturesUnordered::new();
         let mut next_poll = Instant::now();
         while !self.draining.is_cancelled() {
@@ -73,7 +74,7 @@ impl EndpointWorker {
                     return Ok(());
                 }
                 self.poll_logs(lease, &mut deliveries).await?;
-                next_poll = Instant::now() + POLL_INTERVAL;
+                next_poll = Instant::now() + self.delays.poll_interval;
             }
             while let Some(backlog) = deliveries.schedule.start_turn(Instant::now()) {
                 let tail = deliveries.take_events(&self.store, &backlog).await?;

@@ -23,13 +23,11 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    Delays,
     delivery::{Backoff, SendError},
     endpoint::{Endpoint, Receiver},
 };
 use crate::config::PublicUrl;
-
-/// How often the logs, or another server's lease, are polled.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;
@@ -48,6 +46,7 @@ pub(super) struct EndpointWorker {
     pub(super) team: watch::Receiver<Vec<OnBehalfOf>>,
     /// A new endpoint gets the events since then.
     pub(super) start: Instant,
+    pub(super) delays: Delays,
     pub(super) store: Store,
     pub(super) changed: Arc<ChangedLogs>,
     pub(super) access: watch::Receiver<Arc<Access>>,
@@ -87,7 +86,7 @@ impl EndpointWorker {
                 log_retry(&error, &format!("cannot notify {} yet", self.endpoint.name));
             }
             self.metrics.waiting_since.set(0);
-            self.sleep_unless_draining(POLL_INTERVAL).await;
+            self.sleep_unless_draining(self.delays.poll_interval).await;
         }
     }
 
@@ -196,7 +195,7 @@ impl EndpointWorker {
         };
         self.metrics.failed.inc();
         self.record_outage(&failure, &failure.to_string());
-        Err(backoff.next_delay(&failure))
+        Err(backoff.next_delay(&failure, self.delays.first_retry))
     }
 
     pub(super) fn record_outage(&self, failure: &SendError, why: &str) {

@@ -39,7 +39,7 @@ use crate::{
         self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
     },
-    notify::EndpointGroup,
+    notify::{Delays, EndpointGroup},
     server::Server,
     transport::limits::Limits,
 };
@@ -222,6 +222,7 @@ async fn prepare(
         proxy,
         inbox,
         notify,
+        notify_delays: Delays::default(),
         reflection,
         readiness,
         drain_grace,

@@ -9,12 +9,13 @@ use std::{
 };
 
 use approval_authority::{
-    config::PublicUrl,
+    config::{NotifyConfig, PublicUrl},
     ext_authz::Proxy,
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
+    notify::{Delays, EndpointGroup},
     server::{Drained, Server},
     transport::limits::Limits,
 };
@@ -88,6 +89,8 @@ pub struct ServerBuilder {
     limits: Option<Limits>,
     issuers: Option<Issuers>,
     has_inbox: bool,
+    notify: Vec<EndpointGroup>,
+    notify_delays: Delays,
     process: ProcessOptions,
 }
 
@@ -131,6 +134,15 @@ impl ServerBuilder {
     /// For `start`: an inbox that nobody can sign in to, so that responses have links.
     pub fn inbox(self) -> Self {
         Self { has_inbox: true, ..self }
+    }
+
+    /// For `start`: notifies the endpoints in these `[[notify]]` sections.
+    pub fn notify(self, toml: &str, notify_delays: Delays) -> Self {
+        let sections: toml::Table = toml.parse().expect("TOML");
+        let endpoints: Vec<NotifyConfig> =
+            sections["notify"].clone().try_into().expect("endpoints");
+        let notify = endpoints.iter().map(|one| EndpointGroup::read(one).unwrap()).collect();
+        Self { notify, notify_delays, ..self }
     }
 
     /// For `spawn`: appends TOML to the configuration file.
@@ -195,7 +207,8 @@ impl ServerBuilder {
             stop_max_staleness: Duration::from_secs(60),
             proxy: Proxy::default(),
             inbox,
-            notify: Vec::new(),
+            notify: self.notify,
+            notify_delays: self.notify_delays,
             reflection: true,
             readiness: Readiness::default(),
             drain_grace: Duration::from_secs(10),
@@ -215,7 +228,10 @@ impl ServerBuilder {
 
     /// Runs `serve`, and waits until it listens.
     pub async fn spawn(self) -> Process {
-        let needs_start = self.limits.is_some() || self.issuers.is_some() || self.has_inbox;
+        let needs_start = self.limits.is_some()
+            || self.issuers.is_some()
+            || self.has_inbox
+            || !self.notify.is_empty();
         assert!(!needs_start, "an option needs `start`");
         let ProcessOptions { config, bindings, mut files, variables, max_memory_mib } =
             self.process;
@@ -233,8 +249,8 @@ impl ServerBuilder {
 
 async fn closed_inbox() -> inbox::Settings {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("an address");
-    let public_url = PublicUrl::try_from(format!("http://{address}")).expect("a URL");
+    let public_url =
+        PublicUrl::try_from("https://approvals.example.com".to_owned()).expect("a URL");
     let (link, _) = OneTimeLink::new(String::new(), Duration::ZERO);
     inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }
 }

@@ -56,13 +56,12 @@ async fn a_refused_event_is_sent_again_before_all_others() {
 
 /// ntfy takes 4,095 bytes of text.
 #[tokio::test]
-#[ignore = "slow"]
 async fn long_reason_is_truncated_for_ntfy() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     phone.refuses_messages_of(4_096);
     let url = format!("http://{}/on-call", phone.address);
-    let server = Endpoint::new("phone", "ntfy", &url, "").server(&database.url).await;
+    let server = Endpoint::new("phone", "ntfy", &url, "").quick_server(&database.url).await;
     until_followed(&database, "phone").await;
     let mut asked = request("w1", "delete_workspace");
     asked.reason = vec!["拆".repeat(112); 12].join("\n");

@@ -1,10 +1,11 @@
 //! Notifications: programs get every event, and people few messages.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
+use approval_authority::notify::Delays;
 use tempfile::TempDir;
 
-use crate::server::{Process, ServerBuilder};
+use crate::server::{Process, ServerBuilder, TestServer};
 
 mod commands;
 mod failures;
@@ -23,6 +24,15 @@ use receiver::{Received, Receiver};
 /// The keys of a rotation: both sign.
 const KEYS: [&str; 2] =
     ["whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw", "whsec_b25lIG9mIHR3byBrZXlzIGluIGEgcm90YXRpb24="];
+
+/// The interval between two digests is longer than any test, so a message that arrives has skipped
+/// it.
+const SHORT_DELAYS: Delays = Delays {
+    poll_interval: Duration::from_millis(50),
+    batch_window: Duration::from_millis(100),
+    message_interval: Duration::from_hours(1),
+    first_retry: Duration::from_millis(200),
+};
 
 /// An inbox page. Nobody logs in to it here.
 const INBOX: &str = "
@@ -67,7 +77,12 @@ impl Endpoint {
         Self::new("audit", "webhook", &url, "events = [\"*\"]\nnamespaces = [\"*\"]")
     }
 
-    /// A server that notifies this endpoint.
+    /// A server in this process that notifies this endpoint, with [`SHORT_DELAYS`].
+    pub async fn quick_server(&self, url: &str) -> TestServer {
+        ServerBuilder::new(url).notify(&self.config, SHORT_DELAYS).start().await
+    }
+
+    /// `serve` with this endpoint, for tests that read its log or its metrics.
     pub async fn server(&self, url: &str) -> Process {
         ServerBuilder::new(url).config(&self.config).spawn().await
     }

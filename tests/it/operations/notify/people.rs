@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use approval_authority::notify::Delays;
 use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
-use axum::http::StatusCode;
+use axum::http::{StatusCode, header::RETRY_AFTER};
 use futures_util::future::join_all;
 use serde_json::json;
 use tokio::{process::Command, time::timeout};
 
-use super::{Endpoint, INBOX, Receiver, programs::until_followed};
+use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
 use crate::{
     cli::dev::Dev,
     database::Database,
@@ -19,13 +20,9 @@ use crate::{
     snapshot::assert_snapshot,
 };
 
-/// Less than the 30 s between two messages, and far more than a message takes without them.
-const BEFORE_THE_INTERVAL: Duration = Duration::from_secs(25);
-
 /// The team is notified of requests below its workspace, with no second message for their first
 /// escalation. Channels of ancestors are notified of escalations to them, which remind the team.
 #[tokio::test]
-#[ignore = "slow"]
 async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let database = Database::new().await;
     let mut team = Receiver::new().await;
@@ -38,8 +35,9 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
     let mut program = Receiver::new().await;
     let for_program = "events = [\"*\"]\nworkspaces = [\"org\"]";
     let of_program = Endpoint::new("audit", "webhook", &url(&program), for_program);
-    let config = [INBOX, &of_team.config, &of_org.config, &of_program.config].concat();
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let config = [of_team.config.as_str(), &of_org.config, &of_program.config].concat();
+    let delays = Delays { message_interval: Duration::from_millis(200), ..SHORT_DELAYS };
+    let server = ServerBuilder::new(&database.url).inbox().notify(&config, delays).start().await;
     let admin = server.caller("admin").await;
     let backend = server.caller("backend").await;
     for (workspace, parent) in [("org", ""), ("payments", "org"), ("w1", "payments")] {
@@ -92,14 +90,14 @@ async fn request_notifies_once_and_its_escalation_notifies_the_parent() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let policy = policy_text() + "\n[actions.write]\ntitle = \"{request} on {workspace}\"\n";
-    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
-    let server = server.spawn().await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);
+    let server = server.start().await;
     until_followed(&database, "chat").await;
     let context = json!({"request": {"method": "DELETE", "path": "/a", "query": "pin=s3cret"}});
     let backend = server.caller("backend").await;
@@ -116,7 +114,6 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn message_says_what_a_command_does_without_its_text() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
@@ -124,8 +121,9 @@ async fn message_says_what_a_command_does_without_its_text() {
     let action =
         "\n[actions.run]\ntitle = '{command}, for {workspace}'\nfields = { command = 'shell' }\n";
     let policy = policy_text() + action;
-    let server = ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config);
-    let server = server.spawn().await;
+    let server =
+        ServerBuilder::new(&database.url).policy(&policy).notify(&endpoint.config, SHORT_DELAYS);
+    let server = server.start().await;
     until_followed(&database, "chat").await;
     let asked =
         request_with("w1", "run", json!({"command": "ls; terraform destroy; dropdb s3cret"}));
@@ -140,19 +138,22 @@ async fn message_says_what_a_command_does_without_its_text() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn burst_is_one_message_without_decided_requests() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     // A token is sent as a password without a user name.
     let url = format!("http://:tk_abc@{}/ntfy/on-call_1", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "");
-    let config = [INBOX, &endpoint.config].concat();
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .inbox()
+        .notify(&endpoint.config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "phone").await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
-    phone.answers(StatusCode::BAD_GATEWAY, None);
+    // With `Retry-After`, the message keeps its text however often it fails.
+    phone.answers(StatusCode::BAD_GATEWAY, Some((RETRY_AFTER, "0")));
     let requests = (0..60).map(|number| {
         let backend = backend.clone();
         let workspace = if number == 40 { "prod".to_owned() } else { format!("w{number}") };
@@ -190,14 +191,16 @@ async fn burst_is_one_message_without_decided_requests() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_after_a_withdrawal() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let endpoint = Endpoint::new("phone", "ntfy", &format!("http://{}/on-call", phone.address), "");
     let policy = policy_text() + "\n[actions.drop_database]\nseverity = \"high\"\n";
-    let server =
-        ServerBuilder::new(&database.url).policy(&policy).config(&endpoint.config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&policy)
+        .notify(&endpoint.config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "phone").await;
     let mut backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
@@ -207,12 +210,12 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
 
     alice.approve(&first).await;
     let second = id(&backend.require("w2", "delete_workspace").await);
-    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("w1 is decided");
+    let title = next_title().await;
     assert!(title.contains("w2"), "{title}");
 
     // The second request is still pending.
     let severe = id(&backend.require("prod", "drop_database").await);
-    let title = timeout(BEFORE_THE_INTERVAL, next_title()).await.expect("high severity");
+    let title = next_title().await;
     assert!(title.contains("prod"), "{title}");
 
     for approval_id in [second, severe] {
@@ -220,12 +223,15 @@ async fn interval_is_skipped_after_a_decision_and_for_high_severity_but_not_afte
         backend.approvals.withdraw_approval(withdraw).await.expect("withdrawn");
     }
     backend.require("w3", "delete_workspace").await;
-    let early = timeout(Duration::from_secs(6), next_title()).await;
+    // Only the next severe request releases it.
+    let early = timeout(10 * SHORT_DELAYS.batch_window, next_title()).await;
     assert!(early.is_err(), "{early:?}");
+    backend.require("staging", "drop_database").await;
+    let title = next_title().await;
+    assert!(title.contains("2 requests"), "{title}");
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn high_severity_request_has_the_highest_priority() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
@@ -235,7 +241,11 @@ async fn high_severity_request_has_the_highest_priority() {
     let mut chat = Receiver::new().await;
     let of_chat = Endpoint::new("chat", "slack", &format!("http://{}/x", chat.address), "");
     let config = format!("{}{}", endpoint.config, of_chat.config);
-    let server = ServerBuilder::new(&database.url).policy(&policy).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .policy(&policy)
+        .notify(&config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "chat").await;
     until_followed(&database, "phone").await;
     server.caller("backend").await.require("prod", "drop_database").await;
@@ -270,13 +280,12 @@ async fn dev_sends_ntfy_notifications() {
 
 /// Without an inbox page, the message says how to look at the approval in a terminal.
 #[tokio::test]
-#[ignore = "slow"]
 async fn people_can_be_notified_of_decisions() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"DENIED\"]");
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     until_followed(&database, "phone").await;
     let backend = server.caller("backend").await;
     let alice = server.caller("alice").await;
@@ -288,15 +297,17 @@ async fn people_can_be_notified_of_decisions() {
 /// The request that comes between the two messages waits, so that the phone does not ring all the
 /// time.
 #[tokio::test]
-#[ignore = "slow"]
 async fn stop_is_notified_immediately() {
     let database = Database::new().await;
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     // Regardless of its event filter.
     let endpoint = Endpoint::new("phone", "ntfy", &url, "events = [\"REQUESTED\"]");
-    let config = [INBOX, &endpoint.config].concat();
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .inbox()
+        .notify(&endpoint.config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "phone").await;
     let backend = server.caller("backend").await;
     let mut alice = server.caller("alice").await;
@@ -319,8 +330,11 @@ async fn endpoint_for_some_workspaces_does_not_learn_why_a_requester_was_stopped
     let mut phone = Receiver::new().await;
     let url = format!("http://{}/on-call", phone.address);
     let endpoint = Endpoint::new("phone", "ntfy", &url, "workspaces = [\"w2\"]");
-    let config = [INBOX, &endpoint.config].concat();
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .inbox()
+        .notify(&endpoint.config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "phone").await;
     let requester = "sam".to_owned();
     let reason = "a drill in w1".to_owned();

@@ -1,10 +1,13 @@
 //! Tenants that share an endpoint do not delay each other.
 
+use std::time::Duration;
+
 use approval_api::names::{Namespace, Principal, Text};
+use approval_authority::notify::Delays;
 use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
 use axum::http::{StatusCode, header::RETRY_AFTER};
 
-use super::{Endpoint, INBOX, Receiver, programs::until_followed};
+use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};
 use crate::{
     database::Database,
     harness::{Caller, id, request},
@@ -69,12 +72,11 @@ async fn rejected_event_blocks_only_its_own_namespace() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn hanging_request_blocks_only_its_own_namespace() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     receiver.hangs_once();
-    let server = Endpoint::audit(&receiver).server(&database.url).await;
+    let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
     until_followed(&database, "audit").await;
     let backend = server.caller("backend").await;
     require(&backend, "acme", "hanging").await;
@@ -91,13 +93,13 @@ async fn hanging_request_blocks_only_its_own_namespace() {
 #[tokio::test]
 async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
     let database = Database::new().await;
-    let without = ServerBuilder::new(&database.url).spawn().await;
+    let without = ServerBuilder::new(&database.url).start().await;
     require(&without.caller("backend").await, "acme", "before").await;
-    without.stop().await;
+    without.drain().await;
     let holder = database.connect().await;
     holder.batch_execute("BEGIN; LOCK approval_authority.endpoint_cursors").await.unwrap();
     let mut receiver = Receiver::new().await;
-    let server = Endpoint::audit(&receiver).server(&database.url).await;
+    let server = Endpoint::audit(&receiver).quick_server(&database.url).await;
     let backend = server.caller("backend").await;
     require(&backend, "acme", "during").await;
     holder.batch_execute("ROLLBACK").await.unwrap();
@@ -109,7 +111,6 @@ async fn new_webhook_gets_the_events_from_before_it_has_cursors() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn retry_omits_erased_data() {
     let database = Database::new().await;
     let mut receivers = [Receiver::new().await, Receiver::new().await];
@@ -119,7 +120,7 @@ async fn retry_omits_erased_data() {
     let webhook = Endpoint::audit(&receivers[0]);
     let chat = chat_endpoint(&receivers[1], "events = [\"WITHDRAWN\"]");
     let config = format!("{}{}", webhook.config, chat.config);
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url).notify(&config, SHORT_DELAYS).start().await;
     let mut backend = server.caller("backend").await;
     let on_behalf_of = "samantha".to_owned();
     let call = RequireApprovalRequest { on_behalf_of, ..request("w1", "delete_workspace") };
@@ -144,13 +145,14 @@ async fn queued_follow_up_omits_erased_data() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.server(&database.url).await;
+    let delays = Delays { message_interval: Duration::from_secs(10), ..SHORT_DELAYS };
+    let server = ServerBuilder::new(&database.url).notify(&endpoint.config, delays).start().await;
     until_followed(&database, "chat").await;
     let mut backend = server.caller("backend").await;
     let denied = id(&backend.require("w1", "delete_workspace").await);
     chat.next().await;
     server.caller("alice").await.deny(&denied).await;
-    // After this follow-up, the next one stays in the queue for 30 s.
+    // After this follow-up, the next one stays in the queue for the interval.
     chat.next().await;
     let approval_id = id(&backend.require("w2", "delete_workspace").await);
     chat.next().await;
@@ -168,15 +170,14 @@ async fn queued_follow_up_omits_erased_data() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     until_followed(&database, "chat").await;
-    server.stop().await;
-    let without = ServerBuilder::new(&database.url).spawn().await;
+    server.drain().await;
+    let without = ServerBuilder::new(&database.url).start().await;
     let mut alice = without.caller("alice").await;
     for (number, namespace) in ["acme", "acme", "acme", "other"].into_iter().enumerate() {
         let stop = StopRequest {
@@ -188,7 +189,7 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
         alice.approvals.stop(stop).await.expect("stopped");
     }
     chat.rejects_text(Some(("agent1", StatusCode::FORBIDDEN)));
-    let _server = endpoint.server(&database.url).await;
+    let _server = endpoint.quick_server(&database.url).await;
     for expected in ["agent0", "agent3", "Operations are stopped", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
@@ -196,20 +197,19 @@ async fn chat_gets_a_stop_before_the_backlog_of_another_namespace() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn stops_of_a_restore_share_one_message() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     until_followed(&database, "chat").await;
-    server.stop().await;
+    server.drain().await;
     let tenants: Vec<_> = (100..400).map(|n| Namespace::parse(format!("t{n}")).unwrap()).collect();
     let owner = Principal::parse("database:owner").unwrap();
     let reason = Text::parse("a restore").unwrap();
     database.owners_store().stop_namespaces(&tenants, &owner, &reason).await.unwrap();
 
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     let body = next_body(&mut chat).await;
     for expected in ["Stopped in 300 namespaces: everything", "and 297 more", "a restore"] {
         assert!(body.contains(expected), "{expected} is not in {body}");
@@ -224,15 +224,14 @@ async fn stops_of_a_restore_share_one_message() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     until_followed(&database, "chat").await;
-    server.stop().await;
-    let without = ServerBuilder::new(&database.url).spawn().await;
+    server.drain().await;
+    let without = ServerBuilder::new(&database.url).start().await;
     let mut alice = without.caller("alice").await;
     for number in 0..3 {
         let stop = StopRequest {
@@ -245,11 +244,11 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
     }
     require(&without.caller("backend").await, "other", "unrelated").await;
     // The message about the request becomes due during the first delay.
-    chat.answers_once(StatusCode::TOO_MANY_REQUESTS, (RETRY_AFTER, "3"));
+    chat.answers_once(StatusCode::TOO_MANY_REQUESTS, (RETRY_AFTER, "1"));
     for status in [StatusCode::OK, StatusCode::TOO_MANY_REQUESTS].repeat(2) {
-        chat.answers_once(status, (RETRY_AFTER, "1"));
+        chat.answers_once(status, (RETRY_AFTER, "0"));
     }
-    let _server = endpoint.server(&database.url).await;
+    let _server = endpoint.quick_server(&database.url).await;
     for expected in ["agent0", "unrelated", "agent1", "agent2"] {
         let body = next_body(&mut chat).await;
         assert!(body.contains(expected), "{expected} is not in {body}");
@@ -257,13 +256,12 @@ async fn backlog_of_stops_shares_a_rate_limit_with_the_requests_of_others() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn stop_is_read_again_before_a_retry() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     chat.rejects_text(Some(("samantha", StatusCode::SERVICE_UNAVAILABLE)));
     let endpoint = chat_endpoint(&chat, "");
-    let server = endpoint.server(&database.url).await;
+    let server = endpoint.quick_server(&database.url).await;
     until_followed(&database, "chat").await;
     let stop = StopRequest { reason: "samantha has left".to_owned(), ..Default::default() };
     server.caller("alice").await.approvals.stop(stop).await.expect("stopped");
@@ -276,14 +274,16 @@ async fn stop_is_read_again_before_a_retry() {
 }
 
 #[tokio::test]
-#[ignore = "slow"]
 async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others() {
     let database = Database::new().await;
     let mut chat = Receiver::new().await;
     chat.rejects_text(Some(("acme", StatusCode::FORBIDDEN)));
     let endpoint = chat_endpoint(&chat, "");
-    let config = [INBOX, &endpoint.config].concat();
-    let server = ServerBuilder::new(&database.url).config(&config).spawn().await;
+    let server = ServerBuilder::new(&database.url)
+        .inbox()
+        .notify(&endpoint.config, SHORT_DELAYS)
+        .start()
+        .await;
     until_followed(&database, "chat").await;
     let stop = StopRequest {
         namespace: "acme".to_owned(),

@@ -58,7 +58,7 @@ async fn message_of_a_held_request_links_to_the_inbox() {
     let held = envoy.delete("w1").await;
     let message = held.json()["message"].to_string();
     let page = format!("/approvals/{}", held.id());
-    assert!(message.contains("approved it at http://") && message.contains(&page), "{message}");
+    assert!(message.contains("approved it at https://") && message.contains(&page), "{message}");
 }
 
 async fn other_requests_pass_without_a_forged_approval(front: Front) {
