@@ -15,6 +15,7 @@ jobs:
       matrix:
         command:
           - make agent-test
+          - make deep-models
           - make failover
           - make mutants
           - make bench

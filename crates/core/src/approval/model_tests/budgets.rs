@@ -273,7 +273,7 @@ impl Model for IdenticalCalls {
 #[ignore = "slow"]
 fn identical_calls_in_one_batch_act_as_if_one_after_another() {
     let checker = IdenticalCalls.checker().finish_when(HasDiscoveries::AnyFailures);
-    let explored = checker.target_max_depth(6).spawn_bfs().join();
+    let explored = checker.target_max_depth(depth(5, 6)).spawn_bfs().join();
     println!("{} states", explored.unique_state_count());
     explored.assert_properties();
 }

@@ -302,12 +302,6 @@ fn explore(max_steps: usize) {
 }
 
 #[test]
-fn invariants_hold_for_five_steps() {
-    explore(5);
-}
-
-#[test]
-#[ignore = "slow"]
-fn invariants_hold_for_six_steps() {
-    explore(6);
+fn invariants_hold() {
+    explore(depth(5, 6));
 }

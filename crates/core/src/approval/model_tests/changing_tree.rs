@@ -284,12 +284,6 @@ fn explore(max_steps: usize) {
 }
 
 #[test]
-fn invariants_hold_for_six_steps() {
-    explore(6);
-}
-
-#[test]
-#[ignore = "slow"]
-fn invariants_hold_for_eight_steps() {
-    explore(8);
+fn invariants_hold() {
+    explore(depth(6, 8));
 }

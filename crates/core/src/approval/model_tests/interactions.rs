@@ -36,8 +36,8 @@ const TICK: SignedDuration = SignedDuration::from_hours(12);
 pub(super) const BUDGET_WINDOW: SignedDuration = TICK;
 pub(super) const COOLDOWN: SignedDuration = TICK;
 
-/// How many commands follow each starting point.
-const MAX_DEPTH: usize = 4;
+/// How many commands follow each starting point. Some goals take four.
+const MAX_DEPTH: usize = super::depth(4, 5);
 
 static VERSIONS: LazyLock<[Operation; 2]> = LazyLock::new(|| {
     [0, 1].map(|version| {

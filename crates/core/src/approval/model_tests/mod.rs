@@ -36,8 +36,13 @@ mod observer;
 mod stolen_passkeys;
 mod world;
 
-/// The depth. One more step takes three times as long.
-const MAX_STEPS: usize = 9;
+/// How many steps a model explores: `deepest` in `make deep-models`, and otherwise `usual`. One
+/// more step takes about three times as long.
+const fn depth(usual: usize, deepest: usize) -> usize {
+    if option_env!("DEEP_MODELS").is_some() { deepest } else { usual }
+}
+
+const MAX_STEPS: usize = depth(8, 9);
 
 const TICK: SignedDuration = SignedDuration::from_mins(5);
 const PENDING_TTL: SignedDuration = SignedDuration::from_mins(15);
