@@ -49,6 +49,17 @@ impl StoreError {
         Self::Unavailable(if is_refused { format!("{LOGIN_REFUSED}: {why}") } else { why })
     }
 
+    /// The same error as PostgreSQL returns for a write to such a database.
+    pub(super) fn read_only() -> Self {
+        let code = SqlState::READ_ONLY_SQL_TRANSACTION;
+        Self::Unavailable(format!("the database is read-only ({})", code.code()))
+    }
+
+    pub(super) fn is_read_only(&self) -> bool {
+        let suffix = format!("({})", SqlState::READ_ONLY_SQL_TRANSACTION.code());
+        matches!(self, Self::Unavailable(why) if why.ends_with(&suffix))
+    }
+
     /// Logs a failure of work that will be retried.
     pub fn log(&self, work: &str) {
         match self {

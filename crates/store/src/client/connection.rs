@@ -28,7 +28,11 @@ use tokio_postgres::{
 };
 use tokio_postgres_rustls_improved::MakeRustlsConnect;
 
-use super::{tls, url::Url};
+use super::{
+    generation::{Generation, Generations},
+    tls,
+    url::Url,
+};
 use crate::{StoreError, schema};
 
 /// The timeout for one host, from the first packet to its first response.
@@ -53,8 +57,7 @@ const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 pub struct Connection {
     client: ClientWrapper,
     warnings: Arc<AtomicU64>,
-    generation: u64,
-    current_generation: Arc<AtomicU64>,
+    pub(crate) generation: Generation,
 }
 
 impl Connection {
@@ -65,10 +68,14 @@ impl Connection {
         self.warnings.load(Ordering::Acquire)
     }
 
-    /// Call this when the server does not respond. The pool drops this connection and all others
-    /// that are as old.
-    fn retire_generation(&self) {
-        self.current_generation.fetch_max(self.generation + 1, Ordering::AcqRel);
+    /// Takes the session's `transaction_read_only`. A former primary can stay up as a read-only
+    /// database, and then shows no new stops, so all sessions have to leave it.
+    pub(crate) fn check_writable(&self, read_only: &str) -> Result<(), StoreError> {
+        if read_only == "off" {
+            return Ok(());
+        }
+        self.generation.retire();
+        Err(StoreError::read_only())
     }
 }
 
@@ -144,18 +151,23 @@ impl Lease {
     ) -> impl Future<Output = Result<T, StoreError>> {
         tokio::time::timeout(timeout, work).map(|done| match done {
             Ok(Ok(done)) => Ok(done),
-            Ok(Err(error)) => {
-                self.mark_broken();
-                Err(error.into())
-            }
+            Ok(Err(error)) => Err(self.mark_failed(error.into())),
             Err(_) => Err(self.mark_timed_out()),
         })
+    }
+
+    pub(super) fn mark_failed(&self, failure: StoreError) -> StoreError {
+        self.mark_broken();
+        if failure.is_read_only() {
+            self.generation.retire();
+        }
+        failure
     }
 
     /// The server has not answered in time.
     pub(super) fn mark_timed_out(&self) -> StoreError {
         self.mark_broken();
-        self.retire_generation();
+        self.generation.retire();
         timeout_error()
     }
 }
@@ -241,7 +253,7 @@ pub(crate) struct Connector {
     hosts: Arc<[DatabaseHost]>,
     /// The index of the host that answered last.
     last_host: Arc<AtomicUsize>,
-    current_generation: Arc<AtomicU64>,
+    pub(crate) generations: Generations,
 }
 
 impl Connector {
@@ -249,8 +261,7 @@ impl Connector {
     pub(crate) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
         let last_host = Arc::default();
-        let current_generation = Arc::default();
-        Ok(Self { hosts: hosts.into(), last_host, current_generation })
+        Ok(Self { hosts: hosts.into(), last_host, generations: Generations::default() })
     }
 
     /// A session that the caller drives, without the checks of the pool's: for migrations and for
@@ -280,6 +291,7 @@ impl Connector {
                 (index, attempted.unwrap_or_else(|_| Err(timeout_error())))
             }
         };
+        let generation = self.generations.current();
         let first = self.last_host.load(Ordering::Relaxed);
         let delay = |index| if index == first { Duration::ZERO } else { CONNECTION_ATTEMPT_DELAY };
         let indexes = 0..self.hosts.len();
@@ -292,7 +304,13 @@ impl Connector {
                     self.last_host.store(index, Ordering::Relaxed);
                     return Ok(session);
                 }
-                Err(failure) => failures[index] = Some(failure),
+                Err(failure) => {
+                    // Older sessions on this host don't see a setting of the database or the role.
+                    if index == first && failure.is_read_only() {
+                        generation.retire();
+                    }
+                    failures[index] = Some(failure);
+                }
             }
             if failures.iter().all(Option::is_some) {
                 break;
@@ -308,7 +326,7 @@ impl Connector {
 
     /// Opens a session for the pool, on a primary whose commits are durable.
     async fn connect_to(&self, host: DatabaseHost) -> Result<Connection, StoreError> {
-        let generation = self.current_generation.load(Ordering::Acquire);
+        let generation = self.generations.current();
         let (client, mut messages) = host.connect().await?;
         let warnings = Arc::new(AtomicU64::new(0));
         let counter = warnings.clone();
@@ -331,12 +349,7 @@ impl Connector {
             }
         });
         let client = ClientWrapper::new(client, task);
-        let connection = Connection {
-            client,
-            warnings,
-            generation,
-            current_generation: self.current_generation.clone(),
-        };
+        let connection = Connection { client, warnings, generation };
         schema::check_server(&connection).await?;
         let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();
         connection.batch_execute(&settings).await?;
@@ -359,8 +372,8 @@ impl Manager for Connector {
         if connection.client.is_closed() {
             return Err(RecycleError::message("closed"));
         }
-        if connection.generation < self.current_generation.load(Ordering::Acquire) {
-            return Err(RecycleError::message("older than a connection that timed out"));
+        if connection.generation.is_retired() {
+            return Err(RecycleError::message("retired"));
         }
         Ok(())
     }

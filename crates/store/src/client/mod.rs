@@ -1,6 +1,7 @@
 //! The PostgreSQL client: connections, TLS, poolers, transactions and rows.
 
 pub(super) mod connection;
+pub(crate) mod generation;
 pub mod libpq;
 pub mod pooler;
 pub(super) mod rows;

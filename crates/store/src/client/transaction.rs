@@ -3,6 +3,7 @@
 use std::{ops::Deref, pin::pin, time::Duration};
 
 use futures_util::future::poll_immediate;
+use tokio_postgres::SimpleQueryMessage;
 
 use crate::{Lease, Store, StoreError};
 
@@ -26,7 +27,8 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
 /// nothing to wait for.
 const CONFIRM: &str = "-- confirm(): what was read before
 SELECT CASE WHEN current_setting('synchronous_standby_names') <> ''
-    THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END";
+    THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END,
+    current_setting('transaction_read_only') AS read_only";
 
 /// For reads that have to see one snapshot.
 const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
@@ -74,13 +76,22 @@ impl Store {
     /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
     /// standby confirms a COMMIT only together with all that was committed before.
     pub(crate) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
-        let tx = self.begin_on(lease, &format!("{BEGIN}; {CONFIRM}")).await?;
-        match tx.commit().await {
-            Err(StoreError::Unknown) => Err(StoreError::Unavailable(
-                "the standby has not confirmed the data that was read".to_owned(),
-            )),
-            confirmed => confirmed,
+        let tx = self.unopened(lease);
+        // One message, and so one round trip.
+        let statements = format!("{BEGIN}; {CONFIRM}; COMMIT");
+        let warnings = tx.warnings();
+        let answer = tokio::time::timeout(COMMIT_TIMEOUT, tx.simple_query(&statements)).await;
+        let messages = answer.map_err(|_| tx.mark_timed_out())??;
+        if tx.warnings() != warnings {
+            let why = "the standby has not confirmed the data that was read";
+            return Err(StoreError::Unavailable(why.to_owned()));
         }
+        tx.mark_healthy();
+        let read_only = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get("read_only"),
+            _ => None,
+        });
+        tx.check_writable(read_only.unwrap_or_default())
     }
 
     async fn begin_on(&self, lease: Lease, statement: &str) -> Result<Transaction, StoreError> {
@@ -140,7 +151,9 @@ impl Transaction {
         let written = async { if are_answered { Ok(()) } else { writes.await } };
         let commit = async { tokio::join!(biased; self.lease.batch_execute("COMMIT"), written) };
         match tokio::time::timeout(COMMIT_TIMEOUT, commit).await {
-            Ok((_, Err(refused))) if refused.code().is_some() => Err(refused.into()),
+            Ok((_, Err(refused))) if refused.code().is_some() => {
+                Err(self.mark_failed(refused.into()))
+            }
             Ok((Ok(()), Ok(()))) if self.lease.warnings() == before => {
                 self.lease.mark_healthy();
                 Ok(())

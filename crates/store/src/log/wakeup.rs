@@ -11,6 +11,7 @@ use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast};
 use tokio_postgres::AsyncMessage;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::changed::ChangedLogs;
 use crate::{Lease, Store, StoreError, schema::new_history};
@@ -26,6 +27,9 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The maximum number of queued hints per receiver. Beyond that, the receiver polls.
 const CHANNEL_CAPACITY: usize = 1024;
+
+const PING: &str = "-- ping()
+SELECT current_setting('transaction_read_only')::boolean AS is_read_only";
 
 const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
 SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
@@ -115,9 +119,10 @@ impl Store {
     }
 
     async fn listen(&self, connected: impl FnOnce()) -> Result<(), StoreError> {
+        let generation = self.connector.generations.current();
         let (client, mut messages) = self.listener.connect_unchecked().await?;
         let announcer = self.announcer.clone();
-        let mut reader = tokio::spawn(async move {
+        let mut reader = AbortOnDropHandle::new(tokio::spawn(async move {
             while let Some(Ok(message)) = messages.next().await {
                 if let AsyncMessage::Notification(notification) = message
                     && let Ok(namespace) = Namespace::parse(notification.payload())
@@ -125,7 +130,7 @@ impl Store {
                     announcer.wake(&namespace);
                 }
             }
-        });
+        }));
         with_timeout(client.batch_execute(&new_history::hold_server_lock())).await?;
         with_timeout(client.batch_execute(&format!("LISTEN {CHANNEL}"))).await?;
         // The database may also have been restored meanwhile, which the signer must notice.
@@ -134,11 +139,12 @@ impl Store {
         loop {
             tokio::select! {
                 _ = &mut reader => return Ok(()),
+                () = generation.until_retired() => return Ok(()),
                 () = tokio::time::sleep(PING_INTERVAL) => {}
             }
-            if let Err(failure) = with_timeout(client.batch_execute("-- ping()\nSELECT 1")).await {
-                reader.abort();
-                return Err(failure);
+            if with_timeout(client.query_typed_one(PING, &[])).await?.try_get("is_read_only")? {
+                generation.retire();
+                return Err(StoreError::read_only());
             }
         }
     }
@@ -150,9 +156,9 @@ pub(crate) async fn notify(on: &Lease, namespaces: &[&str]) -> Result<(), StoreE
 }
 
 /// A connection that does not respond in time is treated as no longer listening.
-async fn with_timeout(
-    statement: impl Future<Output = Result<(), tokio_postgres::Error>>,
-) -> Result<(), StoreError> {
+async fn with_timeout<T>(
+    statement: impl Future<Output = Result<T, tokio_postgres::Error>>,
+) -> Result<T, StoreError> {
     match tokio::time::timeout(PING_INTERVAL, statement).await {
         Ok(done) => Ok(done?),
         Err(_) => Err(StoreError::Unavailable("the listening connection timed out".to_owned())),

@@ -36,7 +36,8 @@ const MAX_RETRIES: usize = 5;
 
 const CHECK_SERVER: &str = "-- check_server(): whether the server keeps what it acknowledges
 SELECT current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
-    current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby";
+    current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby,
+    current_setting('transaction_read_only')::boolean AS is_read_only";
 
 const HAS_SCHEMA: &str = "-- has_schema(): whoever may use it
 SELECT count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
@@ -89,8 +90,8 @@ pub enum MigrationState {
     Newer,
 }
 
-/// Refuses a server that is too old, is a standby, or loses acknowledged changes. Checked for each
-/// new connection, because a failover may switch to another server.
+/// Refuses a server that is too old, accepts no writes, or loses acknowledged changes. Checked for
+/// each new connection, because a failover may switch to another server.
 pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreError> {
     let row = connection.query_one(CHECK_SERVER, &[]).await?;
     let version: i32 = row.get("version");
@@ -101,6 +102,9 @@ pub(super) async fn check_server(connection: &Connection) -> Result<(), StoreErr
     check_durability(row.get("fsync"), row.get("synchronous_commit"))?;
     if is_standby {
         return refuse("the server is a standby".to_owned());
+    }
+    if row.get("is_read_only") {
+        return Err(StoreError::read_only());
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::{Store, StoreError, client::rows::Columns};
 /// One statement, so that the stops belong to exactly the version that it returns.
 const CHANGES: &str = concat!(
     "-- stops(): those that changed after a version, or all with an effect if the version is unknown
-SELECT v.number, v.tag, k.is_known, s.is_swept, ",
+SELECT v.number, v.tag, k.is_known, current_setting('transaction_read_only') AS read_only, s.is_swept, ",
     stop!(),
     "
 FROM (
@@ -60,7 +60,8 @@ impl Store {
         since: Option<StopsVersion>,
     ) -> Result<StopChanges, StoreError> {
         let (number, tag) = since.map(|since| (since.number, since.tag)).unzip();
-        let rows = self.reading_connection().await?.rows(CHANGES, &[&number, &tag]).await?;
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(CHANGES, &[&number, &tag]).await?;
         let mut stops = Vec::new();
         for columns in rows.iter().map(Columns::of) {
             if let Some(is_swept) = columns.get::<Option<bool>>("is_swept")? {
@@ -69,6 +70,7 @@ impl Store {
         }
         let first = rows.first().ok_or_else(|| StoreError::corrupt("stops without a version"))?;
         let columns = Columns::of(first);
+        lease.check_writable(columns.get("read_only")?)?;
         let version = match columns.get::<Option<i64>>("number")? {
             Some(number) => Some(StopsVersion { number, tag: columns.get("tag")? }),
             None => None,

@@ -43,6 +43,17 @@ pub struct Pair {
 
 impl Pair {
     pub async fn start() -> Self {
+        let pair = Self::start_asynchronous().await;
+        let admin = connect(&pair.primary.url("postgres")).await;
+        let synchronous = "ALTER SYSTEM SET synchronous_standby_names = '*'";
+        admin.batch_execute(synchronous).await.expect("set");
+        admin.batch_execute("SELECT pg_reload_conf()").await.expect("reloaded");
+        let follows = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
+        until_positive(&admin, follows).await;
+        pair
+    }
+
+    pub async fn start_asynchronous() -> Self {
         let dir = cluster_dir();
         let primary =
             Cluster::start(&installation(), &dir, &[], Keep::Nothing).await.expect("started");
@@ -53,13 +64,16 @@ impl Pair {
         base_backup(&dir, &standby_dir);
         let standby =
             Cluster::start(&installation(), &standby_dir, &[], Keep::Data).await.expect("started");
-        let admin = connect(&primary.url("postgres")).await;
-        let synchronous = "ALTER SYSTEM SET synchronous_standby_names = '*'";
-        admin.batch_execute(synchronous).await.expect("set");
-        admin.batch_execute("SELECT pg_reload_conf()").await.expect("reloaded");
-        let follows = "SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'sync'";
-        until_positive(&admin, follows).await;
         Self { primary, standby, standby_dir }
+    }
+
+    /// Waits until the standby has replayed every commit so far.
+    pub async fn until_replicated(&self) {
+        let primary = connect(&self.primary.url("postgres")).await;
+        let row = primary.query_one("SELECT pg_current_wal_flush_lsn()::text", &[]).await.unwrap();
+        let end: &str = row.get(0);
+        let replayed = format!("SELECT count(*) WHERE pg_last_wal_replay_lsn() >= '{end}'");
+        until_positive(&connect(&self.standby.url("postgres")).await, &replayed).await;
     }
 
     /// The primary's machine dies, its WAL senders too.

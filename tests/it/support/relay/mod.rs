@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -42,7 +43,7 @@ enum Upstream {
 }
 
 struct Shared {
-    upstream: Upstream,
+    upstream: Mutex<Upstream>,
     faults: postgres::Faults,
     /// The delay of each piece.
     delay: Duration,
@@ -64,7 +65,7 @@ impl Relay {
         let room = AtomicUsize::new(usize::MAX);
         let connections = AtomicUsize::new(0);
         let shared = Arc::new(Shared {
-            upstream,
+            upstream: Mutex::new(upstream),
             faults: Default::default(),
             delay,
             room,
@@ -129,7 +130,8 @@ async fn listen(listener: TcpListener, shared: Arc<Shared>, cut: watch::Receiver
 }
 
 async fn forward(caller: TcpStream, shared: &Shared) -> std::io::Result<()> {
-    let server = match shared.upstream.clone() {
+    let upstream = shared.upstream.lock().clone();
+    let server = match upstream {
         Upstream::Server(address) => TcpStream::connect(address).await?,
         Upstream::Postgres(socket) => {
             return postgres::forward_session(caller, &socket, &shared.faults).await;

@@ -75,6 +75,11 @@ impl Relay {
         Self { url: format!("host=127.0.0.1 port={port} user={user} dbname={name}"), ..relay }
     }
 
+    /// Sends new connections to another cluster, as when a name moves. Open ones stay.
+    pub fn redirect(&self, url: &str) {
+        *self.shared.upstream.lock() = socket_of(&url.parse().expect("a URL"));
+    }
+
     /// Sets the fates of the next COMMITs. The relay passes all later ones.
     pub fn next(&self, actions: &[CommitAction]) {
         let mut actions: VecDeque<CommitAction> = actions.iter().copied().collect();
@@ -134,7 +139,7 @@ async fn client_to_server(
     // The service does not use TLS here, so a session begins with its startup message.
     let mut message = read(&mut from, STARTUP_HEADER).await?;
     loop {
-        if message[0] == QUERY && message[HEADER..] == *b"COMMIT\0" {
+        if message[0] == QUERY && message.ends_with(b"COMMIT\0") {
             let chosen = faults.actions.lock()();
             *action.lock() = chosen;
             if chosen == CommitAction::Lost {

@@ -1,0 +1,40 @@
+//! A PostgreSQL whose provider promotes replicas and moves names without asking.
+
+use approval_client::proto::RequireApprovalResponse;
+use approval_store::postgres::Cluster;
+use tonic::Status;
+
+use crate::{
+    database::Database,
+    guarantees::nothing_is_lost::failover::Pair,
+    harness::{Caller, request},
+    poll,
+    relay::Relay,
+};
+
+mod switchover;
+
+const MARKERS: &str = "SELECT count(*) FROM approval_authority.new_history";
+
+fn database_of(cluster: &Cluster) -> Database {
+    Database::of(cluster, "approvals")
+}
+
+/// A relay that plays the provider's host name, and points to the primary.
+async fn name_of(pair: &Pair) -> Relay {
+    Relay::to_database(&database_of(&pair.primary).url).await
+}
+
+async fn ungated(backend: &Caller) -> Result<RequireApprovalResponse, Status> {
+    backend.ask(request("w1", "read")).await
+}
+
+/// Repeats a gated call until it has an outcome.
+async fn until_answered(backend: &Caller, workspace: &str) -> RequireApprovalResponse {
+    loop {
+        match backend.ask(request(workspace, "delete_workspace")).await {
+            Ok(response) => return response,
+            Err(_) => poll::pause().await,
+        }
+    }
+}
