@@ -20,11 +20,14 @@ COMMENT ON COLUMN approval_authority.schema_compatibility.migration IS 'Number o
 COMMENT ON COLUMN approval_authority.schema_compatibility.oldest_server IS 'Version; older servers refuse to start';
 
 CREATE TABLE approval_authority.new_history (
-    begin_time timestamptz NOT NULL
+    id         boolean NOT NULL DEFAULT true,
+    begin_time timestamptz NOT NULL,
+    CONSTRAINT new_history_pkey PRIMARY KEY (id),
+    CONSTRAINT new_history_one_row_check CHECK (id)
 );
 COMMENT ON TABLE approval_authority.new_history IS
-    'Has a row while `restore` or `migrate --new-history` is under way or was interrupted. Servers then refuse to start and to write';
-COMMENT ON COLUMN approval_authority.new_history.begin_time IS 'When the command began';
+    'Has a row after a server has found lost commits, and until `restore` or `migrate --new-history` has finished. Servers then refuse to start and to allow anything';
+COMMENT ON COLUMN approval_authority.new_history.begin_time IS 'When the loss was found, or the command began';
 
 CREATE TABLE approval_authority.restores (
     restore_time     timestamptz NOT NULL,
@@ -803,6 +806,8 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
     AS 'SELECT clock_timestamp()';
 COMMENT ON FUNCTION approval_authority.clock() IS
     'The time. A transaction reads it once, after it has its locks';
+
+ALTER TABLE approval_authority.new_history ALTER COLUMN begin_time SET DEFAULT approval_authority.clock();
 
 -- The service cannot set this time, so an attacker with its password cannot leave behind a session
 -- that never expires.

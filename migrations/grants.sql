@@ -11,8 +11,10 @@ REVOKE ALL ON ALL TABLES IN SCHEMA approval_authority FROM PUBLIC, approval_auth
 REVOKE ALL ON ALL ROUTINES IN SCHEMA approval_authority FROM PUBLIC, approval_authority_service;
 
 GRANT USAGE ON SCHEMA approval_authority TO approval_authority_service;
-GRANT SELECT ON approval_authority.schema_compatibility, approval_authority.new_history
-    TO approval_authority_service;
+GRANT SELECT ON approval_authority.schema_compatibility TO approval_authority_service;
+
+-- The service sets the marker after a loss. It can neither clear it nor choose its time, which would free budgets.
+GRANT SELECT, INSERT (id) ON approval_authority.new_history TO approval_authority_service;
 
 -- The service appends to the log. It can lock a row of log_locks, but not change it.
 GRANT SELECT, INSERT (namespace, epoch) ON approval_authority.logs TO approval_authority_service;

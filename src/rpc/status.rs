@@ -94,10 +94,8 @@ fn write_warnings(store: &Store) -> Vec<String> {
                        ask the operator to free some. This warning ends with the next write";
         warnings.push(warning.to_owned());
     }
-    if store.is_halted() {
-        let warning = "the database was restored, so this server refuses requests and decisions; \
-                       ask the operator to finish the restore";
-        warnings.push(warning.to_owned());
+    if store.needs_new_history() {
+        warnings.push(Error::NeedsNewHistory.to_string());
     }
     warnings
 }

@@ -209,6 +209,9 @@ errors! {
     /// The database cannot be reached; nothing was decided.
     #[error("the database cannot be reached; nothing was decided")]
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
+    /// A used approval may be open again, so every operation is refused.
+    #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the runbook's steps under \"Restore\"")]
+    NeedsNewHistory => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
     #[error("the database is out of disk space; nothing was decided")]
     StoreFull => Unavailable, "STORE_FULL";

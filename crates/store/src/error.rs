@@ -35,6 +35,8 @@ pub enum StoreError {
     Busy(String),
     /// COMMIT was sent, and its outcome is unknown.
     Unknown,
+    /// The database has lost commits, or its restore is unfinished. Nothing was changed.
+    NeedsNewHistory,
     /// The namespace has no log yet.
     NoLog,
     /// An event cannot be hashed, because this version does not know its cancellation cause.
@@ -67,6 +69,7 @@ impl StoreError {
                 CONNECTION_OUTAGE.record_refusal(why)
             }
             Self::Unavailable(why) => CONNECTION_OUTAGE.record_failure(why),
+            Self::NeedsNewHistory => CONNECTION_OUTAGE.record_refusal(self),
             Self::Full(why) => WRITE_OUTAGE.record_refusal(why),
             failure => tracing::warn!(%failure, "{work}"),
         }
@@ -84,7 +87,10 @@ impl StoreError {
             Self::Internal(why) => Self::Internal(with_host(&why)),
             Self::Denied(why) => Self::Denied(with_host(&why)),
             Self::Busy(why) => Self::Busy(with_host(&why)),
-            Self::Unknown | Self::NoLog | Self::NeedsNewerVersion { .. } => self,
+            Self::Unknown
+            | Self::NoLog
+            | Self::NeedsNewHistory
+            | Self::NeedsNewerVersion { .. } => self,
         }
     }
 
@@ -95,7 +101,10 @@ impl StoreError {
             | Self::Internal(why)
             | Self::Denied(why)
             | Self::Busy(why) => Some(why),
-            Self::Unknown | Self::NoLog | Self::NeedsNewerVersion { .. } => None,
+            Self::Unknown
+            | Self::NoLog
+            | Self::NeedsNewHistory
+            | Self::NeedsNewerVersion { .. } => None,
         }
     }
 
@@ -114,6 +123,7 @@ impl std::fmt::Display for StoreError {
             Self::Internal(why) => write!(f, "database error: {why}"),
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
+            Self::NeedsNewHistory => write!(f, "{}", Error::NeedsNewHistory),
             Self::NoLog => f.write_str("the namespace has no log"),
             Self::NeedsNewerVersion { revision } => write!(
                 f,
@@ -153,6 +163,7 @@ impl From<StoreError> for Error {
                 failure.log("a call failed");
                 Self::StoreFull
             }
+            StoreError::NeedsNewHistory => Self::NeedsNewHistory,
             StoreError::Unknown => Self::OutcomeUnknown,
             StoreError::Internal(_)
             | StoreError::Denied(_)

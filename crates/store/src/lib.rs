@@ -5,14 +5,14 @@ use std::{
     collections::{HashMap, HashSet},
     hash::Hash,
     path::PathBuf,
-    sync::{Arc, OnceLock, Weak},
+    sync::{Arc, Weak},
 };
 
 use approval_api::names::{Namespace, Principal};
 use approval_core::{approval::people::Actor, error::Error};
 use deadpool::{
     Runtime, Status,
-    managed::{Pool, PoolError},
+    managed::{BuildError, Pool, PoolError},
 };
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -131,14 +131,23 @@ pub struct Store {
     writes_new_history: bool,
     /// Whether new events get leaves.
     writes_leaves: bool,
-    /// If set, why all further writes are refused.
-    halted: Arc<OnceLock<String>>,
+    losses: Arc<log::loss::LossDetector>,
 }
 
 /// Waits for a permit among the users of the pool with the same purpose.
 async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
     let permit = permits.clone().acquire_owned().await;
     permit.map_err(|closed| StoreError::Unavailable(closed.to_string()))
+}
+
+fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, BuildError> {
+    Pool::builder(connector.clone())
+        .max_size(size)
+        .wait_timeout(Some(client::connection::CONNECT_TIMEOUT))
+        .create_timeout(Some(client::connection::CONNECT_TIMEOUT * 2))
+        .recycle_timeout(Some(client::connection::CONNECT_TIMEOUT))
+        .runtime(Runtime::Tokio1)
+        .build()
 }
 
 impl Store {
@@ -151,14 +160,7 @@ impl Store {
         };
         let connector = connector("database.url", &config.url)?;
         let listener = listener.unwrap_or_else(|| connector.clone());
-        let pool = Pool::builder(connector.clone())
-            .max_size(config.pool_size)
-            .wait_timeout(Some(client::connection::CONNECT_TIMEOUT))
-            .create_timeout(Some(client::connection::CONNECT_TIMEOUT * 2))
-            .recycle_timeout(Some(client::connection::CONNECT_TIMEOUT))
-            .runtime(Runtime::Tokio1)
-            .build()
-            .map_err(Error::internal)?;
+        let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
         let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);
         let [readers, lookups, for_background] = [readers, LOOKUP_CONNECTIONS, LOOKUP_CONNECTIONS]
             .map(|permits| Arc::new(Semaphore::new(permits)));
@@ -181,7 +183,7 @@ impl Store {
             stored_aliases: Arc::default(),
             writes_new_history: false,
             writes_leaves: false,
-            halted: Arc::default(),
+            losses: Arc::default(),
         })
     }
 
@@ -200,15 +202,19 @@ impl Store {
         self.writes_leaves
     }
 
-    /// Refuses to write from now on, on all clones of this store.
-    pub fn halt(&self, why: String) {
-        // Keep the first reason.
-        let _ = self.halted.set(why);
+    /// Replaces all sessions, because some may be on a former primary.
+    pub fn retire_sessions(&self) {
+        self.connector.generations.current().retire();
     }
 
-    /// Whether it refuses to write, after [`halt`](Self::halt).
-    pub fn is_halted(&self) -> bool {
-        self.halted.get().is_some()
+    /// A handle with a single new connection, which reaches the primary that the URL names now.
+    /// Like the listener, it bypasses a pooler, which could still use sessions on a former primary.
+    pub fn on_new_connection(&self) -> Result<Self, StoreError> {
+        let mut connector = self.listener.clone();
+        // Otherwise a failure of another session could move this one to another host.
+        connector.generations = Default::default();
+        let pool = new_pool(&connector, 1).map_err(|why| StoreError::Internal(why.to_string()))?;
+        Ok(Self { pool, ..self.clone() })
     }
 
     async fn connection(&self) -> Result<Lease, StoreError> {

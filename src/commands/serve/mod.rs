@@ -309,10 +309,7 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
             "the database role {name} may not use the schema: run `approval-authority migrate` as its owner, \
              then GRANT {ROLE} TO {name}"
         ),
-        Ok(SchemaStatus::HistoryUnfinished) => bail!(
-            "a restore is in progress, or was interrupted: run `migrate --new-history` to finish \
-             it; until then, approvals from before the restore could be used twice"
-        ),
+        Ok(SchemaStatus::HistoryUnfinished) => Err(StoreError::NeedsNewHistory.into()),
         Err(failure) => retry_if_unavailable(failure),
     }
 }

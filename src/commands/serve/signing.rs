@@ -17,9 +17,14 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.checkpoint_file")?;
     loop {
-        match signer.check(&Selector::All).await {
+        match signer.check(store, &Selector::All).await {
             Ok(_) => break,
-            Err(SignerError::Restored(why)) => bail!(why),
+            // The file may belong to another database, so this refuses only this server's start.
+            Err(SignerError::Diverged(namespace)) => bail!(
+                "the log {namespace} does not extend its last checkpoint: the database was \
+                 restored; stop all servers and run `approval-authority migrate --new-history`; \
+                 until then, approvals from before the restore could be used twice"
+            ),
             Err(SignerError::Store(failure)) => {
                 failure.log("waiting for the database");
                 tokio::time::sleep(DATABASE_RETRY_DELAY).await;

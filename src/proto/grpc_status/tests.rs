@@ -129,6 +129,8 @@ table! {
         => InvalidArgument, "WORKSPACE_CYCLE", None, false;
     Error::StoreUnavailable, Error::StoreUnavailable
         => Unavailable, "STORE_UNAVAILABLE", None, true;
+    Error::NeedsNewHistory, Error::NeedsNewHistory
+        => Unavailable, "STORE_UNAVAILABLE", None, true;
     Error::TimedOut, Error::TimedOut
         => Unavailable, "STORE_UNAVAILABLE", None, true;
     Error::TimedOutAfterRequest, Error::TimedOutAfterRequest
@@ -302,7 +304,12 @@ fn errors_with_different_remedies_have_different_reasons() {
             Error::LiftedByCaller,
         ],
         // Nothing was used or decided, so retry.
-        vec![Error::StoreUnavailable, Error::TimedOut, Error::TimedOutAfterRequest],
+        vec![
+            Error::StoreUnavailable,
+            Error::NeedsNewHistory,
+            Error::TimedOut,
+            Error::TimedOutAfterRequest,
+        ],
         // The named approval is closed.
         vec![Error::NotApproved(State::Consumed), Error::Cancelled(CancelCause::Restore)],
     ];

@@ -82,7 +82,7 @@ impl Database {
     pub async fn replace_by(&self, copy: Self) {
         let admin = connect(&SharedCluster::get().url("postgres")).await;
         for (from, to) in
-            [(&self.name, format!("{}_replaced", self.name)), (&copy.name, self.name.clone())]
+            [(&self.name, format!("{}_replaced", copy.name)), (&copy.name, self.name.clone())]
         {
             let end = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = $1";
             let rename = format!("ALTER DATABASE {from} RENAME TO {to}");

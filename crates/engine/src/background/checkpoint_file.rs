@@ -69,12 +69,14 @@ impl CheckpointFile {
         Ok(file)
     }
 
-    /// Writes the new checkpoints. If that fails, or another server is writing, the next call does.
+    /// Writes the new checkpoints. If that fails, the next call does. The error is
+    /// [`ErrorKind::WouldBlock`] if another process has locked the file.
     pub(super) fn save(&mut self) -> io::Result<()> {
         if self.unsaved.is_empty() {
             return Ok(());
         }
-        let Some(mut locked) = self.try_lock()? else { return Ok(()) };
+        let is_locked = || io::Error::new(ErrorKind::WouldBlock, "another process holds its lock");
+        let mut locked = self.try_lock()?.ok_or_else(is_locked)?;
         let length = locked.metadata()?.len();
         let mut last_byte = [0];
         if length > 0 {
@@ -157,6 +159,11 @@ impl CheckpointFile {
 
     pub(super) fn has(&self, namespace: &Namespace) -> bool {
         self.checkpoints.contains_key(namespace)
+    }
+
+    /// The newest known history of a log.
+    pub(super) fn epoch(&self, namespace: &Namespace) -> Option<Uuid> {
+        Some(self.checkpoints.get(namespace)?.last()?.epoch)
     }
 
     /// The namespaces with a checkpoint.
@@ -306,7 +313,9 @@ mod tests {
         assert_eq!(saved_size(&path, "acme"), 9);
 
         let locked = slow.try_lock().unwrap();
-        save(&mut fast, "acme", 10);
+        fast.checkpoints.values_mut().flatten().for_each(|checkpoint| checkpoint.size = 10);
+        fast.unsaved.insert(Namespace::parse("acme").unwrap());
+        assert_eq!(fast.save().unwrap_err().kind(), ErrorKind::WouldBlock);
         assert_eq!(saved_size(&path, "acme"), 9);
         drop(locked);
         fast.save().unwrap();

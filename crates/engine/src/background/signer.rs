@@ -3,11 +3,11 @@
 //! Every server has a signer. For each log, the one that locks its tree first does the work of this
 //! second. If all signers are down, approvals continue, and the next signer catches up.
 
-use std::{collections::HashSet, path::Path, sync::Arc, time::Duration};
+use std::{collections::HashSet, io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
 use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
-use approval_runtime::telemetry::metrics::METRICS;
+use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
 use approval_store::{
     Store, StoreError,
     evidence::{
@@ -26,15 +26,15 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of logs that share one transaction.
 const MAX_BATCH_SIZE: usize = 128;
 
-/// Tells the operator what to do about a restored database.
-const RESTORE_ADVICE: &str = "stop all servers and run `approval-authority migrate --new-history`; until then, approvals from before the \
-     restore could be used twice";
+/// Servers that share the checkpoint file lock it only briefly. After this time, a lock is a
+/// failure, because a restore would go unnoticed.
+const MAX_LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// Why signing failed.
 #[derive(Debug)]
 pub enum SignerError {
-    /// The database was restored from a backup. The string says what to do.
-    Restored(String),
+    /// This log does not extend its last checkpoint.
+    Diverged(Namespace),
     Store(StoreError),
 }
 
@@ -70,10 +70,17 @@ impl Signer {
         Ok(Self { store: store.for_background(), key, seen, changed, replaces_checkpoints: true })
     }
 
-    /// The trees of some logs. If one does not extend the last checkpoint that this server has
-    /// seen, the store refuses to write from now on.
-    pub async fn check(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, SignerError> {
-        let trees = self.store.trees_of(logs).await?;
+    /// The trees of some logs.
+    ///
+    /// # Errors
+    ///
+    /// If one does not extend the last checkpoint that this server has seen, or the database fails.
+    pub async fn check(
+        &self,
+        store: &Store,
+        logs: &Selector<Namespace>,
+    ) -> Result<Vec<Tree>, SignerError> {
+        let trees = store.trees_of(logs).await?;
         let found: HashSet<&Namespace> = trees.iter().map(|tree| &tree.namespace).collect();
         let is_lost = |log: &&Namespace| !found.contains(log) && self.seen.has(log);
         let mut restored = match logs {
@@ -81,34 +88,60 @@ impl Signer {
             Selector::Some(logs) => logs.iter().find(is_lost),
         };
         if restored.is_none() {
-            let diverged = self.seen.first_diverged(&self.store, &trees).await?;
+            let diverged = self.seen.first_diverged(store, &trees).await?;
             restored = diverged.map(|tree| &tree.namespace);
         }
         let Some(namespace) = restored else { return Ok(trees) };
-        let why = format!(
-            "the log {namespace} does not extend its last checkpoint: the database was restored; {RESTORE_ADVICE}"
-        );
-        self.store.halt(why.clone());
-        Err(SignerError::Restored(why))
+        Err(SignerError::Diverged(namespace.clone()))
     }
 
-    /// Signs until it is dropped, or until the database is found to be restored.
+    /// Reports a loss if a log has also diverged on the current primary.
+    async fn verify_loss(&self, namespace: Namespace) -> Result<(), StoreError> {
+        let primary = self.store.on_new_connection()?;
+        let epoch = self.seen.epoch(&namespace).unwrap_or_default();
+        match self.check(&primary, &Selector::Some(vec![namespace])).await {
+            Ok(_) => {
+                self.store.retire_sessions();
+                Ok(())
+            }
+            Err(SignerError::Diverged(namespace)) => {
+                primary.report_loss(&namespace, epoch, None).await
+            }
+            Err(SignerError::Store(failure)) => Err(failure),
+        }
+    }
+
+    /// Signs until it is dropped.
     pub async fn run(mut self) {
         let mut rounds = interval(INTERVAL);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last_signed = Instant::now();
+        let mut last_saved = Instant::now();
+        let file_outage = Outage::of("checkpoint_file", "evidence.checkpoint_file".into());
         let unsigned = METRICS.unsigned.with_label_values::<&str>(&[]);
         loop {
             unsigned.set(last_signed.elapsed().as_secs_f64());
             rounds.tick().await;
             let signed = self.round().await.inspect_err(|_| self.changed.insert_all());
-            if let Err(why) = self.seen.save() {
-                tracing::error!(%why, "cannot write evidence.checkpoint_file");
+            match self.seen.save() {
+                Ok(()) => {
+                    last_saved = Instant::now();
+                    file_outage.record_success();
+                }
+                Err(why)
+                    if why.kind() == ErrorKind::WouldBlock
+                        && last_saved.elapsed() < MAX_LOCK_WAIT => {}
+                Err(why) => file_outage.record_refusal(why),
             }
             match signed {
                 Ok(true) => last_signed = Instant::now(),
                 Ok(false) => {}
-                Err(SignerError::Restored(why)) => return tracing::error!("{why}"),
+                Err(SignerError::Diverged(_)) if self.store.has_marker() => {}
+                Err(SignerError::Diverged(namespace)) => {
+                    if let Err(failure) = self.verify_loss(namespace).await {
+                        failure.log("cannot verify a loss of events yet");
+                    }
+                }
                 Err(SignerError::Store(failure)) => {
                     failure.log("cannot sign checkpoints yet");
                 }
@@ -123,7 +156,7 @@ impl Signer {
         if logs == Selector::Some(Vec::new()) {
             return Ok(true);
         }
-        let mut trees = self.check(&logs).await?;
+        let mut trees = self.check(&self.store, &logs).await?;
         for tree in &mut trees {
             // Another server may have signed it.
             self.seen.remember_published(tree, self.key.public());

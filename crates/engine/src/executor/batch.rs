@@ -137,7 +137,6 @@ async fn attempt(
     let Shared { store, seen, .. } = shared;
     let (tx, reads) = begin(store, jobs, lock_mode).await?;
     let heads = reads.heads.clone();
-    shared.lengths.check(&heads);
     // Held until the outcome of COMMIT is known.
     let (_commits, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
@@ -150,7 +149,7 @@ async fn attempt(
         tx.rollback().await?;
         return Ok(BTreeSet::new());
     }
-    let new_events = NewEvents::new(&tx, events, heads.clone())?;
+    let new_events = NewEvents::new(&tx, events, heads)?;
     let start = Instant::now();
     match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
@@ -168,7 +167,6 @@ async fn attempt(
         }
         committed => committed?,
     }
-    shared.lengths.record_commit(heads, events.iter().map(|(namespace, _)| namespace));
     for event in events.iter().filter_map(|(_, entry)| entry.of_approval()) {
         count(event);
         if event.kind == EventKind::Approved {

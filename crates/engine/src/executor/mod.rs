@@ -39,7 +39,6 @@ mod cancel;
 mod history;
 mod in_doubt;
 mod job;
-mod log_lengths;
 mod queue;
 mod removals;
 mod seen_operations;
@@ -76,7 +75,6 @@ struct Shared {
     lookups: Queues<Job>,
     commits: Queues<Job>,
     seen: SeenOperations,
-    lengths: log_lengths::LogLengths,
     tree_changes: tree::TreeQueues,
 }
 
@@ -89,9 +87,8 @@ impl Executor {
         let lookups = Queues::default();
         let commits = Queues::default();
         let seen = Default::default();
-        let lengths = Default::default();
         let tree_changes = Default::default();
-        Self { shared: Arc::new(Shared { store, lookups, commits, seen, lengths, tree_changes }) }
+        Self { shared: Arc::new(Shared { store, lookups, commits, seen, tree_changes }) }
     }
 
     /// Consumes a matching approval, or joins or creates the pending one.

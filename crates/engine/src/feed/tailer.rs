@@ -7,10 +7,9 @@ use std::{
 };
 
 use approval_core::error::Error;
-use approval_runtime::telemetry::outage::report_lost_events;
 use approval_store::{
     Store,
-    log::{events::LoggedEvent, tails::TailPage},
+    log::{confirmed::ConfirmedEvent, events::LoggedEvent, tails::TailPage},
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -117,7 +116,10 @@ impl Tailer {
             tails.iter().map(|(tail, _)| (&tail.namespace, tail.state().published())).collect();
         match store.read_tails(&positions, MAX_READ_SIZE.into()).await {
             Ok(pages) => {
-                for ((tail, ticket), page) in tails.iter().zip(pages) {
+                for ((tail, ticket), mut page) in tails.iter().zip(pages) {
+                    if let Err(error @ Error::HistoryChanged) = &mut page.events {
+                        *error = verify_loss(store, tail).await;
+                    }
                     self.publish(tail, *ticket, page);
                 }
             }
@@ -142,11 +144,7 @@ impl Tailer {
                     self.count_cached(page);
                 }
             }
-            Err(Error::CursorExpired) => tail.restart(log),
-            Err(Error::HistoryChanged) => {
-                report_lost_events(namespace, tail.state().log.map_or(0, |old| old.head));
-                tail.restart(log);
-            }
+            Err(Error::CursorExpired | Error::HistoryChanged) => tail.restart(log),
             // The next poll retries this log, so that it does not delay the others.
             Err(error) => {
                 log_retry(&error, &format!("cannot read the event log; retrying ({namespace})"));
@@ -158,6 +156,23 @@ impl Tailer {
         } else {
             self.request_read(tail);
         }
+    }
+}
+
+/// Why a read did not find the last event that a tail has published. Its subscribers start over
+/// only if the current primary lacks that event, too.
+async fn verify_loss(store: &Store, tail: &Tail) -> Error {
+    let Some(log) = tail.state().log else { return Error::HistoryChanged };
+    let event = ConfirmedEvent {
+        namespace: tail.namespace.clone(),
+        epoch: log.epoch,
+        position: log.end(),
+        after_restore: None,
+    };
+    match store.verify_event(&event).await {
+        Ok(true) => Error::StoreUnavailable,
+        Ok(false) => Error::HistoryChanged,
+        Err(failure) => failure.into(),
     }
 }
 

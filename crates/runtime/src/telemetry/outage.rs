@@ -10,7 +10,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_api::names::Namespace;
 use parking_lot::Mutex;
 use prometheus::IntGauge;
 
@@ -143,16 +142,6 @@ impl Drop for Outage {
 /// The metric that is above 0 while a component is failing. An alert watches it.
 pub fn failing(component: &'static str) -> IntGauge {
     METRICS.failing.with_label_values(&[component])
-}
-
-/// Reports that a log no longer has the event of this revision.
-pub fn report_lost_events(namespace: &Namespace, revision: i64) {
-    METRICS.lost_histories.inc();
-    tracing::error!(
-        %namespace, revision,
-        "events that this server has seen are missing; if the database was restored, stop all \
-         servers and run `migrate --new-history`"
-    );
 }
 
 #[cfg(test)]

@@ -1,11 +1,15 @@
 //! Transactions. Only this module commits.
 
-use std::{ops::Deref, pin::pin, time::Duration};
+use std::{mem, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::poll_immediate;
+use parking_lot::Mutex;
 use tokio_postgres::SimpleQueryMessage;
 
-use crate::{Lease, Store, StoreError};
+use crate::{
+    Lease, Store, StoreError,
+    log::{confirmed::LogProgress, loss::LossDetector},
+};
 
 /// How long to wait for COMMIT, and the statements that are sent with it, before the outcome counts
 /// as unknown. PostgreSQL does not apply its `statement_timeout` while it waits for a standby.
@@ -43,6 +47,8 @@ pub struct Transaction {
     pub(crate) writes_new_history: bool,
     /// Whether new events get leaves.
     pub(crate) writes_leaves: bool,
+    pub(crate) losses: Arc<LossDetector>,
+    pub(crate) progress: Mutex<LogProgress>,
 }
 
 impl Store {
@@ -52,10 +58,10 @@ impl Store {
     }
 
     async fn writing_connection(&self) -> Result<Lease, StoreError> {
-        match self.halted.get() {
-            Some(why) => Err(StoreError::Unavailable(why.clone())),
-            None => self.connection().await,
+        if self.needs_new_history() && !self.writes_new_history {
+            return Err(StoreError::NeedsNewHistory);
         }
+        self.connection().await
     }
 
     /// Begins a write transaction on the readers' share of the pool, so that any number of them
@@ -109,7 +115,13 @@ impl Store {
     fn unopened(&self, lease: Lease) -> Transaction {
         lease.mark_broken();
         let Self { writes_new_history, writes_leaves, .. } = *self;
-        Transaction { lease, writes_new_history, writes_leaves }
+        Transaction {
+            lease,
+            writes_new_history,
+            writes_leaves,
+            losses: self.losses.clone(),
+            progress: Mutex::default(),
+        }
     }
 }
 
@@ -156,6 +168,8 @@ impl Transaction {
             }
             Ok((Ok(()), Ok(()))) if self.lease.warnings() == before => {
                 self.lease.mark_healthy();
+                let progress = mem::take(&mut *self.progress.lock());
+                self.losses.confirmed.lock().record_commit(progress);
                 Ok(())
             }
             Ok((Ok(()), Ok(()))) => {

@@ -15,14 +15,14 @@ use tokio_postgres::{
 use uuid::Uuid;
 
 use crate::{
-    Connection, Store, StoreError,
+    Store, StoreError,
     approvals::lock_ids,
     client::{
         rows::{Columns, column, sparse_column},
         transaction::Transaction,
     },
     lock_mode::LockMode,
-    log,
+    log::{self, Position, confirmed::ConfirmedEvent},
 };
 
 /// `unnest` is faster in the select list than in `FROM`, where PostgreSQL first copies each array.
@@ -51,6 +51,8 @@ pub struct NewEvents<'a> {
     batch_id: Uuid,
     pub(crate) entries: &'a [(Namespace, Entry)],
     revisions: Vec<i64>,
+    /// The last of these events in each log.
+    ends: Vec<ConfirmedEvent>,
     /// Empty without `[evidence]`: `unnest` fills a short array with nulls.
     seals: Vec<Seal>,
 }
@@ -63,21 +65,35 @@ impl<'a> NewEvents<'a> {
         mut heads: BTreeMap<Namespace, i64>,
     ) -> Result<Self, StoreError> {
         let batch_id = Uuid::new_v4();
-        let revisions = entries.iter().map(|(namespace, _)| {
+        let epochs = &tx.progress.lock().epochs;
+        let mut revisions = Vec::with_capacity(entries.len());
+        let after_restore = *tx.losses.last_restore.lock();
+        let mut ends = BTreeMap::new();
+        for (namespace, _) in entries {
             let unlocked =
                 || StoreError::Internal("an event for a log that is not locked".to_owned());
-            let head = heads.get_mut(namespace).ok_or_else(unlocked)?;
+            let (head, epoch) =
+                heads.get_mut(namespace).zip(epochs.get(namespace)).ok_or_else(unlocked)?;
             *head += 1;
-            Ok(*head)
-        });
-        let revisions = revisions.collect::<Result<_, StoreError>>()?;
+            revisions.push(*head);
+            let position = Position { revision: *head, tag: log::tag(batch_id) };
+            ends.insert(
+                namespace,
+                ConfirmedEvent {
+                    namespace: namespace.clone(),
+                    epoch: *epoch,
+                    position,
+                    after_restore,
+                },
+            );
+        }
         let seals = if tx.writes_leaves {
             Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)
                 .map_err(|error| StoreError::Internal(error.to_string()))?
         } else {
             Vec::new()
         };
-        Ok(Self { batch_id, entries, revisions, seals })
+        Ok(Self { batch_id, entries, revisions, ends: ends.into_values().collect(), seals })
     }
 
     pub fn is_empty(&self) -> bool {
@@ -87,13 +103,13 @@ impl<'a> NewEvents<'a> {
     /// Runs `APPEND`.
     pub(crate) async fn append(
         &self,
-        connection: &Connection,
+        tx: &Transaction,
         statement: &Statement,
     ) -> Result<(), tokio_postgres::Error> {
         if self.is_empty() {
             return Ok(());
         }
-        let Self { batch_id, entries, revisions, seals } = self;
+        let Self { batch_id, entries, revisions, ends, seals } = self;
         let plain = column(entries, |(_, entry)| PlainLeaf::of(entry, *batch_id));
         let approvals =
             column(entries, |(_, entry)| entry.of_approval().map(|event| &event.approval));
@@ -134,7 +150,8 @@ impl<'a> NewEvents<'a> {
             &sparse_column(entries, |(_, entry)| entry.move_paths().map(Json)),
             &sparse_column(&plain, |event| event.tags.as_ref().map(Json)),
         ];
-        connection.execute(statement, parameters).await?;
+        tx.execute(statement, parameters).await?;
+        tx.progress.lock().appended.extend_from_slice(ends);
         Ok(())
     }
 }
@@ -234,7 +251,11 @@ impl Store {
         tx.with_timeout(log::lock(&tx, namespace)).await?;
         let rows = tx.rows(log::EVENT_AT, &[&namespace.as_str(), revision]).await?;
         let written_by = rows.first().map(|row| Columns::of(row).get("batch_id")).transpose()?;
+        let is_committed = written_by == Some(events.batch_id);
+        if is_committed {
+            tx.progress.lock().appended.clone_from(&events.ends);
+        }
         tx.commit().await?;
-        Ok(written_by == Some(events.batch_id))
+        Ok(is_committed)
     }
 }

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use tokio_postgres::Statement;
 use uuid::Uuid;
 
+use self::confirmed::{LogProgress, missing_event};
 use super::{
     Lease, Store, StoreError,
     client::{
@@ -20,7 +21,9 @@ use super::{
 
 pub mod append;
 pub mod changed;
+pub mod confirmed;
 pub mod events;
+pub mod loss;
 pub mod retention;
 pub mod tails;
 pub mod wakeup;
@@ -75,15 +78,18 @@ CROSS JOIN LATERAL (
 ) AS l";
 
 /// The statement begins after the locks were granted, and so sees all that was committed before.
-pub(super) const HEADS_AND_TIME: &str =
+pub(super) const HEADS_AND_TIME: &str = concat!(
     "-- heads_and_time(): the last revision of each log, the time, and whether anything is stopped
-SELECT l.namespace, coalesce((
+SELECT l.namespace, l.epoch, coalesce((
         SELECT t.revision FROM approval_authority.events AS t
         WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
     ), l.floor_revision) AS head, approval_authority.clock() AS now,
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over) AS has_stops
-FROM unnest($1::text[]) AS q (namespace)
-JOIN approval_authority.logs AS l ON l.namespace = q.namespace";
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over) AS has_stops, ",
+    missing_event!(),
+    "
+FROM unnest($4::text[]) AS q (namespace)
+JOIN approval_authority.logs AS l ON l.namespace = q.namespace"
+);
 
 impl Log {
     pub fn end(&self) -> Position {
@@ -156,8 +162,7 @@ pub(super) async fn lock_all(
         let namespace = columns.parse("namespace", Namespace::parse)?;
         check_durability(columns.get("fsync")?, columns.get("synchronous_commit")?)?;
         if columns.get("has_unfinished_history")? && !tx.writes_new_history {
-            let why = "`migrate --new-history` is in progress, or was interrupted";
-            return Err(StoreError::Unavailable(why.to_owned()));
+            return Err(StoreError::NeedsNewHistory);
         }
         Ok(namespace)
     };
@@ -196,7 +201,8 @@ async fn lock_each(tx: &Transaction, namespaces: &[&str]) -> Result<(), StoreErr
     if locked.len() < sorted.len() { Err(StoreError::NoLog) } else { Ok(()) }
 }
 
-/// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted.
+/// Runs `HEADS_AND_TIME`. Logs that do not exist are omitted. Every transaction that appends runs
+/// it, so it also checks that the database still has this server's [`confirmed`] events.
 pub(super) async fn heads_and_time(
     tx: &Transaction,
     statement: &Statement,
@@ -205,12 +211,24 @@ pub(super) async fn heads_and_time(
     let mut heads = BTreeMap::new();
     let mut now = Timestamp::MIN;
     let mut is_stopped = false;
-    for row in &tx.query(statement, &[&namespaces]).await? {
+    let mut epochs = BTreeMap::new();
+    let expected = tx.losses.confirmed.lock().expected(namespaces);
+    let (logs, revisions, tags) = expected.parameters();
+    for row in &tx.query(statement, &[&logs, &revisions, &tags, &namespaces]).await? {
         let columns = Columns::of(row);
-        heads.insert(columns.parse("namespace", Namespace::parse)?, columns.get("head")?);
+        if let Some(event) = expected.missing(&columns)? {
+            // The next poll verifies the loss, because this transaction holds locks.
+            tx.losses.confirmed.lock().expect_everywhere(event);
+            tx.generation.retire();
+            return Err(loss::missing_event_error());
+        }
+        let namespace = columns.parse("namespace", Namespace::parse)?;
+        epochs.insert(namespace.clone(), columns.get("epoch")?);
+        heads.insert(namespace, columns.get("head")?);
         now = columns.get("now")?;
         is_stopped |= columns.get::<bool>("has_stops")?;
     }
+    *tx.progress.lock() = LogProgress { found: expected, epochs, appended: Vec::new() };
     Ok((heads, now, is_stopped))
 }
 

@@ -2,8 +2,10 @@
 //!
 //! A restored database is not safe until every namespace has a new history. The marker says that
 //! some have none yet: servers refuse to start and to write while it is there. It stays if the
-//! command is interrupted. The lock shows which servers are running: each holds it in shared mode
-//! on the connection that listens for notifications.
+//! command is interrupted. A server that finds [a loss](crate::log::loss) sets it, too.
+//!
+//! The lock shows which servers are running: each holds it in shared mode on the connection that
+//! listens for notifications.
 
 use jiff::Timestamp;
 use tokio_postgres::Client;
@@ -31,9 +33,12 @@ JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
 WHERE l.locktype = 'advisory' AND l.classid = 0 AND l.objid = $1::bigint::oid AND l.objsubid = 1 AND l.granted
 ORDER BY a.pid";
 
+/// Budgets count as used up from the marker's time, so an older marker keeps its time only if it is
+/// from an interrupted attempt.
 const MARK: &str = "-- mark_new_history(): servers stop writing
-INSERT INTO approval_authority.new_history (begin_time)
-SELECT approval_authority.clock() WHERE NOT EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h)";
+INSERT INTO approval_authority.new_history AS h DEFAULT VALUES
+ON CONFLICT (id) DO UPDATE SET begin_time = excluded.begin_time
+WHERE NOT EXISTS (SELECT r.restore_time FROM approval_authority.restores AS r WHERE r.restore_time = h.begin_time)";
 
 /// Sets the marker in the transaction that loads a dump.
 pub const MARK_LOADED_DUMP: &str = "DELETE FROM approval_authority.new_history;

@@ -1,23 +1,35 @@
 //! Reads the stops that have changed, for the servers' caches.
 
 use approval_core::approval::stop::Stop;
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use super::stop;
-use crate::{Store, StoreError, client::rows::Columns};
+use crate::{
+    Store, StoreError,
+    client::rows::Columns,
+    log::{
+        confirmed::{ExpectedEvents, missing_event},
+        loss::{HistoryStatus, history_status},
+    },
+};
 
 /// One statement, so that the stops belong to exactly the version that it returns.
 const CHANGES: &str = concat!(
     "-- stops(): those that changed after a version, or all with an effect if the version is unknown
 SELECT v.number, v.tag, k.is_known, current_setting('transaction_read_only') AS read_only, s.is_swept, ",
     stop!(),
+    ", ",
+    history_status!(),
+    ", ",
+    missing_event!(),
     "
 FROM (
-    SELECT EXISTS (SELECT c.number FROM approval_authority.stop_changes AS c WHERE c.number = $1 AND c.tag = $2) AS is_known OFFSET 0
+    SELECT EXISTS (SELECT c.number FROM approval_authority.stop_changes AS c WHERE c.number = $4 AND c.tag = $5) AS is_known OFFSET 0
 ) AS k
 LEFT JOIN (SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDER BY c.number DESC LIMIT 1) AS v ON true
 LEFT JOIN LATERAL (
-    SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c WHERE k.is_known AND c.number > $1
+    SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c WHERE k.is_known AND c.number > $4
     UNION
     SELECT s.namespace, s.id FROM approval_authority.stops AS s WHERE NOT k.is_known AND NOT s.is_over
 ) AS c ON true
@@ -55,26 +67,48 @@ pub struct StopChanges {
 impl Store {
     /// The stops that have changed since a version. The result is complete without `since`, or if
     /// the database has pruned that version, or lost it in a failover or a restore.
+    ///
+    /// This is a server's poll, so it also fails if the database is read-only, has the marker of a
+    /// new history, or lacks this server's latest commit.
     pub async fn stop_changes(
         &self,
         since: Option<StopsVersion>,
     ) -> Result<StopChanges, StoreError> {
+        let expected = self.losses.confirmed.lock().expected(&[]);
+        let (changes, status) = self.read_stop_changes(since, &expected).await?;
+        let columns = Columns::of(&status);
+        self.check_history(HistoryStatus::from_columns(&columns)?, expected.missing(&columns)?)
+            .await?;
+        Ok(changes)
+    }
+
+    /// Also returns a row with the columns that describe the database.
+    pub(super) async fn read_stop_changes(
+        &self,
+        since: Option<StopsVersion>,
+        expected: &ExpectedEvents,
+    ) -> Result<(StopChanges, Row), StoreError> {
+        let (logs, revisions, tags) = expected.parameters();
         let (number, tag) = since.map(|since| (since.number, since.tag)).unzip();
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(CHANGES, &[&number, &tag]).await?;
+        let rows = lease.rows(CHANGES, &[&logs, &revisions, &tags, &number, &tag]).await?;
         let mut stops = Vec::new();
         for columns in rows.iter().map(Columns::of) {
             if let Some(is_swept) = columns.get::<Option<bool>>("is_swept")? {
                 stops.push(StoredStop { stop: stop(&columns)?, is_swept });
             }
         }
-        let first = rows.first().ok_or_else(|| StoreError::corrupt("stops without a version"))?;
-        let columns = Columns::of(first);
+        let first = rows
+            .into_iter()
+            .next()
+            .ok_or_else(|| StoreError::corrupt("stops without a version"))?;
+        let columns = Columns::of(&first);
         lease.check_writable(columns.get("read_only")?)?;
         let version = match columns.get::<Option<i64>>("number")? {
             Some(number) => Some(StopsVersion { number, tag: columns.get("tag")? }),
             None => None,
         };
-        Ok(StopChanges { version, is_complete: !columns.get::<bool>("is_known")?, stops })
+        let is_complete = !columns.get::<bool>("is_known")?;
+        Ok((StopChanges { version, is_complete, stops }, first))
     }
 }

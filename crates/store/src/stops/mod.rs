@@ -103,7 +103,8 @@ impl Store {
 
     /// The active stops of all namespaces, oldest first.
     pub async fn active_stops(&self) -> Result<Vec<Stop>, StoreError> {
-        let stops = self.stop_changes(None).await?.stops.into_iter().map(|stored| stored.stop);
+        let (all, _) = self.read_stop_changes(None, &Default::default()).await?;
+        let stops = all.stops.into_iter().map(|stored| stored.stop);
         Ok(stops.filter(|stop| !stop.is_resumed).collect())
     }
 

@@ -309,10 +309,53 @@ async fn a_running_server_notices_that_its_database_was_restored() {
     one_operation(&server, "w2").await;
     site.until_signed().await;
     site.database.replace_by(backup).await;
-    server.logs("the database was restored").await;
+    server.logs("the database has lost commits").await;
     let backend = server.caller("backend").await;
     let refused = backend.ask(request("w4", "delete_workspace")).await.expect_err("refused");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     let status = Person::of("alice", server.address).runs(&["status"]).await;
-    assert!(status.out.contains("the database was restored"), "{status:?}");
+    assert!(status.out.contains("the database has lost commits"), "{status:?}");
+}
+
+/// Only the signer can notice this, because the server has neither written nor streamed anything.
+#[tokio::test]
+async fn lost_checkpoint_sets_the_marker_only_while_the_server_runs() {
+    let markers = "SELECT count(*) FROM approval_authority.new_history";
+    let site = Site::new().await;
+    let backup = site.database.copy().await;
+    let writer = site.server().await;
+    one_operation(&writer, "w1").await;
+    site.until_signed().await;
+    writer.stop().await;
+    let server = site.server().await;
+    let checkpoints = server.file("evidence.checkpoints");
+    while std::fs::read(&checkpoints).unwrap().is_empty() {
+        crate::poll::pause().await;
+    }
+    std::fs::copy(checkpoints, site.file("evidence.checkpoints")).unwrap();
+    site.database.replace_by(backup).await;
+    while site.database.count(markers).await == 0 {
+        crate::poll::pause().await;
+    }
+    server.stop().await;
+
+    let owner = site.database.connect().await;
+    owner.batch_execute("DELETE FROM approval_authority.new_history").await.unwrap();
+    assert!(refuses(site.dir.path()).await.contains("does not extend its last checkpoint"));
+    assert_eq!(site.database.count(markers).await, 0);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn held_lock_on_the_checkpoint_file_is_a_failing_component() {
+    let site = Site::new().await;
+    let mut server = site.server().await;
+    let path = server.file("evidence.checkpoints");
+    let file = std::fs::File::open(&path).unwrap();
+    file.lock().unwrap();
+    one_operation(&server, "w1").await;
+    crate::operations::telemetry::until_failing(server.admin().await, "checkpoint_file").await;
+    file.unlock().unwrap();
+    server.logs("evidence.checkpoint_file has recovered").await;
+    assert!(!std::fs::read(path).unwrap().is_empty());
 }

@@ -12,6 +12,8 @@ use crate::{
     relay::Relay,
 };
 
+mod false_alarms;
+mod lost_commits;
 mod switchover;
 
 const MARKERS: &str = "SELECT count(*) FROM approval_authority.new_history";
@@ -27,6 +29,13 @@ async fn name_of(pair: &Pair) -> Relay {
 
 async fn ungated(backend: &Caller) -> Result<RequireApprovalResponse, Status> {
     backend.ask(request("w1", "read")).await
+}
+
+/// Waits until even ungated calls are refused because of a loss.
+async fn until_refused(backend: &Caller) {
+    while !ungated(backend).await.is_err_and(|status| status.message().contains("--new-history")) {
+        poll::pause().await;
+    }
 }
 
 /// Repeats a gated call until it has an outcome.

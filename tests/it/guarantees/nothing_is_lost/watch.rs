@@ -195,6 +195,15 @@ async fn invalid_expired_and_foreign_cursors_are_refused() {
     for _ in 0..4 {
         cursors.push(next(&mut stream).await.cursor);
     }
+    // A server that had seen the lost event would refuse all calls.
+    drop(stream);
+    server.drain().await;
+    let client = database.connect().await;
+    let lose_the_tail = "DELETE FROM approval_authority.events WHERE revision = 3";
+    client.batch_execute(lose_the_tail).await.expect("deleted");
+    let server = crate::server::ServerBuilder::new(&database.url).start().await;
+    let backend = server.caller("backend").await;
+    let viewer = server.caller("viewer").await;
     let refused = |cursor: String| {
         let viewer = viewer.clone();
         async move { refusal(&viewer.watch(after(&cursor)).await.expect_err("no such place")) }
@@ -203,9 +212,6 @@ async fn invalid_expired_and_foreign_cursors_are_refused() {
     assert_eq!(refused("garbage".to_owned()).await, invalid);
     assert_eq!(refused(cursors[3][..20].to_owned()).await, invalid);
 
-    let client = database.connect().await;
-    let lose_the_tail = "DELETE FROM approval_authority.events WHERE revision = 3";
-    client.batch_execute(lose_the_tail).await.expect("deleted");
     let changed = (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned());
     assert_eq!(refused(cursors[3].clone()).await, changed, "it is ahead of the log");
     backend.require("w4", "delete_workspace").await;
@@ -251,13 +257,10 @@ async fn a_stream_ends_when_the_log_loses_events() {
         id(&lost)
     );
     client.batch_execute(&lose).await.expect("lost");
-    backend.require("w3", "delete_workspace").await;
-    backend.require("w4", "delete_workspace").await;
     let ended = stream.message().await.expect_err("it cannot go on");
     assert_eq!(refusal(&ended), (Code::FailedPrecondition, "HISTORY_CHANGED".to_owned()));
-    let anew: Vec<i64> =
-        events(&viewer, from(WatchStart::Oldest), 3).await.iter().map(|e| e.revision).collect();
-    assert_eq!(anew, [1, 2, 3], "the tailer has begun anew");
+    let anew = events(&viewer, from(WatchStart::Oldest), 1).await;
+    assert_eq!(anew[0].revision, 1, "the remaining events can still be read");
 }
 
 /// Regression: if the tailer found its head after the subscriber had read an empty page, it never

@@ -126,7 +126,7 @@ async fn an_interrupted_new_history_keeps_servers_from_starting() {
 
     write_deployment(dir.path(), &database.url, "");
     let why = refuses(dir.path()).await;
-    assert!(why.contains("`migrate --new-history`") && why.contains("was interrupted"), "{why}");
+    assert!(why.contains("migrate --new-history") && why.contains("is unfinished"), "{why}");
     let status = migrate(&database, dir.path(), "--status").output().await.unwrap();
     assert_eq!(status.status.code(), Some(1), "{status:?}");
     assert!(
@@ -150,10 +150,16 @@ async fn a_running_server_does_not_write_until_the_new_history_is_complete() {
     let backend = server.caller("backend").await;
     let held = backend.require("w1", "delete_workspace").await;
     let owner = database.connect().await;
-    let mark = "INSERT INTO approval_authority.new_history VALUES (clock_timestamp())";
+    let mark = "INSERT INTO approval_authority.new_history DEFAULT VALUES";
     owner.batch_execute(mark).await.expect("marked");
     let refused = backend.ask(request("w2", "delete_workspace")).await.expect_err("marked");
+    while backend.ask(request("w2", "ungated")).await.is_ok() {
+        crate::poll::pause().await;
+    }
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     owner.batch_execute("DELETE FROM approval_authority.new_history").await.expect("ended");
+    while backend.ask(request("w2", "delete_workspace")).await.is_err() {
+        crate::poll::pause().await;
+    }
     server.caller("alice").await.approve(&id(&held)).await;
 }

@@ -140,7 +140,7 @@ async fn failed_backup_keeps_the_last_archive() {
     let (server, _) = site.serve().await;
     let owner = site.connect_as_owner().await;
     for (change, why) in [
-        ("INSERT INTO approval_authority.new_history VALUES (now())", "a restore is unfinished"),
+        ("INSERT INTO approval_authority.new_history DEFAULT VALUES", "a restore is unfinished"),
         ("DROP SCHEMA approval_authority CASCADE", "has no schema"),
     ] {
         owner.batch_execute(change).await.expect(change);
@@ -202,7 +202,7 @@ async fn no_server_starts_before_a_restore_has_finished() {
     assert_refused(&site.run(&restore).await, "the restore is unfinished");
     fs::remove_file(&heads).expect("removed");
     for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
-        assert_refused(&site.run(command).await, "`migrate --new-history`");
+        assert_refused(&site.run(command).await, "migrate --new-history`");
     }
     let stopped = site.run(&["restore", ARCHIVE, "--stopped"]).await;
     assert_refused(&stopped, "`migrate --new-history --stopped`");

@@ -120,10 +120,9 @@ async fn server_reports_lost_events() {
     backend.require("w2", "delete_workspace").await;
     assert_eq!(lost().await, 0.0);
     database.replace_by(backup).await;
-    while backend.ask(request("w3", "delete_workspace")).await.is_err() {}
-    backend.require("w4", "delete_workspace").await;
-    assert_eq!(lost().await, 1.0);
     process.logs(EVENTS_GONE_MESSAGE).await;
+    backend.ask(request("w3", "delete_workspace")).await.expect_err("refused");
+    assert_eq!(lost().await, 1.0);
 }
 
 /// Nobody writes after the restore.

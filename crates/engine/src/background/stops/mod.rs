@@ -116,10 +116,14 @@ impl Stops {
     ///
     /// # Errors
     ///
-    /// Fails with [`Error::StoreUnavailable`] if the cache is too stale.
+    /// Fails with [`Error::StoreUnavailable`] if the cache is too stale, and with
+    /// [`Error::NeedsNewHistory`] if the database may have lost a stop.
     pub async fn active(&self) -> Result<Arc<StopsByNamespace>, Error> {
         if !self.is_fresh() {
             self.wait_for_read().await;
+        }
+        if self.store.needs_new_history() {
+            return Err(Error::NeedsNewHistory);
         }
         let cache = self.cache.borrow();
         match age(cache.read) {

@@ -8,9 +8,13 @@ use crate::database::Database;
 
 /// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
 /// Or they are of `audit`, which reads everything, of `erase` and of `passkeys remove`.
+/// A few run only after a failure of the database.
 pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "applied",
     "check_server",
+    "verify_event",
+    "report_loss",
+    "mark_loss",
     "compatibility",
     "confirm",
     "count_erasure",

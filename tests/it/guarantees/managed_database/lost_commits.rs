@@ -1,0 +1,160 @@
+//! A server that knows of a lost commit fails closed, and so do the others.
+
+use approval_api::names::Namespace;
+use approval_client::proto::Outcome;
+use approval_core::{approval::gate::Require, error::Error};
+use tokio_postgres::error::SqlState;
+
+use super::*;
+use crate::{
+    database::connect,
+    guarantees::fail_closed::stops::stop,
+    harness::id,
+    operations::telemetry::numbers,
+    relay::CommitAction,
+    server::{ServerBuilder, TestServer, program, write_deployment},
+    service::{Service, call},
+    watch::{next, revision},
+};
+
+#[tokio::test]
+async fn approvals_do_not_work_again_on_a_promoted_asynchronous_standby() {
+    let pair = Pair::start_asynchronous().await;
+    let name = name_of(&pair).await;
+    let mut server = ServerBuilder::new(&name.url).spawn().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let workspaces = ["w1", "w2", "w3", "w4", "w5"];
+    for workspace in workspaces {
+        alice.approve(&id(&backend.require(workspace, "delete_workspace").await)).await;
+    }
+    pair.until_replicated().await;
+    let (_old, promoted) = pair.promote().await;
+    let new = database_of(&promoted);
+    let other = ServerBuilder::new(&new.url).start().await;
+    let others_backend = other.caller("backend").await;
+    for workspace in workspaces {
+        assert_eq!(
+            backend.require(workspace, "delete_workspace").await.outcome(),
+            Outcome::Approved
+        );
+        // The log grows back to its length.
+        others_backend.require(&format!("other-{workspace}"), "delete_workspace").await;
+    }
+
+    name.redirect(&new.url);
+    name.cut();
+    for workspace in workspaces {
+        backend.ask(request(workspace, "delete_workspace")).await.expect_err("it was used");
+    }
+    until_refused(&backend).await;
+    until_refused(&others_backend).await;
+    let refused = others_backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
+    assert!(refused.message().contains("--new-history"), "{refused}");
+    assert_eq!(numbers(server.admin().await).await["approval_authority_lost_histories_total"], 1.0);
+
+    let dir = tempfile::tempdir().unwrap();
+    let config = write_deployment(dir.path(), &new.url, "");
+    let restarted = program().args(["serve", "--config"]).arg(config).output().await.unwrap();
+    assert!(String::from_utf8_lossy(&restarted.stderr).contains("has lost commits"));
+}
+
+/// Without a poll and without a reconnect, as behind a pooler.
+#[tokio::test]
+async fn batch_checks_its_own_log_and_the_latest_commit_of_any_tenant() {
+    let in_namespace = |name| Require { namespace: Namespace::parse(name).unwrap(), ..call() };
+    for lost in ["default", "latest"] {
+        let service = Service::new().await;
+        let pending = service.pending().await;
+        service.require(in_namespace("latest")).await.unwrap();
+        let replace = "UPDATE approval_authority.events SET batch_id = gen_random_uuid() WHERE namespace = $1";
+        service.database.connect().await.execute(replace, &[&lost]).await.unwrap();
+        let decided = service.decide(pending, approval_core::approval::Decision::Approve).await;
+        assert_eq!(decided.err(), Some(Error::StoreUnavailable), "{lost}");
+        assert_eq!(service.require(in_namespace("third")).await, Err(Error::StoreUnavailable));
+    }
+}
+
+#[tokio::test]
+async fn idle_server_notices_a_lost_stop_even_if_it_cannot_set_the_marker() {
+    let database = Database::new().await;
+    let backup = database.copy().await;
+    let privilege = "INSERT (id) ON approval_authority.new_history";
+    let revoke = format!("REVOKE {privilege} FROM approval_authority_service");
+    backup.connect().await.batch_execute(&revoke).await.unwrap();
+    let server = ServerBuilder::new(&database.url).start().await;
+    let backend = server.caller("backend").await;
+    stop(&server.caller("alice").await, "", "").await.unwrap();
+    database.replace_by(backup).await;
+    while !ungated(&backend).await.expect_err("never allowed").message().contains("--new-history") {
+        poll::pause().await;
+    }
+    assert_eq!(database.count(MARKERS).await, 0);
+
+    let grant = format!("GRANT {privilege} TO approval_authority_service");
+    database.connect().await.batch_execute(&grant).await.unwrap();
+    while database.count(MARKERS).await == 0 {
+        poll::pause().await;
+    }
+}
+
+#[tokio::test]
+async fn server_notices_the_loss_of_an_event_that_it_has_only_streamed() {
+    let (database, writer) = TestServer::new().await;
+    let reader = ServerBuilder::new(&database.url).start().await;
+    let mut stream = reader.caller("viewer").await.watch(Default::default()).await.unwrap();
+    writer.caller("backend").await.require("w1", "delete_workspace").await;
+    writer.drain().await;
+    while revision(&next(&mut stream).await) == 0 {}
+    database.replace_by(Database::new().await).await;
+    until_refused(&reader.caller("backend").await).await;
+}
+
+#[tokio::test]
+async fn doubtful_commit_counts_only_if_it_succeeded() {
+    let database = Database::new().await;
+    database.store().create_logs(&[Namespace::default_namespace()].into()).await.unwrap();
+    let backup = database.copy().await;
+    let relay = Relay::to_database(&database.url).await;
+    let store = crate::database::store(&relay.url);
+    let executor = approval_engine::executor::Executor::new(store.clone());
+    // The batch is rolled back, that is found out, and its second attempt commits.
+    relay.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::AnswerLost]);
+    let held = executor.submit_call(call(), Default::default(), &Default::default()).await;
+    assert!(held.is_ok() && relay.disrupted() == 2, "{held:?}");
+    store.stop_changes(None).await.expect("nothing is missing");
+    database.replace_by(backup).await;
+    while !store.needs_new_history() {
+        store.stop_changes(None).await.expect_err("the second attempt is missing");
+        poll::pause().await;
+    }
+}
+
+#[tokio::test]
+async fn service_can_neither_clear_the_marker_nor_choose_the_time_of_a_restore() {
+    let database = Database::new().await;
+    let service = connect(&database.url).await;
+    for (statement, code) in [
+        ("INSERT INTO approval_authority.new_history (id) VALUES (true)", None),
+        (
+            "INSERT INTO approval_authority.new_history (id) VALUES (false)",
+            Some(SqlState::CHECK_VIOLATION),
+        ),
+        (
+            "INSERT INTO approval_authority.new_history (begin_time) VALUES ('epoch')",
+            Some(SqlState::INSUFFICIENT_PRIVILEGE),
+        ),
+        (
+            "UPDATE approval_authority.new_history SET begin_time = 'epoch'",
+            Some(SqlState::INSUFFICIENT_PRIVILEGE),
+        ),
+        ("DELETE FROM approval_authority.new_history", Some(SqlState::INSUFFICIENT_PRIVILEGE)),
+    ] {
+        let error = service.batch_execute(statement).await.err();
+        assert_eq!(error.and_then(|error| error.code().cloned()), code, "{statement}");
+    }
+    database.move_clock("2 days").await;
+    database.owners_store().begin_new_history().await.unwrap();
+    let recent = "SELECT count(*) FROM approval_authority.restores WHERE restore_time > now()";
+    assert_eq!(database.count(recent).await, 1);
+}
