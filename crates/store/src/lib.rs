@@ -213,6 +213,7 @@ impl Store {
         let mut connector = self.listener.clone();
         // Otherwise a failure of another session could move this one to another host.
         connector.generations = Default::default();
+        connector.closed_sessions = self.connector.closed_sessions.clone();
         let pool = new_pool(&connector, 1).map_err(|why| StoreError::Internal(why.to_string()))?;
         Ok(Self { pool, ..self.clone() })
     }

@@ -90,7 +90,7 @@ impl Store {
 
     /// Deletes the groups whose last request is older than `age`.
     pub async fn delete_old_request_groups(&self, age: SignedDuration) -> Result<(), StoreError> {
-        self.reading_connection().await?.rows(DELETE_OLD, &[&milliseconds(age)]).await.map(drop)
+        self.write(DELETE_OLD, &[&milliseconds(age)]).await.map(drop)
     }
 }
 

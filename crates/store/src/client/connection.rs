@@ -30,6 +30,7 @@ use tokio_postgres_rustls_improved::MakeRustlsConnect;
 
 use super::{
     generation::{Generation, Generations},
+    standby::ClosedSessions,
     tls,
     url::Url,
 };
@@ -58,6 +59,7 @@ pub struct Connection {
     client: ClientWrapper,
     warnings: Arc<AtomicU64>,
     pub(crate) generation: Generation,
+    pub(super) closed_sessions: Arc<ClosedSessions>,
 }
 
 impl Connection {
@@ -184,6 +186,7 @@ impl Deref for Lease {
 impl Drop for Lease {
     fn drop(&mut self) {
         if self.is_broken.load(Ordering::Acquire) {
+            self.closed_sessions.add();
             drop(self.connection.take().map(Object::take));
         }
     }
@@ -254,6 +257,7 @@ pub(crate) struct Connector {
     /// The index of the host that answered last.
     last_host: Arc<AtomicUsize>,
     pub(crate) generations: Generations,
+    pub(crate) closed_sessions: Arc<ClosedSessions>,
 }
 
 impl Connector {
@@ -261,7 +265,12 @@ impl Connector {
     pub(crate) fn new(key: &str, url: &Url) -> Result<Self, Error> {
         let hosts = each_host(url).map_err(|why| Error::invalid(key, why))?;
         let last_host = Arc::default();
-        Ok(Self { hosts: hosts.into(), last_host, generations: Generations::default() })
+        Ok(Self {
+            hosts: hosts.into(),
+            last_host,
+            generations: Generations::default(),
+            closed_sessions: Arc::default(),
+        })
     }
 
     /// A session that the caller drives, without the checks of the pool's: for migrations and for
@@ -349,7 +358,12 @@ impl Connector {
             }
         });
         let client = ClientWrapper::new(client, task);
-        let connection = Connection { client, warnings, generation };
+        let connection = Connection {
+            client,
+            warnings,
+            generation,
+            closed_sessions: self.closed_sessions.clone(),
+        };
         schema::check_server(&connection).await?;
         let settings = SETTINGS.map(|(name, value)| format!("SET {name} = {value};")).concat();
         connection.batch_execute(&settings).await?;

@@ -5,6 +5,7 @@ pub(crate) mod generation;
 pub mod libpq;
 pub mod pooler;
 pub(super) mod rows;
+mod standby;
 pub(super) mod tls;
 pub mod transaction;
 pub(super) mod url;

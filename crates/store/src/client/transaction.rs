@@ -61,13 +61,17 @@ impl Store {
         if self.needs_new_history() && !self.writes_new_history {
             return Err(StoreError::NeedsNewHistory);
         }
-        self.connection().await
+        let lease = self.connection().await?;
+        lease.check_standby().await?;
+        Ok(lease)
     }
 
     /// Begins a write transaction on the readers' share of the pool, so that any number of them
     /// cannot delay a decision.
     pub(crate) async fn begin_as_reader(&self) -> Result<Transaction, StoreError> {
-        self.begin_on(self.reading_connection().await?, BEGIN).await
+        let lease = self.reading_connection().await?;
+        lease.check_standby().await?;
+        self.begin_on(lease, BEGIN).await
     }
 
     /// Begins a transaction whose reads all see one snapshot.
@@ -82,6 +86,7 @@ impl Store {
     /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
     /// standby confirms a COMMIT only together with all that was committed before.
     pub(crate) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
+        lease.check_standby().await?;
         let tx = self.unopened(lease);
         // One message, and so one round trip.
         let statements = format!("{BEGIN}; {CONFIRM}; COMMIT");

@@ -181,8 +181,7 @@ impl Store {
 
     /// Records that all approvals that are older than a stop are closed.
     pub async fn mark_stop_swept(&self, stop: &Stop) -> Result<(), StoreError> {
-        let lease = self.connection().await?;
-        lease.rows(SWEPT, &[&stop.namespace.as_str(), &stop.id]).await?;
+        self.write(SWEPT, &[&stop.namespace.as_str(), &stop.id]).await?;
         Ok(())
     }
 

@@ -14,6 +14,7 @@ use crate::{
 
 mod false_alarms;
 mod lost_commits;
+mod standby_outage;
 mod switchover;
 
 const MARKERS: &str = "SELECT count(*) FROM approval_authority.new_history";

@@ -20,6 +20,7 @@ use approval_store::{
     CONNECTION_OUTAGE, Store, StoreError,
     approvals::listing::{Filter, Selection},
 };
+use futures_util::TryFutureExt;
 use nix::time::ClockId;
 use tokio::{
     sync::{Mutex, Semaphore, watch},
@@ -205,7 +206,8 @@ impl Stops {
         loop {
             while tasks.try_join_next().is_some() {}
             sweeping.retain(|_, task| !task.is_finished());
-            match self.read().await {
+            // Reads work without the standby, so they alone don't show that an outage is over.
+            match self.read().and_then(|()| self.store.check_standby()).await {
                 Ok(()) => {
                     CONNECTION_OUTAGE.record_success();
                     let people = access.borrow().policy.people().clone();

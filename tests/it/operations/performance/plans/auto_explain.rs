@@ -11,6 +11,7 @@ use crate::database::Database;
 /// A few run only after a failure of the database.
 pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "applied",
+    "check_standby",
     "check_server",
     "verify_event",
     "report_loss",

@@ -1,0 +1,60 @@
+//! The synchronous standby is down.
+
+use approval_client::proto::RequireApprovalRequest;
+
+use super::*;
+use crate::{
+    harness::{id, refusal},
+    processes::FrozenCluster,
+    server::ServerBuilder,
+};
+
+const STUCK: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn stuck_commits_do_not_pile_up() {
+    let pair = Pair::start().await;
+    let name = name_of(&pair).await;
+    let database = database_of(&pair.primary);
+    // As with rotated logins.
+    let url = format!("{} options=-crole=approval_authority_service", name.url);
+    let mut server = ServerBuilder::new(&url).spawn().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let pending = id(&backend.require("w1", "delete_workspace").await);
+    let of_tenant = |number| RequireApprovalRequest {
+        namespace: format!("t{number}"),
+        ..request("w1", "delete_workspace")
+    };
+
+    let frozen = FrozenCluster::of(&pair.standby);
+    backend.ask(of_tenant(0)).await.expect_err("its COMMIT times out");
+    server.logs("the database is failing").await;
+    let stuck = database.count(STUCK).await;
+    assert!(stuck > 0, "nothing was cancelled");
+    for number in 1..20 {
+        // A write, and a join, which needs a confirmation.
+        for call in [of_tenant(number), request("w1", "delete_workspace")] {
+            assert_eq!(refusal(&backend.ask(call).await.unwrap_err()).1, "STORE_UNAVAILABLE");
+        }
+        assert_eq!(database.count(STUCK).await, stuck);
+    }
+    // Without writes for longer than the log waits before it reports a recovery.
+    let is_recent = format!("{STUCK} AND query_start > now() - interval '15 seconds'");
+    while database.count(&is_recent).await > 0 {
+        alice.get(&pending).await.expect("a plain read");
+        ungated(&backend).await.expect("the stops are read");
+        poll::pause().await;
+    }
+    server.signal(nix::sys::signal::Signal::SIGHUP);
+    let log = server.logs("reloaded the policy").await;
+    assert!(!log.concat().contains("has recovered"), "{log:#?}");
+
+    pair.lose_primary();
+    drop(frozen);
+    let (_old, new) = pair.promote().await;
+    name.redirect(&database_of(&new).url);
+    until_answered(&backend, "w2").await;
+    server.logs("the database has recovered").await;
+}
