@@ -293,7 +293,7 @@ CREATE TABLE approval_authority.denials (
     CONSTRAINT denials_pkey PRIMARY KEY (namespace, approval_id)
 );
 COMMENT ON TABLE approval_authority.denials IS
-    'The denials in their cooldown, and those of the last 24 hours. A trigger on approvals writes them, so the service can neither forget nor remove one. The rows of namespace * are samples for the planner';
+    'One row for each denied approval. A trigger on approvals writes them, so the service can neither forget nor remove one. The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.denials.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.denials.denial_hash IS 'The approval''s denial_hash, or else its request_hash';
 COMMENT ON COLUMN approval_authority.denials.approval_id IS 'The approval that was denied';
@@ -1118,8 +1118,6 @@ CREATE FUNCTION approval_authority.record_denial() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    DELETE FROM approval_authority.denials AS d
-    WHERE d.namespace = NEW.namespace AND greatest(d.cooldown_end, d.deny_time + interval '24 hours') <= approval_authority.clock();
     INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
     VALUES (NEW.namespace, coalesce(NEW.denial_hash, NEW.request_hash), NEW.id, NEW.workspace_id, NEW.action,
         NEW.decide_time, NEW.cooldown_end);
@@ -1127,7 +1125,7 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.record_denial() IS
-    'Adds a denial to denials, and deletes those of its namespace that no longer matter';
+    'Adds a denial to denials. Retention deletes it with its approval';
 CREATE TRIGGER approvals_denied AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (NEW.state = 'DENIED' AND OLD.state <> 'DENIED')
     EXECUTE FUNCTION approval_authority.record_denial();

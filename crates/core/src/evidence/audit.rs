@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Principal, Text, WorkspaceId};
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
@@ -374,7 +374,7 @@ impl Audit {
                 format!("a revision between {signed} and {newest} is missing")
             });
         }
-        if let Err(why) = self.tables.finish(SignedDuration::from_micros(MAX_DELAY_MICROS)) {
+        if let Err(why) = self.tables.finish() {
             self.record_error(AFTER_EVENTS, || why);
         }
         if self.first_error.is_none() {

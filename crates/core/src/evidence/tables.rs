@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use approval_api::names::OnBehalfOf;
 use bigdecimal::BigDecimal;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::json;
 use uuid::Uuid;
@@ -20,9 +20,6 @@ use crate::approval::{
     stop::{EVERYWHERE, Stop, StopEvent},
     workspace::{Tags, WorkspaceEventKind},
 };
-
-/// The minimum time for which `record_denial()` keeps a row.
-const MIN_DENIAL_AGE: SignedDuration = SignedDuration::from_hours(24);
 
 const ADDED: &str = "was added: it has no event";
 
@@ -114,7 +111,6 @@ pub(super) struct ReplayedTables {
     resumed: BTreeMap<Uuid, StopRow>,
     /// The flag is whether the approval's hashes were erased.
     denials: BTreeMap<Uuid, (DenialRow, bool)>,
-    last_denial: Option<Timestamp>,
     uses: BTreeMap<u64, UseRow>,
     /// The use that was checked last.
     previous_use: Option<(UseRow, Totals)>,
@@ -155,7 +151,6 @@ impl ReplayedTables {
                 cooldown_end,
             };
             self.denials.insert(id, (row, *operation.request_hash.as_bytes() == [0; 32]));
-            self.last_denial = self.last_denial.max(Some(deny_time));
         }
         if approval.state().is_open() {
             let person = operation.on_behalf_of.as_ref().map(OnBehalfOf::as_str);
@@ -225,7 +220,6 @@ impl ReplayedTables {
     /// Adds the approvals that another reader has replayed.
     pub(super) fn add_part(&mut self, part: Self) {
         self.denials.extend(part.denials);
-        self.last_denial = self.last_denial.max(part.last_denial);
         self.open.extend(part.open);
         self.unless_permanent_stop =
             self.unless_permanent_stop.take().or(part.unless_permanent_stop);
@@ -256,24 +250,16 @@ impl ReplayedTables {
         }
     }
 
-    /// Reports a row that is missing, after all stored rows were checked. `clock_skew` is the
-    /// maximum difference between the database's clock and the time of an event.
-    pub(super) fn finish(&self, clock_skew: SignedDuration) -> Result<(), String> {
+    /// Reports a row that is missing, after all stored rows were checked.
+    pub(super) fn finish(&self) -> Result<(), String> {
         if let Some(why) = self.unless_permanent_stop.as_ref().filter(|_| !self.has_permanent_stop)
         {
             return Err(why.clone());
         }
-        // Only a later denial deletes the rows that have no effect any more.
-        let may_be_gone = |row: &DenialRow| {
-            self.last_denial.is_some_and(|last| {
-                last.duration_since(row.cooldown_end) >= -clock_skew
-                    && last.duration_since(row.deny_time) >= MIN_DENIAL_AGE - clock_skew
-            })
-        };
         if let Some(id) = self.stops.keys().chain(self.resumed.keys()).next() {
             return Err(format!("stop {id} is missing from the table stops"));
         }
-        if let Some((id, _)) = self.denials.iter().find(|(_, (row, _))| !may_be_gone(row)) {
+        if let Some(id) = self.denials.keys().next() {
             return Err(format!("the denial of approval {id} is missing from the table denials"));
         }
         if let Some(id) = self.workspaces.keys().next() {

@@ -236,7 +236,6 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     }
     assert!(verified(&site, "erasure").await.erased > 0);
 
-    // New denials delete the rows of the old ones.
     site.database.move_clock("3 days").await;
     resume(&alice, outliving).await;
     fill(&site, &running, "w2").await;
