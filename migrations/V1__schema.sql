@@ -651,10 +651,14 @@ COMMENT ON COLUMN approval_authority.endpoints.lease_end IS
     'When another server may take over. The holder moves it while it works';
 
 CREATE TABLE approval_authority.endpoint_cursors (
-    endpoint  text COLLATE "C" NOT NULL,
-    namespace text COLLATE "C" NOT NULL,
-    revision  bigint NOT NULL,
-    tag       bigint NOT NULL,
+    endpoint   text COLLATE "C" NOT NULL,
+    namespace  text COLLATE "C" NOT NULL,
+    revision   bigint NOT NULL,
+    tag        bigint NOT NULL,
+    failures   integer NOT NULL DEFAULT 0,
+    retry_time timestamptz,
+    event_time timestamptz,
+    CONSTRAINT endpoint_cursors_retry_check CHECK (failures >= 0 AND (failures > 0) = (retry_time IS NOT NULL)),
     CONSTRAINT endpoint_cursors_pkey PRIMARY KEY (endpoint, namespace),
     CONSTRAINT endpoint_cursors_endpoint_fkey FOREIGN KEY (endpoint)
         REFERENCES approval_authority.endpoints (name) ON DELETE CASCADE
@@ -665,6 +669,11 @@ COMMENT ON COLUMN approval_authority.endpoint_cursors.namespace IS
     'The log. The row "*" marks an endpoint for all: a log without a cursor is newer than it, and is read from the beginning';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS 'The last revision delivered to the endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS 'Tag of that event; 0 before the first';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.failures IS 'How often a webhook has failed to accept the next event';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.retry_time IS 'When that event is sent again';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.event_time IS 'The time of that event, for the alert about late notifications';
+CREATE INDEX endpoint_cursors_retry_time_idx ON approval_authority.endpoint_cursors (endpoint, retry_time) WHERE retry_time IS NOT NULL;
+COMMENT ON INDEX approval_authority.endpoint_cursors_retry_time_idx IS 'Finds the retries that are due';
 
 CREATE TABLE approval_authority.trees (
     namespace   text COLLATE "C" NOT NULL,

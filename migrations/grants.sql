@@ -61,7 +61,8 @@ GRANT SELECT ON approval_authority.challenge_key TO approval_authority_service;
 GRANT SELECT, INSERT, DELETE ON approval_authority.used_challenges TO approval_authority_service;
 
 GRANT SELECT, INSERT, UPDATE (holder, lease_end) ON approval_authority.endpoints TO approval_authority_service;
-GRANT SELECT, INSERT, UPDATE (revision, tag) ON approval_authority.endpoint_cursors TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (revision, tag, failures, retry_time, event_time) ON approval_authority.endpoint_cursors
+    TO approval_authority_service;
 
 -- An attacker with the password can corrupt a tree, but cannot sign a different checkpoint.
 GRANT SELECT, INSERT, UPDATE (size, root, signed_size, checkpoint) ON approval_authority.trees TO approval_authority_service;

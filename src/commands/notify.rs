@@ -64,6 +64,7 @@ pub(super) async fn replay(
         {
             bail!("another replay of this endpoint is in progress; nothing was changed");
         }
+        store.clear_retries(&lease).await?;
         store.extend_lease(&lease, std::time::Duration::ZERO).await?;
     }
     match from {

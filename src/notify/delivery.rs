@@ -4,6 +4,7 @@ use std::{fmt, time::Duration};
 
 use anyhow::{Context, Result, bail};
 use approval_engine::auth::http_client;
+use approval_store::endpoints::MAX_RETRY_WAIT;
 use backon::{BackoffBuilder, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
@@ -14,9 +15,6 @@ pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The longest delay, so that an endpoint gets its messages soon after it recovers.
 const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
-
-/// The longest delay that a receiver can ask for.
-const MAX_RETRY_AFTER: Duration = Duration::from_hours(1);
 
 /// After this many failures, with 15 to 31 s of backoff, an error may not be temporary after all.
 const FAILURES_UNTIL_FALLBACK: usize = 5;
@@ -166,7 +164,7 @@ impl Backoff {
             // Pause until another server takes over or an operator requests a replay.
             SendError::Gone => return Duration::MAX,
             SendError::Refused(_) => Duration::ZERO,
-            SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_AFTER),
+            SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_WAIT),
         };
         usual.max(asked)
     }
@@ -226,6 +224,6 @@ mod tests {
         };
         assert_eq!(Backoff::default().next_delay(&asks, MIN_RETRY_DELAY), Duration::from_secs(120));
         let for_ever = SendError::Retryable { why: String::new(), delay: Some(Duration::MAX) };
-        assert_eq!(Backoff::default().next_delay(&for_ever, MIN_RETRY_DELAY), MAX_RETRY_AFTER);
+        assert_eq!(Backoff::default().next_delay(&for_ever, MIN_RETRY_DELAY), MAX_RETRY_WAIT);
     }
 }

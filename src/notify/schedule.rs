@@ -1,20 +1,21 @@
 //! Decides which namespace's events a webhook gets next. Each namespace has at most one turn at a
-//! time, which keeps its events in order, and its own backoff.
+//! time, which keeps its events in order. A namespace that fails leaves the schedule, and its
+//! cursor's row says when it returns.
 
 use std::{
-    collections::{BTreeMap, HashMap, VecDeque},
+    collections::{HashMap, VecDeque},
     time::Duration,
 };
 
 use approval_api::names::Namespace;
-use approval_store::log::Position;
+use approval_store::{
+    endpoints::{Backlog, MAX_RETRY_WAIT, Retry},
+    log::Position,
+};
 use jiff::Timestamp;
 use tokio::time::Instant;
 
-use super::{
-    Delays,
-    delivery::{Backoff, SendError},
-};
+use super::delivery::{Backoff, SendError};
 
 /// The maximum number of concurrent turns, and so of requests to one receiver.
 const MAX_TURNS: usize = 16;
@@ -32,39 +33,18 @@ pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// The namespaces with undelivered events.
 #[derive(Default)]
 pub(super) struct Schedule {
-    delays: Delays,
-
     /// Namespaces whose last turn did not fail.
     ready: VecDeque<Backlog>,
     /// Namespaces whose backoff is over.
     retries: VecDeque<Backlog>,
-    backing_off: BTreeMap<(Instant, Namespace), Backlog>,
-    /// Every namespace that is queued, backing off, unsubscribed or having its turn, with the time
-    /// of its oldest undelivered event once that was read.
+    /// Every namespace that is queued or having its turn, with the time of its oldest undelivered
+    /// event once that was read.
     waiting_since: HashMap<Namespace, Option<Timestamp>>,
     turns: usize,
     retry_turns: usize,
-    /// The number of namespaces whose last turn failed.
-    stuck: usize,
     consecutive_failures: usize,
     last_start: Option<Instant>,
     was_last_a_retry: bool,
-    was_last_the_newest: bool,
-}
-
-/// The undelivered events of one namespace.
-pub(super) struct Backlog {
-    pub(super) namespace: Namespace,
-    /// All events up to here are delivered.
-    pub(super) cursor: Position,
-    /// Set if the last turn failed.
-    backoff: Option<Backoff>,
-}
-
-impl Backlog {
-    pub(super) fn is_retry(&self) -> bool {
-        self.backoff.is_some()
-    }
 }
 
 /// The result of a turn.
@@ -84,24 +64,28 @@ pub(super) enum TurnEnd {
     Failed(SendError),
 }
 
+impl Turn {
+    /// The next attempt, if the turn has failed. Even `410 Gone` gets one, because it may come from
+    /// a misrouted deployment.
+    pub(super) fn retry(&self, first_retry: Duration, now: Instant) -> Option<Retry> {
+        let TurnEnd::Failed(failure) = &self.end else { return None };
+        let earlier = if self.has_delivered { 0 } else { self.backlog.failures };
+        let delay = Backoff { failures: earlier as usize }.next_delay(failure, first_retry);
+        Some(Retry {
+            failures: earlier + 1,
+            due: now + delay.min(MAX_RETRY_WAIT),
+            event_time: self.event_time,
+        })
+    }
+}
+
 impl Schedule {
-    pub(super) fn new(delays: Delays) -> Self {
-        Self { delays, ..Self::default() }
-    }
-
     /// Queues a namespace, unless it is scheduled already.
-    pub(super) fn insert(&mut self, namespace: Namespace, cursor: Position) {
-        if !self.waiting_since.contains_key(&namespace) {
-            self.waiting_since.insert(namespace.clone(), None);
-            self.ready.push_back(Backlog { namespace, cursor, backoff: None });
-        }
-    }
-
-    pub(super) fn queue_due_retries(&mut self, now: Instant) {
-        while let Some(next) = self.backing_off.first_entry()
-            && next.key().0 <= now
-        {
-            self.retries.push_back(next.remove());
+    pub(super) fn insert(&mut self, backlog: Backlog) {
+        if !self.waiting_since.contains_key(&backlog.namespace) {
+            self.waiting_since.insert(backlog.namespace.clone(), None);
+            let queue = if backlog.failures > 0 { &mut self.retries } else { &mut self.ready };
+            queue.push_back(backlog);
         }
     }
 
@@ -114,7 +98,7 @@ impl Schedule {
         let is_retry = !self.retries.is_empty()
             && self.retry_turns < MAX_RETRY_TURNS
             && (self.ready.is_empty() || !self.was_last_a_retry);
-        let backlog = if is_retry { self.retries.pop_front() } else { self.next_ready() }?;
+        let backlog = if is_retry { self.retries.pop_front() } else { self.ready.pop_front() }?;
         self.turns += 1;
         self.retry_turns += usize::from(is_retry);
         self.last_start = Some(now);
@@ -122,65 +106,35 @@ impl Schedule {
         Some(backlog)
     }
 
-    /// While the receiver counts as down, the newest namespace alternates with the oldest. After a
-    /// restart, all stuck namespaces are ready again, and a new event must not wait for a probe of
-    /// each.
-    fn next_ready(&mut self) -> Option<Backlog> {
-        let takes_newest = self.is_receiver_down() && !self.was_last_the_newest;
-        let backlog = if takes_newest { self.ready.pop_back() } else { self.ready.pop_front() }?;
-        self.was_last_the_newest = takes_newest;
-        Some(backlog)
-    }
-
-    pub(super) fn finish_turn(&mut self, turn: Turn, now: Instant) {
-        let Turn { mut backlog, has_delivered, event_time, end } = turn;
+    pub(super) fn finish_turn(&mut self, turn: Turn) {
+        let Turn { backlog, has_delivered, event_time, end } = turn;
         self.turns -= 1;
-        let backoff = backlog.backoff.take();
-        if backoff.is_some() {
-            self.retry_turns -= 1;
-            self.stuck -= 1;
-        }
+        self.retry_turns -= usize::from(backlog.failures > 0);
         if has_delivered {
             self.consecutive_failures = 0;
         } else if !matches!(end, TurnEnd::Failed(_)) {
             // The webhook subscribes to none of its events, so the turn sent no request.
             self.last_start = None;
         }
-        self.waiting_since.insert(backlog.namespace.clone(), event_time);
+        self.waiting_since.remove(&backlog.namespace);
         match end {
-            TurnEnd::CaughtUp => {
-                self.waiting_since.remove(&backlog.namespace);
+            TurnEnd::CaughtUp => {}
+            TurnEnd::HasMore => {
+                self.waiting_since.insert(backlog.namespace.clone(), event_time);
+                self.ready.push_back(Backlog { failures: 0, ..backlog });
             }
-            TurnEnd::HasMore => self.ready.push_back(backlog),
-            TurnEnd::Failed(failure) => {
-                self.stuck += 1;
-                self.consecutive_failures += 1;
-                let backoff = backoff.filter(|_| !has_delivered).unwrap_or_default();
-                let delay =
-                    backlog.backoff.insert(backoff).next_delay(&failure, self.delays.first_retry);
-                // The delay after `410 Gone` has no end.
-                if let Some(due) = now.checked_add(delay) {
-                    self.backing_off.insert((due, backlog.namespace.clone()), backlog);
-                }
-            }
+            TurnEnd::Failed(_) => self.consecutive_failures += 1,
         }
     }
 
     /// The namespaces whose turns come next.
     pub(super) fn upcoming(&self, limit: usize) -> Vec<(&Namespace, Option<Position>)> {
-        let newest_count = if self.is_receiver_down() { limit / 4 } else { 0 };
-        let newest = self.ready.iter().rev().take(newest_count);
-        let oldest = self.ready.iter().take(self.ready.len().saturating_sub(newest_count));
-        let backlogs = self.retries.iter().take(limit / 2).chain(newest).chain(oldest).take(limit);
+        let backlogs = self.retries.iter().take(limit / 2).chain(&self.ready).take(limit);
         backlogs.map(|backlog| (&backlog.namespace, Some(backlog.cursor))).collect()
     }
 
     pub(super) fn is_receiver_down(&self) -> bool {
         self.consecutive_failures >= FAILURES_UNTIL_DOWN
-    }
-
-    pub(super) fn has_stuck_namespace(&self) -> bool {
-        self.stuck > 0
     }
 
     pub(super) fn oldest_event_time(&self) -> Option<Timestamp> {
@@ -194,15 +148,18 @@ mod tests {
 
     use super::*;
 
-    fn insert(schedule: &mut Schedule, tenants: Range<usize>) {
+    fn insert(schedule: &mut Schedule, tenants: Range<usize>, failures: u32) {
         for tenant in tenants {
             let namespace = Namespace::parse(tenant.to_string()).unwrap();
-            schedule.insert(namespace, Position { revision: 0, tag: 0 });
+            schedule.insert(Backlog {
+                namespace,
+                cursor: Position { revision: 0, tag: 0 },
+                failures,
+            });
         }
     }
 
     fn start_all(schedule: &mut Schedule, now: Instant) -> Vec<Backlog> {
-        schedule.queue_due_retries(now);
         iter::from_fn(|| schedule.start_turn(now)).collect()
     }
 
@@ -218,45 +175,31 @@ mod tests {
     #[test]
     fn receiver_that_is_down_gets_few_attempts_until_one_succeeds() {
         let mut schedule = Schedule::default();
-        insert(&mut schedule, 0..20_000);
+        insert(&mut schedule, 0..20_000, 0);
         let mut now = Instant::now();
         let mut attempts = 0;
         for _ in 0..1_000 {
             for backlog in start_all(&mut schedule, now) {
                 attempts += 1;
-                schedule.finish_turn(failed(backlog), now);
+                schedule.finish_turn(failed(backlog));
             }
             now += PROBE_INTERVAL / 10;
         }
         assert_eq!(attempts, MAX_TURNS + 99);
         let probe = schedule.start_turn(now).unwrap();
-        schedule.finish_turn(delivered(probe), now);
+        schedule.finish_turn(delivered(probe));
         assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS);
     }
 
     /// A schedule whose first namespaces have failed, so that the receiver counts as down.
     fn with_receiver_down(tenants: Range<usize>, now: Instant) -> Schedule {
         let mut schedule = Schedule::default();
-        insert(&mut schedule, tenants);
+        insert(&mut schedule, tenants, 0);
         for backlog in start_all(&mut schedule, now) {
-            schedule.finish_turn(failed(backlog), now);
+            schedule.finish_turn(failed(backlog));
         }
         assert!(schedule.is_receiver_down());
         schedule
-    }
-
-    #[test]
-    fn probes_alternate_between_the_newest_and_the_oldest_namespace() {
-        let mut now = Instant::now();
-        let mut schedule = with_receiver_down(0..1_000, now);
-        insert(&mut schedule, 1_000..1_001);
-        for expected in ["1000", "16", "999", "17"] {
-            assert!(schedule.upcoming(4).iter().any(|(next, _)| next.as_str() == expected));
-            now += PROBE_INTERVAL;
-            let probe = schedule.start_turn(now).unwrap();
-            assert_eq!(probe.namespace.as_str(), expected);
-            schedule.finish_turn(failed(probe), now);
-        }
     }
 
     #[test]
@@ -266,7 +209,7 @@ mod tests {
         let now = start + PROBE_INTERVAL;
         for _ in 0..100 {
             let backlog = schedule.start_turn(now).unwrap();
-            schedule.finish_turn(Turn { end: TurnEnd::CaughtUp, ..failed(backlog) }, now);
+            schedule.finish_turn(Turn { end: TurnEnd::CaughtUp, ..failed(backlog) });
         }
         assert_eq!(start_all(&mut schedule, now).len(), 1);
     }
@@ -275,26 +218,19 @@ mod tests {
     fn hanging_retries_leave_turns_for_other_namespaces() {
         let mut schedule = Schedule::default();
         let now = Instant::now();
-        insert(&mut schedule, 0..12);
-        for backlog in start_all(&mut schedule, now) {
-            schedule.finish_turn(failed(backlog), now);
-        }
-        let later = now + Duration::from_secs(2);
-        assert_eq!(start_all(&mut schedule, later).len(), MAX_RETRY_TURNS);
-        insert(&mut schedule, 12..100);
-        assert_eq!(start_all(&mut schedule, later).len(), MAX_TURNS - MAX_RETRY_TURNS);
+        insert(&mut schedule, 0..12, 1);
+        assert_eq!(start_all(&mut schedule, now).len(), MAX_RETRY_TURNS);
+        insert(&mut schedule, 12..100, 0);
+        assert_eq!(start_all(&mut schedule, now).len(), MAX_TURNS - MAX_RETRY_TURNS);
     }
 
     #[test]
-    fn new_event_neither_starts_a_second_turn_nor_ends_a_backoff() {
+    fn new_event_starts_no_second_turn() {
         let mut schedule = Schedule::default();
         let now = Instant::now();
-        insert(&mut schedule, 0..1);
-        let backlog = schedule.start_turn(now).unwrap();
-        insert(&mut schedule, 0..1);
-        assert!(start_all(&mut schedule, now).is_empty());
-        schedule.finish_turn(failed(backlog), now);
-        insert(&mut schedule, 0..1);
+        insert(&mut schedule, 0..1, 0);
+        schedule.start_turn(now).unwrap();
+        insert(&mut schedule, 0..1, 0);
         assert!(start_all(&mut schedule, now).is_empty());
     }
 
@@ -302,9 +238,9 @@ mod tests {
     fn busy_namespace_queues_behind_the_others() {
         let mut schedule = Schedule::default();
         let now = Instant::now();
-        insert(&mut schedule, 0..2);
+        insert(&mut schedule, 0..2, 0);
         let busy = schedule.start_turn(now).unwrap();
-        schedule.finish_turn(delivered(busy), now);
+        schedule.finish_turn(delivered(busy));
         assert_eq!(schedule.start_turn(now).unwrap().namespace.as_str(), "1");
     }
 }

@@ -1,14 +1,14 @@
 //! Sends every event to a webhook: each namespace's in order, and several namespaces' at once. They
 //! share the statements that read events and save cursors.
 
-use std::{collections::HashMap, time::Duration};
+use std::{collections::HashMap, mem, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error};
 use approval_policy::Policy;
 use approval_store::{
     Store,
-    endpoints::EndpointLease,
+    endpoints::{Backlog, EndpointLease, Retry},
     log::{Position, events::LoggedEvent, tails::TailPage},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::{
     delivery::SendError,
     endpoint::Endpoint,
-    schedule::{Backlog, PROBE_INTERVAL, Schedule, Turn, TurnEnd},
+    schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
     webhook::Webhook,
     worker::{EndpointWorker, MAX_READ_SIZE},
 };
@@ -33,7 +33,9 @@ struct Deliveries {
     /// The events for the next turns. Each poll drops them, because they may have been erased.
     read_ahead: HashMap<Namespace, TailPage>,
     /// Each poll saves these. After a crash, their events are sent again, with the same ids.
-    unsaved_cursors: HashMap<Namespace, Position>,
+    unsaved_cursors: HashMap<Namespace, (Position, Option<Retry>)>,
+    /// Whether the polls have to look for retries.
+    may_have_stuck_logs: bool,
 }
 
 impl Deliveries {
@@ -51,8 +53,10 @@ impl Deliveries {
 
     /// Returns false if the lease is lost.
     async fn save_cursors(&mut self, store: &Store, lease: &EndpointLease) -> Result<bool, Error> {
-        let cursors: Vec<(Namespace, Position)> = self.unsaved_cursors.drain().collect();
-        Ok(cursors.is_empty() || store.move_cursors(lease, &cursors).await?)
+        let unsaved = mem::take(&mut self.unsaved_cursors);
+        let cursors: Vec<_> =
+            unsaved.iter().map(|(log, (cursor, retry))| (log.as_str(), *cursor, *retry)).collect();
+        Ok(cursors.is_empty() || store.set_cursors(lease, &cursors).await?)
     }
 }
 
@@ -63,8 +67,7 @@ impl EndpointWorker {
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
-        let mut deliveries =
-            Deliveries { schedule: Schedule::new(self.delays), ..Default::default() };
+        let mut deliveries = Deliveries { may_have_stuck_logs: true, ..Default::default() };
         let mut turns = FuturesUnordered::new();
         let mut next_poll = Instant::now();
         while !self.draining.is_cancelled() {
@@ -105,10 +108,21 @@ impl EndpointWorker {
         deliveries.read_ahead.clear();
         let schedule = &mut deliveries.schedule;
         for (namespace, cursor) in self.undelivered_logs(lease).await? {
-            schedule.insert(namespace, cursor);
+            schedule.insert(Backlog { namespace, cursor, failures: 0 });
         }
-        schedule.queue_due_retries(Instant::now());
-        let oldest = schedule.oldest_event_time();
+        let mut oldest = schedule.oldest_event_time();
+        if deliveries.may_have_stuck_logs {
+            match self.store.stuck_logs(lease, &self.endpoint.namespaces).await? {
+                Some(stuck) => {
+                    stuck.due.into_iter().for_each(|backlog| schedule.insert(backlog));
+                    oldest = oldest.into_iter().chain(stuck.oldest_event_time).min();
+                }
+                None => {
+                    deliveries.may_have_stuck_logs = false;
+                    self.outage.record_success();
+                }
+            }
+        }
         self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
         Ok(())
     }
@@ -162,19 +176,16 @@ impl EndpointWorker {
 
     fn finish_turn(&self, deliveries: &mut Deliveries, turn: Turn) {
         let namespace = &turn.backlog.namespace;
-        deliveries.unsaved_cursors.insert(namespace.clone(), turn.backlog.cursor);
-        let schedule = &mut deliveries.schedule;
+        let retry = turn.retry(self.delays.first_retry, Instant::now());
+        deliveries.may_have_stuck_logs |= retry.is_some();
+        deliveries.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
         match &turn.end {
             // Polls ignored the events that were appended during the turn.
             TurnEnd::CaughtUp => self.changed.insert(namespace),
             TurnEnd::HasMore => {}
             TurnEnd::Failed(failure) => self.report_failure(&turn, failure),
         }
-        let has_delivered = turn.has_delivered;
-        schedule.finish_turn(turn, Instant::now());
-        if has_delivered && !schedule.has_stuck_namespace() {
-            self.outage.record_success();
-        }
+        deliveries.schedule.finish_turn(turn);
     }
 
     fn report_failure(&self, turn: &Turn, failure: &SendError) {
@@ -186,7 +197,7 @@ impl EndpointWorker {
         let revision = turn.backlog.cursor.revision + 1;
         let why = format!("namespace {namespace} is stuck at revision {revision}: {failure}");
         // An ongoing outage logs only once a minute, but each stuck event must be named.
-        if self.outage.is_ongoing() && (turn.has_delivered || !turn.backlog.is_retry()) {
+        if self.outage.is_ongoing() && (turn.has_delivered || turn.backlog.failures == 0) {
             tracing::warn!(endpoint = self.endpoint.name, "{why}");
         }
         self.record_outage(failure, &why);

@@ -104,7 +104,11 @@ impl EndpointWorker {
             }
             match &endpoint.receiver {
                 Receiver::Webhook(webhook) => self.send_events(&lease, webhook).await,
-                Receiver::People(channel) => self.send_digests(&lease, channel).await,
+                Receiver::People(channel) => {
+                    // The name may have belonged to a webhook.
+                    store.clear_retries(&lease).await?;
+                    self.send_digests(&lease, channel).await
+                }
             }
         };
         let done = tokio::select! {

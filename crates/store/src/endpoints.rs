@@ -7,18 +7,22 @@
 use std::{collections::HashSet, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
+use jiff::Timestamp;
 use tokio::time::Instant;
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 
 use super::{
     Store, StoreError,
-    client::rows::{Columns, interval_milliseconds},
+    client::rows::{Columns, column, interval_milliseconds},
     log::{Position, changed::names_or_null, tag},
 };
 
 /// How long delivery pauses after the server with the lease has died.
 pub const LEASE: Duration = Duration::from_secs(10);
+
+/// The longest wait before a retry. A stored time beyond it is from a wrong clock, and is due now.
+pub const MAX_RETRY_WAIT: Duration = Duration::from_hours(1);
 
 /// Used instead of a namespace if the endpoint subscribes to all of them.
 const ALL_NAMESPACES: &str = "*";
@@ -53,16 +57,38 @@ const MOVE: &str = "-- move_cursors(): unless another server has taken the endpo
 WITH held AS (
     SELECT e.name FROM approval_authority.endpoints AS e WHERE e.name = $1 AND e.holder = $2 FOR UPDATE
 )
-INSERT INTO approval_authority.endpoint_cursors (endpoint, namespace, revision, tag)
-SELECT h.name, n.namespace, n.revision, n.tag
-FROM held AS h CROSS JOIN unnest($3::text[], $4::bigint[], $5::bigint[]) AS n (namespace, revision, tag)
-ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, tag = excluded.tag";
+INSERT INTO approval_authority.endpoint_cursors (endpoint, namespace, revision, tag, failures, retry_time, event_time)
+SELECT h.name, n.namespace, n.revision, n.tag, n.failures,
+    approval_authority.clock() + n.delay * interval '1 millisecond', n.event_time
+FROM held AS h
+CROSS JOIN unnest($3::text[], $4::bigint[], $5::bigint[], $6::integer[], $7::float8[], $8::timestamptz[])
+    AS n (namespace, revision, tag, failures, delay, event_time)
+ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, tag = excluded.tag,
+    failures = excluded.failures, retry_time = excluded.retry_time, event_time = excluded.event_time";
+
+const STUCK_LOGS: &str = "-- stuck_logs(): the first retries that are due; no row if nothing is stuck
+WITH stuck AS (
+    SELECT c.namespace, c.revision, c.tag, c.failures, c.retry_time, c.event_time
+    FROM approval_authority.endpoint_cursors AS c
+    WHERE c.endpoint = $1 AND c.retry_time IS NOT NULL AND ($2::text[] IS NULL OR c.namespace = ANY ($2))
+)
+SELECT o.oldest_event_time, d.namespace, d.revision, d.tag, d.failures
+FROM (SELECT min(s.event_time) AS oldest_event_time, approval_authority.clock() AS now FROM stuck AS s HAVING count(*) > 0) AS o
+LEFT JOIN LATERAL (
+    SELECT s.namespace, s.revision, s.tag, s.failures FROM stuck AS s
+    WHERE s.retry_time <= o.now OR s.retry_time > o.now + $3 * interval '1 millisecond'
+    ORDER BY s.retry_time LIMIT 1000
+) AS d ON true";
+
+const CLEAR_RETRIES: &str = "-- clear_retries(): for a replay
+UPDATE approval_authority.endpoint_cursors SET failures = 0, retry_time = NULL, event_time = NULL
+WHERE endpoint = $1 AND retry_time IS NOT NULL";
 
 const UNDELIVERED_LOGS: &str = "-- logs_with_news(): that end elsewhere than an endpoint's cursor
 SELECT l.namespace, coalesce(c.revision, 0) AS revision, coalesce(c.tag, 0) AS tag FROM approval_authority.endpoints AS h
 CROSS JOIN unnest(coalesce($3::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS l (namespace)
 LEFT JOIN approval_authority.endpoint_cursors AS c ON c.endpoint = h.name AND c.namespace = l.namespace
-WHERE h.name = $1 AND h.holder = $2 AND coalesce(c.revision, 0) <> (
+WHERE h.name = $1 AND h.holder = $2 AND c.retry_time IS NULL AND coalesce(c.revision, 0) <> (
     SELECT e.revision FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1)
 ORDER BY l.namespace";
@@ -72,6 +98,35 @@ ORDER BY l.namespace";
 pub struct EndpointLease {
     endpoint: String,
     id: Uuid,
+}
+
+/// The next attempt to send the event after a webhook's cursor.
+#[derive(Clone, Copy, Debug)]
+pub struct Retry {
+    /// At least 1.
+    pub failures: u32,
+    /// At most [`MAX_RETRY_WAIT`] from now.
+    pub due: Instant,
+    pub event_time: Option<Timestamp>,
+}
+
+/// The undelivered events of one namespace.
+#[derive(Debug)]
+pub struct Backlog {
+    pub namespace: Namespace,
+    /// All events up to here are delivered.
+    pub cursor: Position,
+    /// The failed attempts to send the next one.
+    pub failures: u32,
+}
+
+/// The logs whose next event a webhook has failed to accept.
+#[derive(Debug)]
+pub struct StuckLogs {
+    /// Up to 1,000 whose retry is due, the earliest first.
+    pub due: Vec<Backlog>,
+    /// Of all stuck events.
+    pub oldest_event_time: Option<Timestamp>,
 }
 
 impl Store {
@@ -135,11 +190,11 @@ impl Store {
             let batch_id: Option<Uuid> = columns.get("batch_id")?;
             let tag = batch_id.map_or(columns.get::<i64>("floor_tag")?, tag);
             if !known.contains(namespace) {
-                begin.push((namespace, Position { revision, tag }));
+                begin.push((namespace, Position { revision, tag }, None));
             }
         }
         if names.is_none() {
-            begin.push((ALL_NAMESPACES, Position { revision: 0, tag: 0 }));
+            begin.push((ALL_NAMESPACES, Position { revision: 0, tag: 0 }, None));
         }
         self.set_cursors(lease, &begin).await
     }
@@ -151,26 +206,64 @@ impl Store {
         lease: &EndpointLease,
         cursors: &[(Namespace, Position)],
     ) -> Result<bool, StoreError> {
-        let cursors: Vec<(&str, Position)> =
-            cursors.iter().map(|(namespace, position)| (namespace.as_str(), *position)).collect();
+        let cursors =
+            column(cursors, |(namespace, position)| (namespace.as_str(), *position, None));
         self.set_cursors(lease, &cursors).await
     }
 
-    async fn set_cursors(
+    /// Like [`Self::move_cursors`], with the retry of each log that is stuck.
+    pub async fn set_cursors(
         &self,
         lease: &EndpointLease,
-        cursors: &[(&str, Position)],
+        cursors: &[(&str, Position, Option<Retry>)],
     ) -> Result<bool, StoreError> {
-        let namespaces: Vec<&str> = cursors.iter().map(|(namespace, _)| *namespace).collect();
-        let revisions: Vec<i64> = cursors.iter().map(|(_, position)| position.revision).collect();
-        let tags: Vec<i64> = cursors.iter().map(|(_, position)| position.tag).collect();
-        let parameters: [&(dyn ToSql + Sync); 5] =
-            [&lease.endpoint, &lease.id, &namespaces, &revisions, &tags];
+        let retries = column(cursors, |(.., retry)| *retry);
+        let delay = |retry: Retry| {
+            interval_milliseconds(retry.due.saturating_duration_since(Instant::now()))
+        };
+        let parameters: [&(dyn ToSql + Sync); 8] = [
+            &lease.endpoint,
+            &lease.id,
+            &column(cursors, |(namespace, ..)| *namespace),
+            &column(cursors, |(_, position, _)| position.revision),
+            &column(cursors, |(_, position, _)| position.tag),
+            &column(&retries, |retry| retry.map_or(0, |retry| retry.failures.cast_signed())),
+            &column(&retries, |retry| retry.map(delay)),
+            &column(&retries, |retry| retry.and_then(|retry| retry.event_time)),
+        ];
         Ok(self.write(MOVE, &parameters).await? > 0)
     }
 
-    /// The logs with events that an endpoint has not received yet, and its cursor in each. None if
-    /// another server has taken the endpoint.
+    /// `None` if none of these logs is stuck.
+    pub async fn stuck_logs(
+        &self,
+        lease: &EndpointLease,
+        namespaces: &Selector<Namespace>,
+    ) -> Result<Option<StuckLogs>, StoreError> {
+        let parameters: [&(dyn ToSql + Sync); 3] =
+            [&lease.endpoint, &names_or_null(namespaces), &interval_milliseconds(MAX_RETRY_WAIT)];
+        let rows = self.reading_connection().await?.rows(STUCK_LOGS, &parameters).await?;
+        let Some(first) = rows.first().map(Columns::of) else { return Ok(None) };
+        let mut due = Vec::new();
+        for columns in rows.iter().map(Columns::of) {
+            if let Some(revision) = columns.get("revision")? {
+                due.push(Backlog {
+                    namespace: columns.parse("namespace", Namespace::parse)?,
+                    cursor: Position { revision, tag: columns.get("tag")? },
+                    failures: columns.count("failures")?,
+                });
+            }
+        }
+        Ok(Some(StuckLogs { due, oldest_event_time: first.get("oldest_event_time")? }))
+    }
+
+    /// Forgets an endpoint's failures, so that every stuck event is sent at once.
+    pub async fn clear_retries(&self, lease: &EndpointLease) -> Result<(), StoreError> {
+        self.write(CLEAR_RETRIES, &[&lease.endpoint]).await.map(drop)
+    }
+
+    /// The logs with events that an endpoint has not received yet, except the stuck ones, and its
+    /// cursor in each. None if another server has taken the endpoint.
     pub async fn logs_with_undelivered_events(
         &self,
         lease: &EndpointLease,

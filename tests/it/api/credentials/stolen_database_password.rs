@@ -111,7 +111,8 @@ const GRANTED: &str = "
     approvals.version INSERT; approvals.version UPDATE; approvals.workspace_id INSERT;
     budget_blocks DELETE; budget_blocks INSERT; budget_blocks SELECT; budget_blocks.start_time UPDATE; budget_uses SELECT;
     challenge_key SELECT; clock() EXECUTE;
-    denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.revision UPDATE;
+    denials SELECT; endpoint_cursors INSERT; endpoint_cursors SELECT; endpoint_cursors.event_time UPDATE;
+    endpoint_cursors.failures UPDATE; endpoint_cursors.retry_time UPDATE; endpoint_cursors.revision UPDATE;
     endpoint_cursors.tag UPDATE; endpoints INSERT; endpoints SELECT; endpoints.holder UPDATE;
     endpoints.lease_end UPDATE; events INSERT; events SELECT;
     first_requests DELETE; first_requests INSERT; first_requests SELECT; first_requests.preceding_run UPDATE;

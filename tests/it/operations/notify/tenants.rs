@@ -299,3 +299,35 @@ async fn chat_that_rejects_the_name_of_a_namespace_gets_the_requests_of_others()
     let body = next_body(&mut chat).await;
     assert!(body.contains("unrelated"), "{body}");
 }
+
+#[tokio::test]
+async fn wait_after_410_or_retry_after_outlasts_a_restart_but_not_an_hour() {
+    // A clock that goes back leaves a time beyond the longest wait.
+    for (status, clock) in
+        [(StatusCode::GONE, "61 minutes"), (StatusCode::TOO_MANY_REQUESTS, "-1 hour")]
+    {
+        let database = Database::new().await;
+        let mut receiver = Receiver::new().await;
+        receiver.answers_once(status, (RETRY_AFTER, "3000"));
+        let endpoint = Endpoint::audit(&receiver);
+        let server = endpoint.quick_server(&database.url).await;
+        require(&server.caller("backend").await, "acme", "stuck").await;
+        receiver.next().await;
+        server.drain().await;
+
+        let server = endpoint.quick_server(&database.url).await;
+        let backend = server.caller("backend").await;
+        require(&backend, "acme", "later").await;
+        for workspace in ["first", "second"] {
+            require(&backend, "other", workspace).await;
+            assert_eq!(next_workspace(&mut receiver).await, workspace);
+        }
+        database.move_clock(clock).await;
+        for workspace in ["stuck", "later"] {
+            assert_eq!(next_workspace(&mut receiver).await, workspace);
+        }
+        server.drain().await;
+        let failures = "SELECT sum(failures) FROM approval_authority.endpoint_cursors";
+        assert_eq!(database.count(failures).await, 0);
+    }
+}

@@ -192,6 +192,8 @@ async fn notifications(store: &Store) {
         store.begin_cursors(&lease, &default, tokio::time::Instant::now()).await.expect("begun")
     );
     assert!(store.extend_lease(&lease, LEASE).await.expect("asked"));
+    assert!(store.stuck_logs(&lease, &all).await.expect("read").is_none());
+    store.clear_retries(&lease).await.expect("cleared");
     let news = store.logs_with_undelivered_events(&lease, &all).await.expect("logs");
     assert!(news.len() >= 1_000, "{}", news.len());
     let workspace = WorkspaceId::parse("w1").expect("a name");
