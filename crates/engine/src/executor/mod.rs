@@ -52,6 +52,10 @@ use seen_operations::SeenOperations;
 /// lock longer.
 const MAX_BATCH_SIZE: usize = 128;
 
+/// A batch costs the database about as much as this many commands. After a smaller one, waiting for
+/// its callers would save little, and delay the calls that have already arrived.
+const MIN_GATHER_SIZE: usize = 12;
+
 /// After this time, the next batch or lookup begins, even if the last one has not finished. For
 /// example, its connection may be unresponsive. Only the namespaces in the last one keep waiting.
 const SLOW_BATCH_THRESHOLD: Duration = Duration::from_millis(200);
@@ -258,7 +262,10 @@ impl Shared {
             run(&mut running, concurrency, batch::run(self.clone(), batch, lock_mode)).await;
             // A slow batch may have answered nobody, and a namespace's own lane should be
             // short-lived.
-            if lane == Lane::Shared && began.elapsed() < SLOW_BATCH_THRESHOLD {
+            if lane == Lane::Shared
+                && answered >= MIN_GATHER_SIZE
+                && began.elapsed() < SLOW_BATCH_THRESHOLD
+            {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }

@@ -1,9 +1,8 @@
 //! Batching: jobs that arrive while a batch is in flight wait, and form the next batch.
 //!
-//! The callers of a batch often come back together, shortly after it completes, so the next batch
-//! waits briefly for them. Otherwise it would begin with the first caller alone, and the others
-//! would need another batch. A batch costs the database as much as a dozen commands. A single
-//! caller never waits.
+//! The callers of a large batch often come back together, shortly after it completes, so the next
+//! batch waits briefly for them. Otherwise it would begin with the first caller alone, and the
+//! others would need another batch.
 
 use std::collections::HashMap;
 
