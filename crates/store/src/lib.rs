@@ -28,6 +28,7 @@ pub mod erase;
 mod error;
 pub mod evidence;
 mod lock_mode;
+mod lock_wait;
 pub mod log;
 pub mod passkeys;
 pub mod postgres;
@@ -118,6 +119,7 @@ pub struct Store {
     share: Option<Arc<Semaphore>>,
     /// The connection permits of each principal that is currently reading.
     shares: Arc<ReaderShares>,
+    lock_waits: Arc<lock_wait::LockWaits>,
     page_turns: Arc<ReaderShares>,
     stop_turns: Arc<Shares<Namespace, 1>>,
     stream_turns: Arc<Shares<Namespace, 1>>,
@@ -174,6 +176,7 @@ impl Store {
             for_background,
             share: None,
             shares: Arc::default(),
+            lock_waits: Arc::new(lock_wait::LockWaits::new(config.pool_size)),
             page_turns: Arc::default(),
             stop_turns: Arc::default(),
             stream_turns: Arc::default(),

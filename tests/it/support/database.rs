@@ -138,10 +138,15 @@ impl Database {
         self.connect().await.batch_execute(&clock).await.expect("another clock");
     }
 
-    /// Returns once some session waits for a lock in this database.
+    /// Returns once some session has waited for a lock in this database for longer than the shared
+    /// batch does, so that it keeps waiting.
     pub async fn until_a_lock_is_waited_for(&self) {
         let until = Instant::now() + Duration::from_secs(30);
-        while self.waiting_for_locks().await == 0 {
+        let waiting = "-- the test's own
+            SELECT count(*) FROM pg_stat_activity
+            WHERE datname = current_database() AND wait_event_type = 'Lock'
+                AND query_start < now() - interval '150 milliseconds'";
+        while self.count(waiting).await == 0 {
             assert!(Instant::now() < until, "nobody waits for a lock");
             crate::poll::pause().await;
         }

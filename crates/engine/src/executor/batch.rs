@@ -18,7 +18,7 @@ use approval_core::{
 use approval_runtime::telemetry::{metrics::METRICS, traces};
 use approval_store::{
     Store, StoreError, WRITE_OUTAGE,
-    batch::{self, BatchReads, LockMode, Subjects},
+    batch::{self, BatchReads, LOCK_RETRY_TIMEOUT, LockMode, Subjects},
     client::transaction::Transaction,
     log::append::NewEvents,
 };
@@ -45,15 +45,15 @@ const MAX_ATTEMPTS: u32 = 2;
 ///
 /// If a single command may have caused a failure, each command is rerun on its own, so that it
 /// cannot fail the others.
-pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, lock_mode: LockMode) {
-    let failed = run_together(&shared, jobs, lock_mode).await;
-    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], lock_mode));
+pub(super) async fn run(shared: Arc<Shared>, jobs: Vec<Job>, is_shared: bool) {
+    let failed = run_together(&shared, jobs, is_shared).await;
+    let each = failed.into_iter().map(|job| run_together(&shared, vec![job], is_shared));
     stream::iter(each).for_each_concurrent(MAX_CONCURRENCY, |work| work.map(drop)).await;
 }
 
 /// Runs commands in one transaction and replies to their callers. Returns the jobs if there are
 /// several and one of them may have caused the failure.
-async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lock_mode: LockMode) -> Vec<Job> {
+async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, is_shared: bool) -> Vec<Job> {
     let mut attempts = 0;
     loop {
         // Nothing is consumed for a caller that has disconnected.
@@ -63,7 +63,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, lock_mode: LockM
         }
         attempts += 1;
         let calls: Vec<_> = jobs.iter().map(|job| job.trace.clone()).collect();
-        let work = attempt(shared, &mut jobs, lock_mode);
+        let work = attempt(shared, &mut jobs, is_shared);
         let result = traces::batch("executor.commit", calls.iter(), work).await;
         if result.as_ref().is_err_and(|failure| !matches!(failure, StoreError::Unknown)) {
             jobs.iter().for_each(|job| job.permissions.call.roll_back());
@@ -132,11 +132,18 @@ fn reply(shared: &Arc<Shared>, jobs: Vec<Job>) {
 async fn attempt(
     shared: &Shared,
     jobs: &mut [Job],
-    lock_mode: LockMode,
+    is_shared: bool,
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     let Shared { store, seen, .. } = shared;
-    let (tx, reads) = begin(store, jobs, lock_mode).await?;
+    let (tx, reads) = begin(store, jobs, is_shared).await?;
     let heads = reads.heads.clone();
+    for Job { namespace, .. } in &*jobs {
+        if !heads.contains_key(namespace) {
+            shared.stuck_logs.lock().insert(namespace.clone());
+        } else if !is_shared {
+            shared.stuck_logs.lock().remove(namespace);
+        }
+    }
     // Held until the outcome of COMMIT is known.
     let (_commits, changes) = decide_jobs(jobs, reads);
     let events = &changes.entries;
@@ -192,7 +199,7 @@ fn count(event: &Event) {
 async fn begin(
     store: &Store,
     jobs: &[Job],
-    lock_mode: LockMode,
+    is_shared: bool,
 ) -> Result<(Transaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
@@ -206,11 +213,25 @@ async fn begin(
         calls: jobs.iter().filter_map(Job::call).collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),
         passkeys: jobs.iter().flat_map(Job::passkeys).copied().collect(),
+        waits_briefly: is_shared,
     };
+    let deadline = Instant::now() + LOCK_RETRY_TIMEOUT;
+    let mut queued = store.lock_wait();
     loop {
+        let permit = if is_shared { None } else { queued.permit().await };
+        let lock_mode = if permit.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
         match store.lock_and_read(&subjects, lock_mode).await {
             // This is the first command in a namespace.
             Err(StoreError::NoLog) => store.create_logs(&subjects.namespaces).await?,
+            // A namespace's own batch needs all its locks.
+            Ok((tx, reads))
+                if !is_shared && (reads.heads.is_empty() || !reads.blocked.is_empty()) =>
+            {
+                tx.rollback().await?;
+                if Instant::now() >= deadline {
+                    return Err(StoreError::Unavailable("another session holds a lock".to_owned()));
+                }
+            }
             begun => return begun,
         }
     }

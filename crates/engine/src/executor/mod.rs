@@ -9,10 +9,15 @@
 //! the next batch, so a single caller does not wait and concurrent callers share one commit: see
 //! `queue`. If a batch hangs, the next one starts concurrently.
 //!
-//! Batches do not wait for locks. If another transaction has locked a log or an approval, its
-//! commands go into another batch, which belongs to their namespace alone and waits.
+//! The shared batch waits briefly for its logs, because another server's batch often has them. If a
+//! log stays locked, or an approval is, its commands go into another batch, which belongs to their
+//! namespace alone and waits longer.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use approval_api::names::Namespace;
 use approval_core::{
@@ -27,7 +32,8 @@ use approval_runtime::telemetry::{
     metrics::METRICS,
     traces::{self, Trace},
 };
-use approval_store::{Store, StoreError, batch::LockMode};
+use approval_store::{Store, StoreError};
+use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -79,6 +85,9 @@ struct Shared {
     lookups: Queues<Job>,
     commits: Queues<Job>,
     seen: SeenOperations,
+    /// The logs that stayed locked at their last attempt. They keep out of the shared batch until
+    /// their own has had the lock, so the other namespaces wait for them only once.
+    stuck_logs: Mutex<HashSet<Namespace>>,
     tree_changes: tree::TreeQueues,
 }
 
@@ -92,7 +101,16 @@ impl Executor {
         let commits = Queues::default();
         let seen = Default::default();
         let tree_changes = Default::default();
-        Self { shared: Arc::new(Shared { store, lookups, commits, seen, tree_changes }) }
+        Self {
+            shared: Arc::new(Shared {
+                store,
+                lookups,
+                commits,
+                seen,
+                stuck_logs: Mutex::default(),
+                tree_changes,
+            }),
+        }
     }
 
     /// Consumes a matching approval, or joins or creates the pending one.
@@ -113,7 +131,7 @@ impl Executor {
         let namespace = require.namespace.clone();
         let call = permissions.call.clone();
         // A namespace with its own lane is locked. A lookup does not wait for that lock.
-        let is_shared = self.shared.commits.lane_of(&namespace) == Lane::Shared;
+        let is_shared = self.shared.lane_of(&namespace) == Lane::Shared;
         let approved = self.shared.seen.take_approved(&require).filter(|_| is_shared);
         let is_first = self.shared.seen.insert(&require) && is_shared;
         let task = Task::Require(Box::new(require), reply);
@@ -213,6 +231,11 @@ fn received<T>(
 }
 
 impl Shared {
+    fn lane_of(&self, namespace: &Namespace) -> Lane {
+        let is_stuck = self.stuck_logs.lock().contains(namespace);
+        if is_stuck { Lane::Of(namespace.clone()) } else { Lane::Shared }
+    }
+
     fn look_up(self: &Arc<Self>, jobs: Vec<Job>) {
         if !jobs.is_empty() && self.lookups.push(&Lane::Shared, jobs) {
             tokio::spawn(self.clone().run_lookups());
@@ -220,7 +243,7 @@ impl Shared {
     }
 
     fn commit(self: &Arc<Self>, job: Job) {
-        self.commit_in(self.commits.lane_of(&job.namespace), vec![job]);
+        self.commit_in(self.lane_of(&job.namespace), vec![job]);
     }
 
     fn commit_in(self: &Arc<Self>, lane: Lane, jobs: Vec<Job>) {
@@ -244,28 +267,33 @@ impl Shared {
     }
 
     async fn run_commits(self: Arc<Self>, lane: Lane) {
-        let (lock_mode, concurrency) = match lane {
-            Lane::Shared => (LockMode::SkipLocked, MAX_CONCURRENCY),
-            Lane::Of(_) => (LockMode::Wait, 1),
-        };
+        let is_shared = lane == Lane::Shared;
+        let concurrency = if is_shared { MAX_CONCURRENCY } else { 1 };
         let mut running = JoinSet::new();
         let mut expected = None;
         loop {
             if let Some(expected) = expected.take() {
                 self.commits.gather(&lane, expected, MAX_BATCH_SIZE).await;
             }
-            let Some(waiting) = self.commits.take(&lane) else { break };
+            let Some(mut waiting) = self.commits.take(&lane) else { break };
+            // These were queued while the last batch waited for their log.
+            let is_stuck =
+                |job: &mut Job| is_shared && self.stuck_logs.lock().contains(&job.namespace);
+            for job in waiting.extract_if(.., is_stuck) {
+                if job.call().is_some() && !job.was_looked_up {
+                    self.look_up(vec![job]);
+                } else {
+                    self.commit(job);
+                }
+            }
             let (batch, outdated, rest) = split_batch(waiting);
             self.commits.put_back(&lane, rest);
             let began = Instant::now();
             let answered = batch.len();
-            run(&mut running, concurrency, batch::run(self.clone(), batch, lock_mode)).await;
+            run(&mut running, concurrency, batch::run(self.clone(), batch, is_shared)).await;
             // A slow batch may have answered nobody, and a namespace's own lane should be
             // short-lived.
-            if lane == Lane::Shared
-                && answered >= MIN_GATHER_SIZE
-                && began.elapsed() < SLOW_BATCH_THRESHOLD
-            {
+            if is_shared && answered >= MIN_GATHER_SIZE && began.elapsed() < SLOW_BATCH_THRESHOLD {
                 expected =
                     Some(ExpectedCallers::after(began, answered, self.commits.waiting(&lane)));
             }

@@ -16,7 +16,7 @@ use tokio::{
 /// Jobs that wait for the same worker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Lane {
-    /// Jobs of all namespaces. They share batches, and these do not wait for locks.
+    /// Jobs of all namespaces. They share batches, and these wait only briefly for locks.
     Shared,
     /// Jobs of one namespace, while another transaction has locked its log or one of its approvals.
     /// Only these jobs wait.
@@ -87,13 +87,6 @@ impl<J> Queues<J> {
         }
     }
 
-    /// The lane for a namespace's jobs.
-    pub(super) fn lane_of(&self, namespace: &Namespace) -> Lane {
-        let own = Lane::Of(namespace.clone());
-        let queues = self.by_lane.lock();
-        if queues.contains_key(&own) { own } else { Lane::Shared }
-    }
-
     /// Takes all waiting jobs. Returns `None` if there are none, and the worker must then exit.
     pub(super) fn take(&self, lane: &Lane) -> Option<Vec<J>> {
         let mut queues = self.by_lane.lock();
@@ -153,12 +146,10 @@ mod tests {
     fn each_lane_has_one_worker_that_takes_jobs_in_order() {
         let queues = Queues::default();
         let a = Namespace::parse("a").expect("ok");
-        let own = Lane::Of(a.clone());
+        let own = Lane::Of(a);
         assert!(queues.push(&Lane::Shared, vec![1]));
         assert!(!queues.push(&Lane::Shared, vec![2]));
-        assert_eq!(queues.lane_of(&a), Lane::Shared);
         assert!(queues.push(&own, vec![9]), "another lane has another worker");
-        assert_eq!(queues.lane_of(&a), own);
         assert_eq!(queues.take(&Lane::Shared), Some(vec![1, 2]));
         assert!(!queues.push(&Lane::Shared, vec![4]), "the worker has not ended");
         queues.put_back(&Lane::Shared, vec![3]);
@@ -166,6 +157,5 @@ mod tests {
         assert_eq!(queues.take(&Lane::Shared), None);
         assert!(queues.push(&Lane::Shared, vec![5]), "the worker has ended");
         assert_eq!((queues.take(&own), queues.take(&own)), (Some(vec![9]), None));
-        assert_eq!(queues.lane_of(&a), Lane::Shared, "nothing waits for it any more");
     }
 }

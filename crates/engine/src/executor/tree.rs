@@ -3,14 +3,17 @@
 //! So an import uses one connection however many calls it makes at once, and a stop waits for at
 //! most one of its transactions on each server.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use approval_api::names::Namespace;
 use approval_core::{
     approval::tree::{Change, Node},
     error::Error,
 };
-use approval_store::{Store, StoreError, batch::LockMode};
+use approval_store::{
+    Store, StoreError,
+    batch::{LockMode, LockWait},
+};
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{
@@ -26,26 +29,15 @@ use crate::{
 /// How many namespaces change their trees at once. Calls and stops need connections too.
 const MAX_TRANSACTIONS: usize = 3;
 
-/// How many of them may wait for a lock. One turn remains, however many logs are locked.
-const MAX_LOCK_WAITS: usize = MAX_TRANSACTIONS - 1;
-
-/// The retry delay of a namespace that needs a lock, but may not wait for it in the database.
-const LOCK_RETRY_DELAY: Duration = Duration::from_millis(50);
-
 pub(super) struct TreeQueues {
     waiting: Queues<TreeJob>,
     /// It is fair, so a namespace with a backlog queues behind the others after each transaction.
     turns: Semaphore,
-    lock_waits: Semaphore,
 }
 
 impl Default for TreeQueues {
     fn default() -> Self {
-        Self {
-            waiting: Queues::default(),
-            turns: Semaphore::new(MAX_TRANSACTIONS),
-            lock_waits: Semaphore::new(MAX_LOCK_WAITS),
-        }
+        Self { waiting: Queues::default(), turns: Semaphore::new(MAX_TRANSACTIONS) }
     }
 }
 
@@ -84,29 +76,31 @@ impl Executor {
 }
 
 async fn run_queue(shared: Arc<Shared>, namespace: Namespace) {
-    let TreeQueues { waiting, turns, lock_waits } = &shared.tree_changes;
+    let TreeQueues { waiting, turns } = &shared.tree_changes;
     let lane = Lane::Of(namespace.clone());
-    let mut is_blocked = false;
-    while let Ok(turn) = turns.acquire().await {
+    // The first attempt never waits, so imports leave the permits to blocked namespaces.
+    let mut blocked: Option<LockWait<'_>> = None;
+    loop {
+        let lock_wait = match &mut blocked {
+            Some(queued) => queued.permit().await,
+            None => None,
+        };
+        // That permit replaces the turn, so locked logs leave the turns to other namespaces.
+        let _turn = if lock_wait.is_some() { None } else { turns.acquire().await.ok() };
         let Some(mut jobs) = waiting.take(&lane) else { return };
         jobs.retain(|job| job.permissions.call.timeout_error().is_none());
         let Some(first) = jobs.first() else { continue };
         let size = if first.runs_alone { 1 } else { jobs.len().min(MAX_BATCH_SIZE) };
         waiting.put_back(&lane, jobs.split_off(size));
-        // The first attempt never waits, so imports leave the permits to blocked namespaces.
-        let was_blocked = mem::take(&mut is_blocked);
-        let lock_wait = if was_blocked { lock_waits.try_acquire().ok() } else { None };
         let lock_mode = if lock_wait.is_some() { LockMode::Wait } else { LockMode::SkipLocked };
         let batch = run_batch(shared.store.clone(), namespace.clone(), jobs, lock_mode);
         // In a separate task, so that a panic fails only these callers and the queue continues.
         match tokio::spawn(batch).await {
             Ok(unanswered) => {
-                is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
+                let is_blocked = lock_mode == LockMode::SkipLocked && unanswered.len() == size;
+                let queued = blocked.take();
+                blocked = is_blocked.then(|| queued.unwrap_or_else(|| shared.store.lock_wait()));
                 waiting.put_back(&lane, unanswered);
-                if is_blocked && was_blocked {
-                    drop(turn);
-                    tokio::time::sleep(LOCK_RETRY_DELAY).await;
-                }
             }
             Err(panic) => tracing::error!(%panic, "a change of the tree panicked"),
         }

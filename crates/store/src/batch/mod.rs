@@ -1,6 +1,9 @@
 //! The reads and writes of a batch of commands, in one transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use approval_api::{
     digest::RequestHash,
@@ -26,13 +29,20 @@ use super::{
     },
     removed_passkeys, stops,
 };
-pub use crate::lock_mode::LockMode;
 use crate::workspaces;
+pub use crate::{
+    lock_mode::LockMode,
+    lock_wait::{LOCK_RETRY_TIMEOUT, LockWait},
+};
 
 pub(super) mod budgets;
 pub(super) mod lookup;
 pub mod related;
 pub(super) mod series;
+
+/// How long the shared batch waits for all its logs together. Another server's batch takes a few
+/// milliseconds.
+const SHARED_LOCK_WAIT: Duration = Duration::from_millis(100);
 
 /// The subjects of the commands in a batch.
 #[derive(Debug, Default)]
@@ -52,6 +62,8 @@ pub struct Subjects<'a> {
     pub found: BTreeSet<ApprovalKey>,
     /// The passkeys that the commands depend on.
     pub passkeys: Vec<Uuid>,
+    /// With [`LockMode::SkipLocked`]: wait up to 100 ms for the logs before skipping any.
+    pub waits_briefly: bool,
 }
 
 impl Subjects<'_> {
@@ -167,7 +179,13 @@ impl Store {
         let mut to_lock: BTreeSet<ApprovalKey> =
             subjects.named.union(&subjects.found).cloned().collect();
         loop {
-            let (tx, mut found) = self.lock(subjects, &to_lock, lock_mode).await?;
+            let (tx, mut found) =
+                match self.lock(subjects, &to_lock, lock_mode, subjects.waits_briefly).await {
+                    Err(StoreError::Busy(_)) if subjects.waits_briefly => {
+                        self.lock(subjects, &to_lock, lock_mode, false).await?
+                    }
+                    locked => locked?,
+                };
             let mut related = subjects.related(&tx, &found).await?;
             related.retain(|key| !to_lock.contains(key));
             let approvals = &mut found.snapshot.approvals;
@@ -214,12 +232,14 @@ impl Store {
         subjects: &Subjects<'_>,
         to_lock: &BTreeSet<ApprovalKey>,
         lock_mode: LockMode,
+        waits_briefly: bool,
     ) -> Result<(Transaction, BatchReads), StoreError> {
         // BEGIN is sent together with the locks.
         let tx = self.new_transaction().await?;
         let namespaces: Vec<&str> = subjects.namespaces.iter().map(Namespace::as_str).collect();
         let (lock_approvals, lock_logs) = match lock_mode {
             LockMode::Wait => (&approvals::LOCK, log::LOCK),
+            LockMode::SkipLocked if waits_briefly => (&approvals::TRY_LOCK, log::LOCK),
             LockMode::SkipLocked => (&approvals::TRY_LOCK, log::TRY_LOCK),
         };
         let [lock_approvals, lock_logs, heads] =
@@ -228,18 +248,28 @@ impl Store {
         // Read the time last: an approval that was counted as pending must not have expired
         // before it.
         let pipeline = async {
-            tokio::try_join!(
+            // Not `try_join!`: a timeout fails all later statements, and only its error says why.
+            let (begun, approvals, logs, looked_up, counts, heads) = tokio::join!(
                 biased;
-                tx.send_begin(),
+                tx.send_begin(waits_briefly.then_some(SHARED_LOCK_WAIT)),
                 approvals::read_for_verdicts(&tx, &lock_approvals, to_lock),
-                log::lock_for_batch(&tx, &lock_logs, &namespaces),
+                log::lock_for_batch(&tx, &lock_logs, &namespaces, lock_mode),
                 lookup::look_up(&tx, &lookup, &subjects.calls),
                 lookup::request_counts(&tx, &counts, &subjects.calls),
                 log::heads_and_time(&tx, &heads, &namespaces),
-            )
+            );
+            begun?;
+            Ok::<_, StoreError>((approvals?, logs?, looked_up?, counts?, heads?))
         };
-        let ((), locked, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
-            tx.pipelined(pipeline).await?;
+        let (locked, locked_logs, looked_up, counts, (mut heads, now, is_stopped)) =
+            match tx.pipelined(pipeline).await {
+                Err(busy @ StoreError::Busy(_)) if waits_briefly => {
+                    // Dropping the transaction would close its connection.
+                    tx.rollback().await?;
+                    return Err(busy);
+                }
+                read => read?,
+            };
         let has_lock = lock_mode == LockMode::SkipLocked || locked_logs.len() == namespaces.len();
         if heads.len() < namespaces.len() || !has_lock {
             tx.rollback().await?;

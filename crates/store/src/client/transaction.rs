@@ -131,9 +131,19 @@ impl Store {
 }
 
 impl Transaction {
-    /// Sends BEGIN, as the first statement of a pipeline.
-    pub(crate) async fn send_begin(&self) -> Result<(), StoreError> {
-        Ok(self.batch_execute(BEGIN).await?)
+    /// Sends BEGIN, as the first statement of a pipeline. `statement_timeout` replaces the usual
+    /// one until a statement sets it back.
+    pub(crate) async fn send_begin(
+        &self,
+        statement_timeout: Option<Duration>,
+    ) -> Result<(), StoreError> {
+        let statements = match statement_timeout {
+            Some(timeout) => {
+                &format!("{BEGIN}; SET LOCAL statement_timeout = {}", timeout.as_millis())
+            }
+            None => BEGIN,
+        };
+        Ok(self.batch_execute(statements).await?)
     }
 
     /// Commits. When this returns, the change is durable, also on the synchronous standby.

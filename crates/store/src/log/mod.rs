@@ -60,10 +60,12 @@ pub struct Position {
 }
 
 /// Locks some logs until the transaction ends, in the order of the parameter. So only one
-/// transaction at a time appends to a log.
+/// transaction at a time appends to a log. Later statements get the usual timeout, even if this one
+/// has had a shorter one.
 pub(super) const LOCK: &str = "-- lock_logs(): each as soon as it is free
 SELECT l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
-    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history
+    EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history,
+    set_config('statement_timeout', '5s', true)
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
@@ -169,16 +171,17 @@ pub(super) async fn lock_all(
     locked.iter().map(check).collect()
 }
 
-/// Like `lock_all`, for a batch. If another transaction holds a lock for too long, this fails with
+/// Like `lock_all`, for a batch. If one that waits finds a log locked for too long, it fails with
 /// [`StoreError::Unavailable`] instead of [`StoreError::Busy`]: every command would hit the same
 /// lock, so running them one by one would not help.
 pub(super) async fn lock_for_batch(
     tx: &Transaction,
     statement: &Statement,
     namespaces: &[&str],
+    lock_mode: LockMode,
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     lock_all(tx, statement, namespaces).await.map_err(|failure| match failure {
-        StoreError::Busy(why) => StoreError::Unavailable(why),
+        StoreError::Busy(why) if lock_mode == LockMode::Wait => StoreError::Unavailable(why),
         failure => failure,
     })
 }

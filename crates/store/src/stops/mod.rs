@@ -15,8 +15,7 @@ use uuid::Uuid;
 
 pub(crate) use self::covering::{add_stops_of_retries, of_approvals, of_calls};
 use super::{
-    Lease, Store, StoreError, client::rows::Columns, lock_mode::LockMode, log::append::LockedLog,
-    removed_passkeys,
+    Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog, removed_passkeys,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
@@ -255,7 +254,7 @@ impl Store {
 
     /// [`Error::LogLocked`] if another transaction holds the lock for too long.
     async fn lock_for_stop<'a>(&'a self, namespace: &'a Namespace) -> Result<LockedLog<'a>, Error> {
-        let locked = self.lock_log(namespace, &Default::default(), LockMode::Wait).await;
+        let locked = self.lock_log_for_stop(namespace).await;
         locked.map_err(|failure| match failure {
             StoreError::Busy(why) => {
                 tracing::warn!(%namespace, %why, "another session holds the event log's lock");

@@ -257,3 +257,4 @@ async fn stream_ends_when_its_credential_expires() {
     assert_eq!(refusal(&ended), (Code::Unauthenticated, "UNAUTHENTICATED".to_owned()));
     assert!(jiff::Timestamp::now() >= soon);
 }
+mod locked_logs;

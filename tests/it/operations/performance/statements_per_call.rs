@@ -37,7 +37,7 @@ const CONCURRENT_CALLS: usize = 64;
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
 const LOCK_APPROVALS: &str = "-- try_lock_approvals()";
-const LOCK_LOGS: &str = "-- try_lock_logs()";
+const LOCK_LOGS: &str = "-- lock_logs()";
 const HEADS_AND_TIME: &str = "-- heads_and_time()";
 
 /// The statements in a database, from PostgreSQL's log.

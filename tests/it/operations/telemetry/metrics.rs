@@ -205,13 +205,18 @@ async fn busy_pool_and_slow_feed_appear_in_metrics() {
     }
     let mut other = database.connect().await;
     let held = other.transaction().await.expect("begun");
-    let lock = "SELECT l.namespace FROM approval_authority.log_locks AS l FOR UPDATE";
+    // Locked rows would not exhaust the pool.
+    let lock = "LOCK TABLE approval_authority.log_locks";
     held.execute(lock, &[]).await.expect("locked");
     let asked: Vec<_> = (0..10)
         .map(|number| {
-            let backend = backend.clone();
-            let asked = in_namespace(number, "w2");
-            tokio::spawn(async move { backend.ask(asked).await })
+            let mut alice = alice.clone();
+            let stop = approval_client::proto::StopRequest {
+                namespace: format!("n{number}"),
+                reason: "a drill".to_owned(),
+                ..Default::default()
+            };
+            tokio::spawn(async move { alice.approvals.stop(stop).await })
         })
         .collect();
     let pool = |page: &BTreeMap<String, f64>| {

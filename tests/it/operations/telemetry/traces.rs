@@ -178,8 +178,8 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
 
     let mut other = database.connect().await;
     let lock = other.transaction().await.expect("begun");
-    let row = format!("SELECT FROM approval_authority.approvals WHERE id = '{held}' FOR UPDATE");
-    lock.execute(&row, &[]).await.expect("locked");
+    let log = "SELECT FROM approval_authority.log_locks FOR UPDATE";
+    lock.execute(log, &[]).await.expect("locked");
     let decide = tokio::spawn(async move { alice.approve(&held).await });
     database.until_a_lock_is_waited_for().await;
     let calls: Vec<_> = (1..=20)

@@ -4,7 +4,7 @@ use std::{
     collections::VecDeque,
     io,
     path::Path,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -26,6 +26,7 @@ const HEADER: usize = 5;
 /// Types of messages.
 const QUERY: u8 = b'Q';
 const UNLISTEN: &[u8] = b"Q\0\0\0\x0fUNLISTEN *\0";
+const ERROR_RESPONSE: u8 = b'E';
 const COMMAND_COMPLETE: u8 = b'C';
 
 /// How the relay handles a COMMIT.
@@ -46,6 +47,7 @@ pub(super) struct Faults {
     disrupted: watch::Sender<usize>,
     swallows: AtomicBool,
     unlistens: AtomicBool,
+    statement_timeouts: AtomicUsize,
 }
 
 impl Default for Faults {
@@ -55,6 +57,7 @@ impl Default for Faults {
             disrupted: watch::Sender::new(0),
             swallows: AtomicBool::new(false),
             unlistens: AtomicBool::new(false),
+            statement_timeouts: AtomicUsize::new(0),
         }
     }
 }
@@ -105,6 +108,11 @@ impl Relay {
     /// committed.
     pub fn disrupted(&self) -> usize {
         *self.shared.faults.disrupted.borrow()
+    }
+
+    /// How many statements PostgreSQL has cancelled. Lock timeouts have another code.
+    pub fn statement_timeouts(&self) -> usize {
+        self.shared.faults.statement_timeouts.load(Ordering::Relaxed)
     }
 
     /// Waits until `disrupted` has reached a number.
@@ -171,6 +179,9 @@ async fn server_to_client(
 ) -> io::Result<()> {
     loop {
         let message = read(&mut from, HEADER).await?;
+        if message[0] == ERROR_RESPONSE && String::from_utf8_lossy(&message).contains("C57014\0") {
+            faults.statement_timeouts.fetch_add(1, Ordering::Relaxed);
+        }
         let action = *action.lock();
         // The responses to the statements that were sent together with the COMMIT come first.
         let is_end = message[0] == COMMAND_COMPLETE

@@ -1,0 +1,97 @@
+//! Locked logs cost other tenants neither their connections nor repeated waits.
+
+use approval_client::proto::{PutWorkspaceRequest, RequireApprovalRequest, StopRequest, Workspace};
+use tokio::task::JoinSet;
+
+use crate::{
+    database::Database,
+    guarantees::fail_closed::stops::{is_stopped, stop},
+    harness::request,
+    poll,
+    relay::Relay,
+    server::{ServerBuilder, TestServer},
+};
+
+const LOCK: &str =
+    "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace LIKE 't%' FOR UPDATE";
+
+fn deletion(tenant: usize, workspace: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest {
+        namespace: format!("t{tenant}"),
+        ..request(workspace, "delete_workspace")
+    }
+}
+
+#[tokio::test]
+async fn few_connections_wait_however_many_logs_are_locked() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let admin = server.caller("admin").await;
+    for tenant in 0..24 {
+        backend.ask(deletion(tenant, "w1")).await.unwrap();
+    }
+    let holder = database.connect().await;
+    holder.batch_execute(LOCK).await.unwrap();
+    let mut calls = JoinSet::new();
+    for tenant in 0..24 {
+        let [backend, mut alice, mut admin] = [&backend, &alice, &admin].map(Clone::clone);
+        let namespace = format!("t{tenant}");
+        calls.spawn(async move {
+            match tenant % 3 {
+                0 => backend.ask(deletion(tenant, "w2")).await.map(drop),
+                1 => {
+                    let stop = StopRequest {
+                        namespace,
+                        reason: "a drill".to_owned(),
+                        ..Default::default()
+                    };
+                    alice.approvals.stop(stop).await.map(drop)
+                }
+                _ => {
+                    let workspace =
+                        Some(Workspace { namespace, id: "w3".to_owned(), ..Default::default() });
+                    admin
+                        .workspaces
+                        .put_workspace(PutWorkspaceRequest { workspace })
+                        .await
+                        .map(drop)
+                }
+            }
+        });
+    }
+    // Longer than the shared batch waits.
+    let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
+        AND wait_event_type = 'Lock' AND query_start < now() - interval '500 milliseconds'";
+    while database.count(waiting).await < 3 {
+        poll::pause().await;
+    }
+    backend.require("w1", "delete_workspace").await;
+    stop(&alice, "", "").await.expect("a neighbour's stop");
+    is_stopped(backend.ask(request("w1", "ungated")).await);
+    assert!(database.count(waiting).await <= 3);
+
+    drop(holder);
+    for result in calls.join_all().await {
+        result.expect("work without a permit is retried");
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn shared_batch_waits_only_once_for_a_stuck_log() {
+    let database = Database::new().await;
+    let relay = Relay::to_database(&database.url).await;
+    let server = ServerBuilder::new(&relay.url).start().await;
+    let backend = server.caller("backend").await;
+    backend.ask(deletion(0, "w1")).await.unwrap();
+    let holder = database.connect().await;
+    holder.batch_execute(LOCK).await.unwrap();
+    let before = relay.statement_timeouts();
+    for workspace in ["w2", "w3"] {
+        backend.ask(deletion(0, workspace)).await.expect_err("locked");
+        assert_eq!(relay.statement_timeouts() - before, 1);
+    }
+    drop(holder);
+    backend.ask(deletion(0, "w4")).await.expect("free again");
+}
