@@ -30,7 +30,7 @@ pub struct Figures {
     pub database: Costs,
 }
 
-/// The costs of one call: for the database, and the processor time of the first server.
+/// The costs of one call: for the database, and the processor time of the servers.
 #[derive(Clone, Copy, Default)]
 pub struct Costs {
     pub server_cpu: Duration,

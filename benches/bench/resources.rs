@@ -27,6 +27,11 @@ impl Bench {
         cpu_time(self.server_pid()).expect("a process")
     }
 
+    fn all_servers_cpu(&self) -> Duration {
+        let pids = self.servers.iter().filter_map(|server| server.process.id());
+        pids.filter_map(|pid| cpu_time(Pid::from_raw(pid.cast_signed()))).sum()
+    }
+
     /// The processor time of all processes of the database, also those that have ended.
     pub fn database_cpu(&self) -> Duration {
         let postmaster = self.cluster.pid().expect("running").to_string();
@@ -51,11 +56,11 @@ impl Bench {
         };
         let cpu = self.database_cpu();
         let written = wal().await;
-        let server_cpu = self.server_cpu();
+        let server_cpu = self.all_servers_cpu();
         let figures = measuring.await;
         let calls = u32::try_from(figures.calls).expect("fits");
         let cpu = self.database_cpu().saturating_sub(cpu) / calls;
-        let server_cpu = (self.server_cpu() - server_cpu) / calls;
+        let server_cpu = (self.all_servers_cpu() - server_cpu) / calls;
         let database =
             Costs { server_cpu, cpu, wal_bytes: (wal().await - written) / u64::from(calls) };
         Figures { database, ..figures }

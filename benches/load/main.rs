@@ -3,6 +3,7 @@
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
+//! `remote` selects the rows with several servers and a database that is 2 ms away.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -15,7 +16,9 @@ use serde_json::json;
 use tonic::transport::Endpoint;
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
+#[path = "../bench/mod.rs"]
 mod bench;
+mod remote;
 
 use bench::{
     Bench, CURRENT_BINARY, Caller, Deployment, all_selected, calls, is_selected,
@@ -51,11 +54,14 @@ cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls =
 #[tokio::main]
 async fn main() {
     if let Some(baseline) = std::env::var_os("BASELINE") {
+        if is_selected("remote") {
+            remote::compare(Path::new(&baseline)).await;
+        }
         return compare(Path::new(&baseline)).await;
     }
     let mut bench = Bench::start().await;
     let mut table = Table::default();
-    bench.connect().await.batch_execute(include_str!("bench/simple.sql")).await.unwrap();
+    bench.connect().await.batch_execute(include_str!("../bench/simple.sql")).await.unwrap();
     let on = best_connections(&bench).await;
     println!("{on} connections serve `simple` best\n\n{}", head());
     for callers in CALLERS {
