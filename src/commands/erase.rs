@@ -153,6 +153,7 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         namespace: namespace.clone(),
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::parse("the namespace was erased, and cannot be resumed")
             .map_err(anyhow::Error::msg)?,
@@ -160,7 +161,7 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         stop_time: Timestamp::now(),
         is_resumed: false,
     };
-    let stop = store.stop(stop, &[]).await?;
+    let stop = store.stop(stop).await?;
     let executor = Executor::new(store.clone());
     let cancelled =
         executor.cancel_open(namespace, Selection::All, |_| true, &stop.cancel_command()).await?;

@@ -60,11 +60,9 @@ impl ApprovalService {
         let people = caller.policy.people();
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
-        let stop = Stop { reason, ..stop };
-        let stop = commit(&self.store, &stop.namespace, caller, || {
-            self.store.stop(stop.clone(), &aliases)
-        })
-        .await?;
+        let stop = Stop { aliases, reason, ..stop };
+        let stop =
+            commit(&self.store, &stop.namespace, caller, || self.store.stop(stop.clone())).await?;
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
         Ok(stop)
@@ -239,6 +237,7 @@ pub(crate) fn parse_stop(
         namespace,
         workspace_id,
         requester,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: caller.principal.clone(),

@@ -93,6 +93,7 @@ mod tests {
             namespace: Namespace::default_namespace(),
             workspace_id: WorkspaceId::wildcard(),
             requester: Some(OnBehalfOf::parse(stopped).unwrap()),
+            aliases: Vec::new(),
             users: Vec::new(),
             reason: Text::empty(),
             stopped_by: principal.clone(),

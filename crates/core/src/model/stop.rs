@@ -15,6 +15,8 @@ pub struct Stop {
     pub workspace_id: WorkspaceId,
     /// A principal, or a name in `on_behalf_of`. `None`: everybody.
     pub requester: Option<OnBehalfOf>,
+    /// The lookup keys of that name, under the policy at the time of the stop.
+    pub aliases: Vec<String>,
     /// The principals that have used this name as an alias. Their tokens may omit it.
     pub users: Vec<Principal>,
     pub reason: Text,
@@ -32,8 +34,8 @@ pub struct StopEvent {
     pub workspace_id: WorkspaceId,
     /// As in [`Stop::requester`].
     pub requester: Option<OnBehalfOf>,
-    /// The lookup keys of that name under the policy at that time, so that an audit can
-    /// check the stop's row. Empty if the event resumes the stop.
+    /// As in [`Stop::aliases`], so that an audit can check the stop's row. Empty if the event
+    /// resumes the stop.
     pub aliases: Vec<String>,
     /// The reason of this event.
     pub reason: Text,
@@ -66,13 +68,18 @@ impl Stop {
             stop_id: self.id,
             workspace_id: self.workspace_id.clone(),
             requester: self.requester.clone(),
-            aliases: Vec::new(),
+            aliases: self.aliases.clone(),
             reason: self.reason.clone(),
             resumes: false,
             actor: self.stopped_by.clone(),
             passkeys: Vec::new(),
             time: self.stop_time,
         }
+    }
+
+    /// The event that records its end, without passkeys.
+    pub fn resume_event(&self, actor: Principal, reason: Text, time: Timestamp) -> StopEvent {
+        StopEvent { resumes: true, aliases: Vec::new(), actor, reason, time, ..self.event() }
     }
 
     /// Whether it applies to all workspaces.

@@ -24,7 +24,7 @@ const MAX_SCANNED_PAGES: usize = 20;
 
 macro_rules! stop {
     () => {
-        "s.id, s.namespace, s.workspace_id, s.requester, s.reason, s.stopped_by, s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
+        "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
     ARRAY(SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)) AS users"
     };
 }
@@ -108,10 +108,9 @@ impl Store {
     }
 
     /// Stops operations. The stop gets the time of the database, and is active from the commit
-    /// onwards. `aliases` are the keys of its name. Repeating a stop returns the existing one,
-    /// because the first response may have been lost. An erased namespace refuses other stops with
-    /// [`Error::Stopped`].
-    pub async fn stop(&self, stop: Stop, aliases: &[String]) -> Result<Stop, Error> {
+    /// onwards. Repeating a stop returns the existing one, because the first response may have been
+    /// lost. An erased namespace refuses other stops with [`Error::Stopped`].
+    pub async fn stop(&self, stop: Stop) -> Result<Stop, Error> {
         let log = self.lock_for_stop(&stop.namespace).await?;
         let tx = &log.tx;
         let time = log.now;
@@ -135,12 +134,11 @@ impl Store {
             Some(row) => Columns::of(row).get("create_time")?,
             None => None,
         };
-        let time = newest.map_or(time, |newest| newest.max(time));
-        let rest: [&(dyn ToSql + Sync); 3] = [&stop.id, &aliases, &time];
-        tx.with_timeout(tx.execute(INSERT, &[&identity[..], &rest[..]].concat())).await?;
-        log.commit(Entry::Stop(StopEvent { time, aliases: aliases.to_vec(), ..stop.event() }))
-            .await?;
-        Ok(Stop { stop_time: time, ..stop })
+        let stop =
+            Stop { stop_time: newest.map_or(time, |newest| newest.max(time)), ..stop.clone() };
+        insert(tx, &stop).await?;
+        log.commit(Entry::Stop(stop.event())).await?;
+        Ok(stop)
     }
 
     /// Resumes a stop.
@@ -172,9 +170,8 @@ impl Store {
             log.tx.rollback().await?;
             return Err(Error::StopNotFound);
         }
-        let actor = actor.clone();
-        let passkeys = passkeys.to_vec();
-        let event = StopEvent { resumes: true, actor, passkeys, reason, time, ..stop.event() };
+        let event = stop.resume_event(actor.clone(), reason, time);
+        let event = StopEvent { passkeys: passkeys.to_vec(), ..event };
         Ok(log.commit(Entry::Stop(event)).await?)
     }
 
@@ -265,6 +262,22 @@ impl Store {
     }
 }
 
+/// Stores an active stop. The same transaction must append its event.
+pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
+    let parameters: [&(dyn ToSql + Sync); 8] = [
+        &stop.namespace.as_str(),
+        &stop.workspace_id.as_str(),
+        &stop.requester.as_ref().map(OnBehalfOf::as_str),
+        &stop.reason.as_str(),
+        &stop.stopped_by.as_str(),
+        &stop.id,
+        &stop.aliases,
+        &stop.stop_time,
+    ];
+    tx.rows(INSERT, &parameters).await?;
+    Ok(())
+}
+
 /// The stops of a namespace that are not over, or that began at `since` or later.
 pub(super) async fn effective_or_recent(
     on: &Lease,
@@ -281,6 +294,7 @@ pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
         namespace: columns.parse("namespace", Namespace::parse)?,
         workspace_id: columns.parse("workspace_id", WorkspaceId::parse)?,
         requester: columns.get::<Option<&str>>("requester")?.map(OnBehalfOf::stored),
+        aliases: columns.get("aliases")?,
         reason: columns.parse("reason", Text::parse)?,
         stopped_by: columns.parse("stopped_by", Principal::parse)?,
         stop_time: columns.get("stop_time")?,

@@ -3,10 +3,7 @@
 use std::slice;
 
 use approval_api::names::{Namespace, Principal, Text};
-use approval_core::approval::{
-    Entry,
-    stop::{Stop, StopEvent},
-};
+use approval_core::approval::{Entry, stop::Stop};
 use tokio_postgres::types::ToSql;
 
 use super::stop;
@@ -118,9 +115,7 @@ impl Store {
         let mut entries = Vec::new();
         for row in &tx.rows(RESUME, &[&names, &ids, &time]).await? {
             let resumed = stop(&Columns::of(row))?;
-            let actor = owner.clone();
-            let reason = reason.clone();
-            let event = StopEvent { resumes: true, actor, reason, time, ..resumed.event() };
+            let event = resumed.resume_event(owner.clone(), reason.clone(), time);
             entries.push((resumed.namespace, Entry::Stop(event)));
         }
         self.commit_events(tx, heads, &entries).await?;

@@ -145,7 +145,7 @@ async fn erasure_needs_the_owner_and_the_name() {
     owner.erase_namespace(&namespace, |_| {}).await.expect_err("it is not stopped");
     let ordinary = owner.active_stops_in(&namespace).await.unwrap().remove(0);
     let forged = Stop { id: Stop::PERMANENT_ID, requester: None, ..ordinary };
-    site.database.store().stop(forged, &[]).await.expect_err("the service's login cannot");
+    site.database.store().stop(forged).await.expect_err("the service's login cannot");
     assert_eq!(stops(&server.caller("alice").await).await.len(), 1);
     assert_eq!(site.stored_among(&private).await, private);
     assert!(!site.file("removals.jsonl").exists());

@@ -185,13 +185,14 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
         namespace: Namespace::default_namespace(),
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: principal("alice"),
         stop_time: jiff::Timestamp::now(),
         is_resumed: false,
     };
-    let stop = service.store.stop(everything, &[]).await.expect("stopped");
+    let stop = service.store.stop(everything).await.expect("stopped");
     let refused = service.require(call()).await;
     assert!(matches!(refused, Err(Error::Stopped { .. })), "{refused:?}");
     service.store.resume(&stop, &principal("alice"), &[], Text::empty()).await.expect("lifted");

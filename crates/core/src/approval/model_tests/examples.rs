@@ -48,6 +48,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
         namespace: Namespace::default_namespace(),
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),

@@ -9,6 +9,7 @@ fn active(stop_time: Timestamp) -> Stop {
         namespace: Namespace::default_namespace(),
         workspace_id: WorkspaceId::wildcard(),
         requester: None,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::parse("Incident").unwrap(),
         stopped_by: example_principal("alice"),

@@ -14,6 +14,7 @@ fn active_stop(workspace_id: WorkspaceId) -> Stop {
         namespace: Namespace::default_namespace(),
         workspace_id,
         requester: None,
+        aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
         stopped_by: example_principal("alice"),
