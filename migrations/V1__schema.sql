@@ -455,6 +455,8 @@ COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private
 COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
 CREATE INDEX events_consume_time_idx ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
 COMMENT ON INDEX approval_authority.events_consume_time_idx IS 'Finds the approvals that ran in a period but were requested before it';
+CREATE INDEX events_stop_idx ON approval_authority.events (stop_id, namespace, revision) WHERE stop_id IS NOT NULL;
+COMMENT ON INDEX approval_authority.events_stop_idx IS 'Finds the events of a stop';
 
 CREATE TABLE approval_authority.budget_uses (
     namespace    text COLLATE "C" NOT NULL,
@@ -527,7 +529,7 @@ COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the 
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
 COMMENT ON COLUMN approval_authority.workspaces.tags IS 'Its own tags, sorted. Conditions also read those of its ancestors';
 COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps its place for roles and events, but takes no requests or children';
-COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a stop that it has moved away from';
+COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a resumed stop that it has moved away from';
 COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
 
 CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id, is_deleted);
@@ -1375,15 +1377,15 @@ BEGIN
         AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently' USING ERRCODE = 'insufficient_privilege';
     END IF;
-    SELECT e.type, e.stop_id INTO event FROM approval_authority.events AS e
-    WHERE e.namespace = NEW.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1;
-    IF (event.stop_id = NEW.id AND event.type = CASE WHEN NEW.resume_time IS NULL THEN 'STOPPED' ELSE 'RESUMED' END) IS NOT TRUE THEN
+    SELECT e.type, e.xmin = pg_current_xact_id()::xid AS is_new INTO event FROM approval_authority.events AS e
+    WHERE e.namespace = NEW.namespace AND e.stop_id = NEW.id ORDER BY e.revision DESC LIMIT 1;
+    IF (event.is_new AND event.type = CASE WHEN NEW.resume_time IS NULL THEN 'STOPPED' ELSE 'RESUMED' END) IS NOT TRUE THEN
         RAISE EXCEPTION 'stop % lacks an event of its change', NEW.id USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that the last event of the log records a stop that begins or ends';
+COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that an event of the same transaction records a stop that begins or ends';
 CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();

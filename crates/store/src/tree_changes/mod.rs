@@ -144,6 +144,9 @@ impl TreeTransaction<'_> {
         for update in plan.updates {
             self.update(update).await?;
         }
+        for stop in plan.stops {
+            self.add_stop(stop.with_id(Uuid::new_v4())).await?;
+        }
         if let Some(parent) = &plan.escalate_to {
             let open = self.reads.open.get(id).cloned().unwrap_or_default();
             self.run(open, |key| Step::Escalate { key, parent }).await?;
@@ -216,8 +219,15 @@ impl TreeTransaction<'_> {
         Ok(())
     }
 
+    async fn add_stop(&mut self, stop: Stop) -> Result<(), StoreError> {
+        stops::insert(&self.log.tx, &stop).await?;
+        self.unwritten_events.push((self.log.namespace.clone(), Entry::Stop(stop.event())));
+        self.stops.push(Arc::new(stop));
+        Ok(())
+    }
+
     async fn flush(&mut self) -> Result<(), StoreError> {
-        if self.unwritten_nodes.is_empty() {
+        if self.unwritten_nodes.is_empty() && self.unwritten_events.is_empty() {
             return Ok(());
         }
         let (ids, rows): (Vec<_>, Vec<_>) =

@@ -24,20 +24,11 @@ async fn stop_refuses_no_deletion_and_keeps_the_tombstone() {
     admin.delete_workspace("w1", false).await.unwrap();
     assert_eq!(scene.cause(&second).await, Some(CancellationCause::WorkspaceDeleted));
 
-    assert_reason(admin.put_workspace("w1", "other").await, "STOPPED");
-    admin.put_workspace("w1", "tree").await.unwrap();
+    admin.put_workspace("w1", "other").await.unwrap();
     let by_agent =
         RequireApprovalRequest { on_behalf_of: "agent-7".into(), ..request("w1", DELETE) };
     assert_reason(backend.ask(by_agent).await, "STOPPED");
     admin.delete_workspace("root", true).await.expect("a stopped descendant is deleted too");
-}
-
-#[tokio::test]
-async fn stop_refuses_only_a_move_that_leaves_it() {
-    let scene = Scene::new().await;
-    stop(&scene.alice, "root", "").await.unwrap();
-    scene.admin.put_workspace("w1", "other").await.unwrap();
-    assert_reason(scene.admin.put_workspace("w1", "").await, "STOPPED");
 }
 
 #[tokio::test]

@@ -17,6 +17,7 @@ mod batching;
 mod deleting;
 mod mirroring;
 mod moving;
+mod stops;
 mod tags;
 
 const LOCK_LOG: &str = "SELECT namespace FROM approval_authority.log_locks FOR UPDATE";

@@ -236,8 +236,6 @@ async fn stop_is_scoped_to_its_workspaces_and_its_requester() {
             ask(workspace, action, name).await.expect("not stopped");
         }
     }
-    // A workspace cannot be moved out of the stopped subtree.
-    is_stopped(admin.put_workspace("leaf", "").await);
     admin.put_workspace("branch", "").await.expect("it moves with all below it");
     admin.put_workspace("branch", "tree").await.expect("and back");
     let refused = resume(&secrets, &stopped).await.expect_err("not theirs");

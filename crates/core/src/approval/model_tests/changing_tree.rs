@@ -4,11 +4,12 @@
 
 use std::sync::Arc;
 
-use approval_api::names::Tag;
+use approval_api::names::{OnBehalfOf, Tag};
 
 use super::*;
 use crate::approval::{
     CancelCause,
+    people::People,
     tree::{Change, ChangeKind},
     workspace::Placement,
 };
@@ -32,6 +33,7 @@ struct TreeState {
     /// How many approvals existed when a stop of the leaf began.
     before_stop: usize,
     has_left_active_stop: bool,
+    has_stop_refused_change: bool,
     left: StepsLeft,
 }
 
@@ -43,8 +45,10 @@ enum TreeStep {
     Put(&'static str, &'static str),
     Delete(&'static str),
     TagRoot,
-    StopTeam,
+    /// For one requester, or for everybody.
+    StopTeam(Option<&'static str>),
     Resume,
+    ResumeCarried,
     EndCooldown,
 }
 
@@ -61,9 +65,19 @@ impl TreeState {
         self.world.tree.0[&id("leaf")].is_deleted
     }
 
-    fn is_stopped(&self) -> bool {
-        let path = self.placement().path;
-        self.world.stop.iter().any(|stop| !stop.is_resumed && stop.is_on_path(&path, false))
+    fn is_stopped(&self, requester: &str) -> bool {
+        let requester = Actor { principal: example_principal(requester), alias: None };
+        let stops = self.world.stops_of(&id("leaf"));
+        stops
+            .iter()
+            .any(|stop| !stop.is_resumed && stop.applies_to(&requester, None, &People::default()))
+    }
+
+    /// The approvals that the team's stop covered when it began.
+    fn stopped_approvals(&self) -> impl Iterator<Item = &Approval> {
+        self.world.approvals[..self.before_stop].iter().filter(|approval| {
+            self.world.stop.iter().any(|stop| stop.applies_to_request(approval, &People::default()))
+        })
     }
 
     fn call(&self, requester: &str) -> Require {
@@ -86,17 +100,20 @@ impl TreeState {
     fn change(&mut self, name: &str, kind: ChangeKind) -> Option<()> {
         let old_placement = self.placement();
         let was_deleted = self.is_deleted();
-        let was_stopped = self.is_stopped();
-        self.world
-            .change_tree(&Change { id: id(name), kind, actor: example_principal("admin") })
-            .ok()?;
+        let stopped: Vec<_> = REQUESTERS.into_iter().filter(|name| self.is_stopped(name)).collect();
+        let change = Change { id: id(name), kind, actor: example_principal("admin") };
+        match self.world.change_tree(&change) {
+            Ok(()) => {}
+            Err(Error::Stopped { .. }) => self.has_stop_refused_change = true,
+            Err(_) => return None,
+        }
         if self.placement() != old_placement || self.is_deleted() != was_deleted {
             self.before_change = self.world.approvals.len();
         }
         if was_deleted && !self.is_deleted() {
             self.before_revival = self.world.approvals.len();
         }
-        self.has_left_active_stop |= was_stopped && !self.is_stopped();
+        self.has_left_active_stop |= stopped.iter().any(|name| !self.is_stopped(name));
         Some(())
     }
 
@@ -120,6 +137,7 @@ impl Model for ChangingTree {
             has_acted_wrongly: false,
             before_stop: 0,
             has_left_active_stop: false,
+            has_stop_refused_change: false,
             left: StepsLeft(self.max_steps),
         }]
     }
@@ -133,7 +151,10 @@ impl Model for ChangingTree {
         steps.extend(places.map(|(name, parent)| TreeStep::Put(name, parent)));
         steps.extend(REQUESTERS.map(TreeStep::Ask));
         steps.push(TreeStep::TagRoot);
-        steps.push(if state.world.stop.is_none() { TreeStep::StopTeam } else { TreeStep::Resume });
+        steps.extend(match state.world.stop {
+            None => [None, Some("sam")].map(TreeStep::StopTeam),
+            Some(_) => [TreeStep::Resume, TreeStep::ResumeCarried],
+        });
         for (index, approval) in state.world.approvals.iter().enumerate() {
             steps.extend(Decision::ALL.iter().map(|&decision| TreeStep::Decide(index, decision)));
             if approval.status.cooldown_end > Some(state.world.now) {
@@ -181,14 +202,18 @@ impl Model for ChangingTree {
                     ChangeKind::Put { parent_id: None, display_name: String::new(), tags },
                 )?;
             }
-            TreeStep::StopTeam => {
-                after.world.stop =
-                    Some(Stop { workspace_id: id("team"), ..stop_of_everything(before.world.now) });
-                if after.is_stopped() {
+            TreeStep::StopTeam(requester) => {
+                after.world.stop = Some(Stop {
+                    workspace_id: id("team"),
+                    requester: requester.map(OnBehalfOf::stored),
+                    ..stop_of_everything(before.world.now)
+                });
+                if after.is_stopped("sam") {
                     after.before_stop = before.world.approvals.len();
                 }
             }
             TreeStep::Resume => after.world.stop.as_mut()?.is_resumed = true,
+            TreeStep::ResumeCarried => after.world.carried_stops.last_mut()?.is_resumed = true,
             TreeStep::EndCooldown => after.world.now += COOLDOWN,
         }
         (after != *before).then_some(after)
@@ -222,11 +247,16 @@ impl Model for ChangingTree {
                             && state.world.stop.is_none()
                             && state.world.tree.0[&id("leaf")].replay_cutoff.is_none()
                     };
-                    !approvals[..state.before_revival.max(state.before_stop)].iter().any(replays)
+                    !approvals[..state.before_revival].iter().any(replays)
+                        && !state.stopped_approvals().any(replays)
                         && approvals.iter().filter(must_replay).all(replays)
                 },
             ),
             always("no change leaves an active stop", |_, state| !state.has_left_active_stop),
+            always("no stop refuses a change", |_, state| !state.has_stop_refused_change),
+            always("moving back and forth adds no duplicate stop", |_, state| {
+                state.world.carried_stops.iter().filter(|stop| !stop.is_resumed).count() <= 1
+            }),
             always("a deletion is never refused", |_, state| {
                 state.clone().change("leaf", ChangeKind::Delete { force: false }).is_some()
             }),
@@ -253,6 +283,11 @@ impl Model for ChangingTree {
             }),
             sometimes("a move cancels", |_, state| {
                 state.causes().any(|cause| cause == CancelCause::WorkspaceMoved)
+            }),
+            sometimes("a move carries the stop of one requester", |_, state| {
+                !state.world.carried_stops.is_empty()
+                    && state.is_stopped("sam")
+                    && !state.is_stopped("kim")
             }),
             sometimes("a tag cancels", |_, state| {
                 state.causes().any(|cause| cause == CancelCause::WorkspaceTagsChanged)

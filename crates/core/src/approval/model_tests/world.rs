@@ -36,6 +36,8 @@ pub(super) struct World {
     /// Shared, because few steps change it.
     pub(super) tree: Arc<Tree>,
     pub(super) stop: Option<Stop>,
+    /// The stops that moves have created.
+    pub(super) carried_stops: Vec<Stop>,
     pub(super) uses: Vec<BudgetUseEvent>,
     pub(super) blocks: BTreeMap<BlockKey, Timestamp>,
     pub(super) series: BTreeMap<SeriesKey, Series>,
@@ -58,6 +60,7 @@ impl World {
             approvals: Vec::new(),
             tree: initial_tree().into(),
             stop: None,
+            carried_stops: Vec::new(),
             uses: Vec::new(),
             blocks: BTreeMap::new(),
             series: BTreeMap::new(),
@@ -143,8 +146,8 @@ impl World {
 
     /// Changes the tree and cancels approvals, as the store does in one transaction.
     pub(super) fn change_tree(&mut self, change: &Change) -> Result<(), Error> {
-        let stop = self.stop.clone().map(Arc::new);
-        let plan = self.tree.plan(change, stop.as_slice(), &|_| true, self.now)?;
+        let stops: Vec<_> = self.stops().cloned().map(Arc::new).collect();
+        let plan = self.tree.plan(change, &stops, &|_| true, self.now)?;
         if let Some((command, subtree)) = &plan.cancel {
             for index in 0..self.approvals.len() {
                 if subtree.contains(&self.approvals[index].request.operation.workspace_id) {
@@ -153,6 +156,10 @@ impl World {
             }
         }
         Arc::make_mut(&mut self.tree).apply(&plan);
+        for stop in plan.stops {
+            let id = Uuid::from_u128(self.carried_stops.len() as u128 + 1);
+            self.carried_stops.push(stop.with_id(id));
+        }
         Ok(())
     }
 
@@ -274,11 +281,15 @@ impl World {
         same.filter_map(|denied| self.lifted_denials.get(&denied.key())).cloned().collect()
     }
 
-    fn stops_of(&self, workspace: &WorkspaceId) -> Vec<Arc<Stop>> {
+    fn stops(&self) -> impl Iterator<Item = &Stop> {
+        self.stop.iter().chain(&self.carried_stops)
+    }
+
+    pub(super) fn stops_of(&self, workspace: &WorkspaceId) -> Vec<Arc<Stop>> {
         let covers = |stop: &&Stop| {
             stop.is_everywhere() || stop.is_on_path(&self.tree.path(workspace), false)
         };
-        self.stop.iter().filter(covers).cloned().map(Arc::new).collect()
+        self.stops().filter(covers).cloned().map(Arc::new).collect()
     }
 
     /// Pending approvals that count towards a call's limit.

@@ -12,6 +12,8 @@ use std::{collections::BTreeMap, iter, sync::Arc};
 use approval_api::names::{Principal, WorkspaceId};
 use jiff::Timestamp;
 
+pub use self::stops::CarriedStop;
+use self::stops::{carry_stops, cutoff_after_move};
 use super::{
     CancelCause,
     stop::Stop,
@@ -19,6 +21,8 @@ use super::{
     workspace::{MAX_DEPTH, MovePaths, Placement, Tags, WorkspaceEvent, WorkspaceEventKind},
 };
 use crate::error::Error;
+
+mod stops;
 
 const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
@@ -62,6 +66,7 @@ pub struct Plan {
     /// The command for every open approval in these workspaces.
     pub cancel: Option<(Command, Vec<WorkspaceId>)>,
     pub updates: Vec<NodeUpdate>,
+    pub stops: Vec<CarriedStop>,
     /// The parent of a newly registered workspace. The workspace's pending requests escalate to it.
     pub escalate_to: Option<WorkspaceId>,
 }
@@ -119,9 +124,8 @@ impl Tree {
     ///
     /// # Errors
     ///
-    /// [`Error::RoleMissing`] without the necessary roles. [`Error::Stopped`] if a move would take
-    /// the workspace out of a stop, or the namespace was erased. The other errors say why the tree
-    /// cannot have the new shape.
+    /// [`Error::RoleMissing`] without the necessary roles. [`Error::Stopped`] if the namespace was
+    /// erased. The other errors say why the tree cannot have the new shape.
     pub fn plan(
         &self,
         change: &Change,
@@ -213,7 +217,8 @@ impl Tree {
         };
         let mut current = old.clone();
         if old.parent_id != new.parent_id {
-            let cutoff = cutoff_after_move(paths, stops)?;
+            plan.stops = carry_stops(change, paths, stops, now)?;
+            let cutoff = cutoff_after_move(paths, stops);
             new.replay_cutoff = new.replay_cutoff.max(cutoff);
             current.parent_id.clone_from(&new.parent_id);
             let event = Some(WorkspaceEvent {
@@ -294,7 +299,7 @@ impl Tree {
         });
         let updates = updates.collect();
         let cancel = Some((change.cancel_command(CancelCause::WorkspaceDeleted), subtree));
-        Ok(Plan { cancel, updates, escalate_to: None })
+        Ok(Plan { cancel, updates, ..Plan::default() })
     }
 
     /// A subtree with its tombstones: the root, its children, their children, and so on.
@@ -339,19 +344,6 @@ impl Change {
             actor: self.actor.clone(),
             time: now,
         }
-    }
-}
-
-/// The start time of the latest stop that a move leaves behind. The gate no longer finds that stop,
-/// so the subtree must remember which idempotency keys it invalidated. Fails if such a stop is
-/// still active.
-fn cutoff_after_move(paths: &MovePaths, stops: &[Arc<Stop>]) -> Result<Option<Timestamp>, Error> {
-    let left_behind = stops.iter().filter(|stop| {
-        paths.from.contains(&stop.workspace_id) && !paths.to.contains(&stop.workspace_id)
-    });
-    match left_behind.clone().find(|stop| !stop.is_resumed) {
-        Some(stop) => Err(Error::stopped(stop)),
-        None => Ok(left_behind.map(|stop| stop.stop_time).max()),
     }
 }
 

@@ -65,6 +65,8 @@ pub struct Stops {
     /// When a refresh last timed out. The call that refreshes on behalf of all others holds the
     /// lock.
     waited: Arc<Mutex<Option<Duration>>>,
+    /// Held during [`Self::read_shared`].
+    shared_read: Arc<Mutex<()>>,
 }
 
 impl StopCache {
@@ -110,6 +112,7 @@ impl Stops {
             cache: Arc::new(watch::channel(StopCache::default()).0),
             max_staleness,
             waited: Arc::default(),
+            shared_read: Arc::default(),
         }
     }
 
@@ -184,17 +187,32 @@ impl Stops {
             if let Some(stop) = everywhere.first() {
                 return Err(Error::stopped(stop));
             }
-            for workspace in operation.workspaces(proxied).filter(|_| !below.is_empty()) {
+            if below.is_empty() {
+                return Ok(());
+            }
+            for workspace in operation.workspaces(proxied) {
                 let path = self.store.path(namespace, workspace).await?;
                 if let Some(stop) = below.iter().find(|stop| stop.is_on_path(&path, ignores_case)) {
                     return Err(Error::stopped(stop));
                 }
             }
-            // Reading the tree may have been slow, and there may be a new stop by now.
-            if below.is_empty() || self.active().await?.of(namespace) == stops.as_slice() {
+            // The stops must be at least as new as the tree. A workspace that has just moved out of
+            // a stop has one of its own, which the cache may lack.
+            self.read_shared().await?;
+            if self.active().await?.of(namespace) == stops.as_slice() {
                 return Ok(());
             }
         }
+    }
+
+    /// Like [`Self::read`], but concurrent calls share one statement and one connection.
+    async fn read_shared(&self) -> Result<(), StoreError> {
+        let called = uptime();
+        let _turn = self.shared_read.lock().await;
+        if self.cache.borrow().read > called {
+            return Ok(());
+        }
+        self.read().await
     }
 
     /// Polls the stops forever, and closes the approvals that are older than a stop.

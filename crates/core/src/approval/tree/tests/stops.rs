@@ -1,6 +1,6 @@
 //! Changes during and after a stop.
 
-use approval_api::names::{Namespace, Text};
+use approval_api::names::{Namespace, OnBehalfOf, Text};
 use uuid::Uuid;
 
 use super::*;
@@ -31,16 +31,74 @@ fn refusal_during(stop: &Stop, change: &Change) -> Option<Error> {
     send_with_stops(&mut example_tree(), change, &[Arc::new(stop.clone())]).err()
 }
 
+fn stop_in_staging(requester: &str, alias: &str) -> Arc<Stop> {
+    Arc::new(Stop {
+        requester: Some(OnBehalfOf::parse(requester).unwrap()),
+        aliases: vec![alias.to_owned()],
+        reason: Text::parse("a secret of staging").unwrap(),
+        ..active_stop(id("staging"))
+    })
+}
+
+/// The stops that `w1` gets when it moves from `staging` to `prod`.
+fn carried(stops: &[Arc<Stop>]) -> Vec<Arc<Stop>> {
+    let plan = send_with_stops(&mut example_tree(), &put("w1", Some("prod")), stops).unwrap();
+    plan.stops.into_iter().map(|stop| Arc::new(stop.with_id(Uuid::from_u128(1)))).collect()
+}
+
 #[test]
-fn a_stop_refuses_only_a_move_that_leaves_it() {
-    let change = put("w1", Some("prod"));
-    let stop = active_stop(id("staging"));
-    assert_eq!(refusal_during(&stop, &change), Some(Error::stopped(&stop)));
-    assert_eq!(refusal_during(&stop, &delete("w1")), None);
+fn a_move_carries_only_the_active_stops_that_it_leaves() {
+    assert_eq!(carried(&[active_stop(id("staging")).into()]).len(), 1);
+    assert_eq!(carried(&[resumed_stop("staging", EARLIER)]), []);
     for scope in [id("w1"), id("root"), id("prod"), id("w2"), WorkspaceId::wildcard()] {
-        let stop = active_stop(scope);
-        assert_eq!(refusal_during(&stop, &change), None, "{stop:?}");
+        assert_eq!(carried(&[active_stop(scope).into()]), []);
     }
+}
+
+#[test]
+fn stops_of_one_requester_become_one_with_all_their_aliases() {
+    let originals = [stop_in_staging("sam", "jones"), stop_in_staging("sam", "smith")];
+    let reason = format!("the workspace was moved out of stop {} and 1 more", Uuid::nil());
+    let expected = Stop {
+        id: Uuid::from_u128(1),
+        workspace_id: id("w1"),
+        aliases: vec!["jones".to_owned(), "smith".to_owned()],
+        reason: Text::parse(&reason).unwrap(),
+        stopped_by: example_principal("admin"),
+        stop_time: NOW,
+        ..Stop::clone(&originals[0])
+    };
+    assert_eq!(carried(&originals), [Arc::new(expected)]);
+}
+
+#[test]
+fn only_an_equivalent_stop_of_the_workspace_replaces_a_carried_one() {
+    let original = stop_in_staging("sam", "jones");
+    let own = Stop { workspace_id: id("w1"), ..Stop::clone(&original) };
+    assert_eq!(carried(&[original.clone(), own.clone().into()]), []);
+    for other in [
+        Stop { is_resumed: true, ..own.clone() },
+        Stop { aliases: Vec::new(), ..own.clone() },
+        Stop { requester: None, ..own.clone() },
+        Stop { workspace_id: id("prod"), ..own },
+    ] {
+        assert_eq!(carried(&[original.clone(), other.clone().into()]).len(), 1, "{other:?}");
+    }
+}
+
+#[test]
+fn more_than_ten_requesters_become_one_stop_for_everybody() {
+    let stops: Vec<_> = (0..11).map(|n| stop_in_staging(&format!("agent-{n}"), "bot")).collect();
+    assert_eq!(carried(&stops[..10]).len(), 10);
+    let merged = carried(&stops);
+    assert!(matches!(&merged[..], [stop] if stop.requester.is_none()), "{merged:?}");
+    assert_eq!(carried(&[stops, merged].concat()), [], "a second move adds no duplicate");
+}
+
+#[test]
+fn a_carried_stop_is_not_older_than_its_original() {
+    let ahead = Stop { stop_time: Timestamp::MAX, ..active_stop(id("staging")) };
+    assert_eq!(carried(&[ahead.into()])[0].stop_time, Timestamp::MAX);
 }
 
 #[test]

@@ -1,0 +1,124 @@
+//! No stop refuses a change of the tree, and no change escapes a stop.
+
+use std::time::Duration;
+
+use approval_api::names::{Namespace, WorkspaceId};
+use approval_core::{
+    approval::{
+        people::{Actor, People},
+        tree::{Change, ChangeKind},
+    },
+    error::Error,
+};
+use approval_engine::background::stops::{StopSubject, Stops};
+use approval_store::batch::LockMode;
+
+use super::*;
+use crate::{
+    database::connect,
+    guarantees::fail_closed::stops::stops,
+    service::{call, principal},
+};
+
+fn request_for(person: &str, workspace: &str) -> RequireApprovalRequest {
+    RequireApprovalRequest { on_behalf_of: person.to_owned(), ..request(workspace, DELETE) }
+}
+
+async fn stops_of(caller: &Caller, workspace: &str) -> Vec<proto::Stop> {
+    stops(caller).await.into_iter().filter(|stop| stop.workspace_id == workspace).collect()
+}
+
+#[tokio::test]
+async fn stop_does_not_let_the_old_lead_keep_a_workspace() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, .. } = &scene;
+    backend.ask(with_key("refund")).await.unwrap();
+    stop(lead, "tree", "nobody").await.unwrap();
+    admin.put_workspace("w1", "other").await.unwrap();
+
+    let held = id(&backend.require("w1", DELETE).await);
+    lead.decide(&held, proto::Decision::Approve).await.expect_err("w1 has other approvers");
+    assert!(backend.ask(with_key("refund")).await.unwrap().replayed);
+}
+
+#[tokio::test]
+async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, alice, .. } = &scene;
+    admin.put_workspace("child", "w1").await.unwrap();
+    let original = stop(lead, "tree", "sam").await.unwrap();
+    stop(lead, "tree", "kim").await.unwrap();
+    let new_reader = scene.server.caller("stranger").await;
+    let mut stream = new_events(&new_reader).await;
+    admin.put_workspace("w1", "other").await.unwrap();
+    for expected in [EventType::WorkspaceMoved, EventType::Stopped, EventType::Stopped] {
+        assert_eq!(next_event(&mut stream).await.r#type(), expected);
+    }
+    for parent in ["tree", "other"] {
+        admin.put_workspace("w1", parent).await.unwrap();
+    }
+
+    let carried = stops(&new_reader).await;
+    assert_eq!(carried.len(), 2);
+    let sams = carried.iter().find(|stop| stop.requester == "sam").unwrap();
+    assert_eq!(sams.stopped_by, "tokens:admin");
+    assert_eq!(sams.reason, format!("the workspace was moved out of stop {original}"));
+    let with_aliases = "SELECT count(*) FROM approval_authority.stops WHERE aliases = '{sam,sam@}'";
+    assert_eq!(scene.database.count(with_aliases).await, 2);
+
+    resume(lead, &original).await.unwrap();
+    assert_reason(resume(lead, &sams.id).await, "ROLE_MISSING");
+    assert_reason(backend.ask(request_for("sam", "child")).await, "STOPPED");
+    resume(alice, &sams.id).await.unwrap();
+    backend.ask(request_for("sam", "child")).await.unwrap();
+    assert_reason(backend.ask(request_for("kim", "child")).await, "STOPPED");
+}
+
+#[tokio::test]
+async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
+    let scene = Scene::new().await;
+    scene.admin.put_workspace("child", "w1").await.unwrap();
+    stop(&scene.lead, "tree", "").await.unwrap();
+    let changes = ["w1", "child"].map(|name| Change {
+        id: WorkspaceId::parse(name).unwrap(),
+        kind: ChangeKind::Put { parent_id: None, display_name: String::new(), tags: None },
+        actor: principal("admin"),
+    });
+    let store = scene.database.store();
+    let namespace = Namespace::default_namespace();
+    let mut tx =
+        store.begin_tree_changes(&namespace, &changes.each_ref(), LockMode::Wait).await.unwrap();
+    for change in &changes {
+        let plan = tx.plan(change, &|_| true).unwrap();
+        tx.apply(&change.id, plan, &People::default()).await.unwrap();
+    }
+    tx.commit().await.unwrap();
+    assert_eq!(stops_of(&scene.alice, "child").await.len(), 1);
+}
+
+#[tokio::test]
+async fn ungated_call_stays_stopped_before_its_server_polls_the_carried_stop() {
+    let scene = Scene::new().await;
+    stop(&scene.lead, "tree", "").await.unwrap();
+    let cache = Stops::new(&scene.database.store(), Duration::MAX);
+    cache.read().await.unwrap();
+    scene.admin.put_workspace("w1", "other").await.unwrap();
+
+    let call = call();
+    let requester = Actor { principal: principal("backend"), alias: None };
+    let subject = StopSubject { requester, on_behalf_of: None, people: &People::default() };
+    let checked = cache.check(&call.namespace, &call.operation, None, &subject).await;
+    assert!(matches!(checked, Err(Error::Stopped { .. })), "{checked:?}");
+}
+
+#[tokio::test]
+async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
+    let scene = Scene::new().await;
+    resume(&scene.lead, &stop(&scene.lead, "tree", "").await.unwrap()).await.unwrap();
+    let thief = connect(&scene.database.url).await;
+    for time in ["NULL", "stop_time"] {
+        let update = format!("UPDATE approval_authority.stops SET resume_time = {time}");
+        let refused = thief.batch_execute(&update).await.unwrap_err();
+        assert!(format!("{refused:?}").contains("lacks an event"), "{refused:?}");
+    }
+}
