@@ -70,8 +70,9 @@ pub enum Step<'a> {
     Command { key: ApprovalKey, command: &'a Command, path: &'a [WorkspaceId], people: &'a People },
     /// Expires or escalates an approval. `path` is its workspace and the ancestors, nearest first.
     Deadlines { key: ApprovalKey, path: &'a [WorkspaceId] },
-    /// Escalates a pending request, because its workspace has just been registered below `parent`.
-    Escalate { key: ApprovalKey, parent: &'a WorkspaceId },
+    /// The approval's workspace has just been registered below `parent`. Cancels the approval if an
+    /// active stop now covers it, and otherwise escalates it if it is pending.
+    Register { key: ApprovalKey, parent: &'a WorkspaceId, people: &'a People },
 }
 
 /// The result of one step.
@@ -127,7 +128,9 @@ pub fn decide(snapshot: Snapshot, steps: Vec<Step<'_>>) -> (Vec<Answer>, Changes
                 Answer::Command(batch.apply_command(&key, command, path, people))
             }
             Step::Deadlines { key, path } => Answer::Command(batch.apply_deadlines(&key, path)),
-            Step::Escalate { key, parent } => Answer::Command(batch.escalate(&key, parent)),
+            Step::Register { key, parent, people } => {
+                Answer::Command(batch.register(&key, parent, people))
+            }
         };
         answers.insert(index, answer);
     }
@@ -375,10 +378,21 @@ impl Batch {
         self.approval(key)
     }
 
-    fn escalate(&mut self, key: &ApprovalKey, parent: &WorkspaceId) -> Result<ApprovalView, Error> {
+    fn register(
+        &mut self,
+        key: &ApprovalKey,
+        parent: &WorkspaceId,
+        people: &People,
+    ) -> Result<ApprovalView, Error> {
         let approval = self.approval(key)?.approval;
         let now = self.state.now;
-        if approval.state() == State::Pending && !approval.has_expired(now) {
+        let mut active =
+            self.state.stops.get(key).into_iter().flatten().filter(|stop| !stop.is_resumed);
+        // The approval may be newer than the stop, which did not reach its workspace until now.
+        if let Some(stop) = active.find(|stop| stop.applies_to_request(&approval, people)) {
+            let cancel = stop.cancel_command();
+            self.record(transition::apply(&approval, None, &cancel, &[], people, now).events);
+        } else if approval.state() == State::Pending && !approval.has_expired(now) {
             self.record(vec![deadlines::escalate(&approval, parent, now)]);
         }
         self.approval(key)

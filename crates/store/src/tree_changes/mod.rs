@@ -147,9 +147,9 @@ impl TreeTransaction<'_> {
         for stop in plan.stops {
             self.add_stop(stop.with_id(Uuid::new_v4())).await?;
         }
-        if let Some(parent) = &plan.escalate_to {
+        if let Some(parent) = &plan.registered_under {
             let open = self.reads.open.get(id).cloned().unwrap_or_default();
-            self.run(open, |key| Step::Escalate { key, parent }).await?;
+            self.run(open, |key| Step::Register { key, parent, people }).await?;
         }
         Ok(self.reads.tree.node(id))
     }

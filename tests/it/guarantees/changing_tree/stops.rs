@@ -122,3 +122,26 @@ async fn database_refuses_to_change_a_stop_with_an_earlier_event() {
         assert!(format!("{refused:?}").contains("lacks an event"), "{refused:?}");
     }
 }
+
+#[tokio::test]
+async fn registering_under_a_stop_cancels_what_it_covers() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, alice, database, .. } = &scene;
+    let approved = async |call| alice.approve(&id(&backend.ask(call).await.unwrap())).await.id;
+    let older = approved(request_for("sam", "new")).await;
+    let unrelated = approved(request_for("kim", "new")).await;
+    resume(alice, &stop(alice, "tree", "kim").await.unwrap()).await.unwrap();
+    let stop_id = stop(alice, "root", "sam").await.unwrap();
+    let newer = approved(request_for("sam@example.com", "new")).await;
+    let unswept = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
+    while database.count(unswept).await > 0 {
+        crate::poll::pause().await;
+    }
+
+    admin.put_workspace("new", "tree").await.unwrap();
+    resume(alice, &stop_id).await.unwrap();
+    for covered in [older, newer] {
+        assert_eq!(scene.cause(&covered).await, Some(CancellationCause::Stop));
+    }
+    assert_eq!(scene.cause(&unrelated).await, None);
+}

@@ -1,6 +1,6 @@
-//! Two requesters ask for the same operation in root > team > leaf, while an admin moves, tags,
-//! deletes and revives these workspaces. Each call chooses its terms in one step, and reaches the
-//! gate in another.
+//! Two requesters ask for the same operation in root > team > leaf, while an admin registers,
+//! moves, tags, deletes and revives these workspaces. Each call chooses its terms in one step, and
+//! reaches the gate in another.
 
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ struct TreeState {
     before_stop: usize,
     has_left_active_stop: bool,
     has_stop_refused_change: bool,
+    has_registered_stopped_approval: bool,
     left: StepsLeft,
 }
 
@@ -62,7 +63,7 @@ impl TreeState {
     }
 
     fn is_deleted(&self) -> bool {
-        self.world.tree.0[&id("leaf")].is_deleted
+        self.world.tree.node(&id("leaf")).is_deleted
     }
 
     fn is_stopped(&self, requester: &str) -> bool {
@@ -107,7 +108,14 @@ impl TreeState {
             Err(Error::Stopped { .. }) => self.has_stop_refused_change = true,
             Err(_) => return None,
         }
-        if self.placement() != old_placement || self.is_deleted() != was_deleted {
+        let was_registered = !old_placement.path.is_empty();
+        if !was_registered {
+            let mut open = self.world.approvals.iter().filter(|one| one.state().is_open());
+            self.has_registered_stopped_approval |=
+                open.any(|one| self.is_stopped(one.request.operation.requested_by.subject()));
+        }
+        if (was_registered && self.placement() != old_placement) || self.is_deleted() != was_deleted
+        {
             self.before_change = self.world.approvals.len();
         }
         if was_deleted && !self.is_deleted() {
@@ -127,19 +135,21 @@ impl Model for ChangingTree {
     type Action = TreeStep;
 
     fn init_states(&self) -> Vec<TreeState> {
-        let world = World::new();
-        let known_placement = world.tree.placement(&id("leaf")).into();
-        vec![TreeState {
+        let mut without_leaf = World::new();
+        Arc::make_mut(&mut without_leaf.tree).0.remove(&id("leaf"));
+        let start = |world: World| TreeState {
+            known_placement: world.tree.placement(&id("leaf")).into(),
             world,
-            known_placement,
             before_change: 0,
             before_revival: 0,
             has_acted_wrongly: false,
             before_stop: 0,
             has_left_active_stop: false,
             has_stop_refused_change: false,
+            has_registered_stopped_approval: false,
             left: StepsLeft(self.max_steps),
-        }]
+        };
+        vec![start(World::new()), start(without_leaf)]
     }
 
     fn actions(&self, state: &TreeState, steps: &mut Vec<TreeStep>) {
@@ -245,7 +255,7 @@ impl Model for ChangingTree {
                             .as_ref()
                             .is_some_and(|used| used.time == state.world.now)
                             && state.world.stop.is_none()
-                            && state.world.tree.0[&id("leaf")].replay_cutoff.is_none()
+                            && state.world.tree.node(&id("leaf")).replay_cutoff.is_none()
                     };
                     !approvals[..state.before_revival].iter().any(replays)
                         && !state.stopped_approvals().any(replays)
@@ -254,6 +264,9 @@ impl Model for ChangingTree {
             ),
             always("no change leaves an active stop", |_, state| !state.has_left_active_stop),
             always("no stop refuses a change", |_, state| !state.has_stop_refused_change),
+            always("registering cancels what a stop covers", |_, state| {
+                !state.has_registered_stopped_approval
+            }),
             always("moving back and forth adds no duplicate stop", |_, state| {
                 state.world.carried_stops.iter().filter(|stop| !stop.is_resumed).count() <= 1
             }),

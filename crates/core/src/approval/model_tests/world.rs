@@ -51,6 +51,7 @@ pub(super) enum Input<'a> {
     Require(&'a Require),
     Command(usize, &'a Command),
     Deadlines(usize),
+    Register(usize, &'a WorkspaceId),
 }
 
 impl World {
@@ -90,7 +91,7 @@ impl World {
             Input::Deadlines(index) => {
                 self.tree.path(&self.approvals[*index].request.operation.workspace_id)
             }
-            Input::Require(_) | Input::Command(..) => Vec::new(),
+            Input::Require(_) | Input::Command(..) | Input::Register(..) => Vec::new(),
         });
         let paths: Vec<Vec<WorkspaceId>> = paths.collect();
         let ids = (first_id..).map(Uuid::from_u128);
@@ -101,6 +102,7 @@ impl World {
             Input::Command(index, command) => {
                 Step::Command { key: key(index), command, path, people }
             }
+            Input::Register(index, parent) => Step::Register { key: key(index), parent, people },
             Input::Deadlines(index) => Step::Deadlines { key: key(index), path },
         });
         let approvals = self.approvals.iter().map(|approval| (approval.key(), approval.clone()));
@@ -159,6 +161,13 @@ impl World {
         for stop in plan.stops {
             let id = Uuid::from_u128(self.carried_stops.len() as u128 + 1);
             self.carried_stops.push(stop.with_id(id));
+        }
+        if let Some(parent) = &plan.registered_under {
+            for index in 0..self.approvals.len() {
+                if self.approvals[index].request.operation.workspace_id == change.id {
+                    self.commit(&[Input::Register(index, parent)]);
+                }
+            }
         }
         Ok(())
     }

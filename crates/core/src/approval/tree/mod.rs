@@ -67,8 +67,9 @@ pub struct Plan {
     pub cancel: Option<(Command, Vec<WorkspaceId>)>,
     pub updates: Vec<NodeUpdate>,
     pub stops: Vec<CarriedStop>,
-    /// The parent of a newly registered workspace. The workspace's pending requests escalate to it.
-    pub escalate_to: Option<WorkspaceId>,
+    /// The parent of a newly registered workspace, whose open approvals each need a
+    /// [`Step::Register`](super::batch::Step::Register).
+    pub registered_under: Option<WorkspaceId>,
 }
 
 /// A new version of a node.
@@ -208,10 +209,11 @@ impl Tree {
         let mut plan = Plan::default();
 
         let Some(old) = self.0.get(id) else {
-            // Registering cancels nothing, because a backend's first request may arrive before it.
+            // Open approvals stay unless they are stopped, because a backend's first request may
+            // arrive before it registers the workspace.
             let is_logged = new.parent_id.is_some() || !new.tags.is_empty();
             let event = is_logged.then(|| event(WorkspaceEventKind::Created, &new));
-            plan.escalate_to.clone_from(&new.parent_id);
+            plan.registered_under.clone_from(&new.parent_id);
             plan.updates.push(NodeUpdate { id: id.clone(), node: new, event });
             return Ok(plan);
         };

@@ -121,7 +121,7 @@ fn every_change_but_a_rename_needs_the_subtree() {
 fn registering_escalates_to_the_parent_and_cancels_nothing() {
     let plan = send(&mut example_tree(), &put("new", Some("prod")));
     assert_eq!(events(&plan), [(Created, "new")]);
-    assert_eq!(plan.escalate_to, Some(id("prod")));
+    assert_eq!(plan.registered_under, Some(id("prod")));
     assert_eq!(cancelled(&plan), None);
 }
 
