@@ -70,3 +70,15 @@ func (g *Gate) ListWorkspaces(ctx context.Context, request *pb.ListWorkspacesReq
 		return page.Workspaces, page.NextPageToken == "", err
 	}}
 }
+
+// ListStops lists the active stops, oldest first.
+func (g *Gate) ListStops(ctx context.Context, request *pb.ListStopsRequest) *Iterator[*pb.Stop] {
+	next := &pb.ListStopsRequest{}
+	proto.Merge(next, request)
+	return &Iterator[*pb.Stop]{fetch: func() ([]*pb.Stop, bool, error) {
+		page := &pb.ListStopsResponse{}
+		err := g.Call(ctx, next, page)
+		next.PageToken = page.NextPageToken
+		return page.Stops, page.NextPageToken == "", err
+	}}
+}

@@ -104,15 +104,6 @@ func (g *Gate) Resume(ctx context.Context, request *pb.ResumeRequest) error {
 	return g.Call(ctx, request, &pb.ResumeResponse{})
 }
 
-// ListStops lists the active stops, oldest first.
-func (g *Gate) ListStops(ctx context.Context, request *pb.ListStopsRequest) ([]*pb.Stop, error) {
-	response := &pb.ListStopsResponse{}
-	if err := g.Call(ctx, request, response); err != nil {
-		return nil, err
-	}
-	return response.Stops, nil
-}
-
 // GetPolicy returns the gated actions, with the details needed to request and display them.
 func (g *Gate) GetPolicy(ctx context.Context) (*pb.GetPolicyResponse, error) {
 	response := &pb.GetPolicyResponse{}
@@ -122,7 +113,7 @@ func (g *Gate) GetPolicy(ctx context.Context) (*pb.GetPolicyResponse, error) {
 	return response, nil
 }
 
-// GetStatus returns the caller's identity and roles, its pending count, and the active stops.
+// GetStatus returns the caller's identity and roles, its pending count, and up to ten active stops.
 func (g *Gate) GetStatus(ctx context.Context, request *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	response := &pb.GetStatusResponse{}
 	if err := g.Call(ctx, request, response); err != nil {

@@ -133,8 +133,14 @@ func TestApproverRevokesLiftsStopsAndResumes(t *testing.T) {
 	equal(t, must(alice.GetPolicy(ctx)).UnlistedActions, pb.UnlistedActions_UNLISTED_ACTIONS_ALLOW)
 	must(alice.RevokeApproval(ctx, &pb.RevokeApprovalRequest{ApprovalId: decide(approve), Reason: "a mistake"}))
 	must(alice.LiftDenial(ctx, &pb.LiftDenialRequest{ApprovalId: decide(deny), Reason: "a mistake"}))
-	must(alice.Stop(ctx, &pb.StopRequest{WorkspaceId: "go-8", Reason: "an incident"}))
-	equal(t, alice.Resume(ctx, &pb.ResumeRequest{StopId: must(alice.ListStops(ctx, nil))[0].Id, Reason: "over"}), nil)
+	var stops []string
+	for _, reason := range []string{"an incident", "another incident"} {
+		stops = append(stops, must(alice.Stop(ctx, &pb.StopRequest{WorkspaceId: "go-8", Reason: reason})).Stop.Id)
+	}
+	equal(t, ids(alice.ListStops(ctx, &pb.ListStopsRequest{PageSize: 1})), fmt.Sprint(stops))
+	for _, id := range stops {
+		equal(t, alice.Resume(ctx, &pb.ResumeRequest{StopId: id, Reason: "over"}), nil)
+	}
 	pendingID(t, gate, "go-8")
 }
 

@@ -11,6 +11,9 @@ use approval_store::{Store, WRITE_OUTAGE, approvals::listing::Selection};
 use super::{ApprovalService, scope::selection, stop::visibility::StopVisibility};
 use crate::proto::{convert, fields::FieldParser};
 
+/// `ListStops` has the others.
+const MAX_STOPS: usize = 10;
+
 impl ApprovalService {
     pub(super) async fn status(
         self: Arc<Self>,
@@ -39,6 +42,8 @@ impl ApprovalService {
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
             status.pending_count = pending.len().try_into().unwrap_or(i32::MAX);
             status.stops = self.stops_for(&caller, &namespace).await?;
+            status.has_more_stops = status.stops.len() > MAX_STOPS;
+            status.stops.truncate(MAX_STOPS);
         }
         caller.check_again()?;
         Ok(status)

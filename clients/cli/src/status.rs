@@ -111,6 +111,9 @@ fn describe(
         for stop in &status.stops {
             lines.add("stopped", &stopped(stop));
         }
+        if status.has_more_stops {
+            lines.add("stopped", "and more; an approver can list all with `approvalctl stops`");
+        }
         if status.stops.is_empty() {
             lines.add("stopped", "nothing");
         }

@@ -165,9 +165,20 @@ impl Authority {
         }
     }
 
+    /// All active stops that the caller can see, as one page.
     async fn stops(&self) -> Result<ListStopsResponse, CommandFailure> {
-        let request = ListStopsRequest { namespace: self.namespace.clone() };
-        self.call(request, async |mut approvals, request| approvals.list_stops(request).await).await
+        let mut request =
+            ListStopsRequest { namespace: self.namespace.clone(), ..Default::default() };
+        let mut all = ListStopsResponse::default();
+        loop {
+            let page =
+                self.call(request.clone(), async |mut api, it| api.list_stops(it).await).await?;
+            all.stops.extend(page.stops);
+            if page.next_page_token.is_empty() {
+                return Ok(all);
+            }
+            request.page_token = page.next_page_token;
+        }
     }
 
     /// The only stop whose id has this prefix or suffix.

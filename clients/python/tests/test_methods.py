@@ -207,7 +207,9 @@ def test_approver_revokes_lifts_a_denial_stops_and_resumes(kind):
         assert not list(await approver.list_approvals(end_time=datetime(2020, 1, 1, tzinfo=timezone.utc), **TENANT))
 
         stop = (await approver.stop(workspace_id=operation.workspace_id, **options)).stop
-        assert [one.id for one in await approver.list_stops(**TENANT)] == [stop.id]
+        second = (await approver.stop(requester="kim", **options)).stop
+        assert [one.id for one in await approver.list_stops(page_size=1, **TENANT)] == [stop.id, second.id]
+        await approver.resume(second.id, **options)
         await approver.resume(stop.id, **options)
         assert not (await approver.get_status(**TENANT)).stops
         assert operation.action in [one.action for one in (await approver.get_policy()).actions]

@@ -123,16 +123,21 @@ impl Gate {
         self.call(request, rpc!(ApprovalServiceClient::resume)).await.map(drop)
     }
 
-    /// Lists the active stops, oldest first.
-    ///
-    /// # Errors
-    ///
-    /// `ROLE_MISSING` if the caller may not read them.
-    pub async fn list_stops(
+    /// Lists the active stops, oldest first. It fetches each page when you reach it, and ends after
+    /// an error.
+    pub fn list_stops(
         &self,
         request: proto::ListStopsRequest,
-    ) -> Result<Vec<proto::Stop>, Error> {
-        Ok(self.call(request, rpc!(ApprovalServiceClient::list_stops)).await?.stops)
+    ) -> impl Stream<Item = Result<proto::Stop, Error>> + Unpin {
+        let pages = pages(request.page_token.clone(), move |page_token| {
+            let request = proto::ListStopsRequest { page_token, ..request.clone() };
+            async move {
+                let page = self.call(request, rpc!(ApprovalServiceClient::list_stops)).await?;
+                Ok((page.next_page_token, page.stops))
+            }
+        });
+        let items = |page: Vec<proto::Stop>| stream::iter(page.into_iter().map(Ok::<_, Error>));
+        pages.map_ok(items).try_flatten()
     }
 
     /// Returns the gated actions, with the details needed to request and display them.
@@ -144,7 +149,7 @@ impl Gate {
         self.call(proto::GetPolicyRequest {}, rpc!(ApprovalServiceClient::get_policy)).await
     }
 
-    /// Returns the caller's identity and roles, its pending count, and the active stops.
+    /// Returns the caller's identity and roles, its pending count, and up to ten active stops.
     ///
     /// # Errors
     ///

@@ -288,12 +288,14 @@ export class Gate {
   }
 
   /** The active stops, oldest first. */
-  async listStops(request: Fields<typeof proto.ListStopsRequestSchema> = {}): Promise<proto.Stop[]> {
-    const response = await this.call((approvals, options) => approvals.listStops(request, options));
-    return fieldOf(response, "stops");
+  listStops(request: Fields<typeof proto.ListStopsRequestSchema> = {}): Listing<proto.Stop, proto.ListStopsResponse> {
+    const fields = structuredClone(request);
+    const fetchPage = (pageToken: string) =>
+      this.call((approvals, options) => approvals.listStops({ ...fields, pageToken }, options));
+    return new Listing(fields.pageToken ?? "", fetchPage, (page) => page.stops);
   }
 
-  /** The caller's identity and roles, its pending count, and the active stops. */
+  /** The caller's identity and roles, its pending count, and up to ten active stops. */
   async getStatus(request: Fields<typeof proto.GetStatusRequestSchema> = {}): Promise<proto.GetStatusResponse> {
     return this.call((approvals, options) => approvals.getStatus(request, options));
   }

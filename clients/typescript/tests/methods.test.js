@@ -27,11 +27,13 @@ test("an approver revokes, lifts a denial, stops and resumes", async () => {
   await approver.decide(await request(), "deny", { reason, allowRetry: true });
   assert.equal((await request()).state, ApprovalState.PENDING);
 
+  const firstPage = await approver.stop({ workspaceId, requester: "kim", reason });
   const { stop } = await approver.stop({ workspaceId, reason });
-  const isStopped = async () => (await approver.listStops()).some(({ id }) => id === stop.id);
+  const isStopped = async () => (await approver.listStops({ pageSize: 1 }).toArray()).some(({ id }) => id === stop.id);
   assert.ok(await isStopped());
   await approver.resume({ stopId: stop.id, reason });
   assert.ok(!(await isStopped()));
+  await approver.resume({ stopId: firstPage.stop.id, reason });
   assert.ok((await approver.getPolicy()).actions.some(({ action }) => action === operation.action));
 });
 

@@ -23,6 +23,7 @@ use crate::{
 };
 
 pub(crate) mod impact;
+mod list;
 pub(crate) mod visibility;
 
 /// How long a stop or resume is retried while another transaction holds the log's lock.
@@ -141,20 +142,6 @@ impl ApprovalService {
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
         Ok(())
-    }
-
-    pub(crate) async fn list_stops(
-        self: Arc<Self>,
-        caller: Caller,
-        request: proto::ListStopsRequest,
-    ) -> Result<proto::ListStopsResponse, Error> {
-        let namespace = FieldParser::run(|fields| fields.namespace(&request.namespace))?;
-        caller.scope(&namespace).ok_or(Error::RoleMissing)?;
-        let _turn = self.store.page_turn(&caller.principal).await?;
-        let stops = self.store.for_reader(&caller.principal).active_stops_in(&namespace).await?;
-        let visibility = StopVisibility::read(&self.store, &caller, &namespace, &stops).await?;
-        let stops = stops.iter().filter_map(|stop| visibility.view(stop)).collect();
-        Ok(proto::ListStopsResponse { stops })
     }
 
     /// Like `ListStops`, but from this server's cache.

@@ -82,10 +82,12 @@ class AsyncMethods(ABC):
         """Like `Gate.resume`."""
         await self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
 
-    async def list_stops(self, *, namespace: str = "default") -> list[proto.Stop]:
+    def list_stops(
+        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+    ) -> AsyncListing[proto.Stop, proto.ListStopsResponse]:
         """Like `Gate.list_stops`."""
-        response = await self.call(proto.ListStopsRequest(namespace=namespace))
-        return list(response.stops)
+        request = proto.ListStopsRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        return AsyncListing(self.call, request, lambda page: page.stops)
 
     async def get_policy(self) -> proto.GetPolicyResponse:
         """Like `Gate.get_policy`."""

@@ -16,7 +16,7 @@ class _Listing(Generic[Item, Page]):
     def __init__(
         self,
         call: Callable[[Message], Any],
-        request: proto.ListApprovalsRequest | proto.ListWorkspacesRequest,
+        request: proto.ListApprovalsRequest | proto.ListStopsRequest | proto.ListWorkspacesRequest,
         items_of: Callable[[Page], Iterable[Item]],
     ) -> None:
         self._call, self._request, self._items_of = call, request, items_of

@@ -96,10 +96,12 @@ class Methods(ABC):
         """Ends a stop. Raises Refused with STOP_NOT_FOUND if it is not active."""
         self.call(proto.ResumeRequest(namespace=namespace, stop_id=stop_id, reason=reason))
 
-    def list_stops(self, *, namespace: str = "default") -> list[proto.Stop]:
-        """The active stops, oldest first."""
-        response = self.call(proto.ListStopsRequest(namespace=namespace))
-        return list(response.stops)
+    def list_stops(
+        self, *, namespace: str = "default", page_size: int = 0, page_token: str = ""
+    ) -> Listing[proto.Stop, proto.ListStopsResponse]:
+        """The active stops, oldest first. A page has 50 by default, and at most 100."""
+        request = proto.ListStopsRequest(namespace=namespace, page_size=page_size, page_token=page_token)
+        return Listing(self.call, request, lambda page: page.stops)
 
     def get_policy(self) -> proto.GetPolicyResponse:
         """The gated actions. Only viewers and admins of everything also get the policy's text."""
@@ -107,7 +109,7 @@ class Methods(ABC):
         return response
 
     def get_status(self, *, namespace: str = "default") -> proto.GetStatusResponse:
-        """The caller's identity and roles, its pending count, and the active stops."""
+        """The caller's identity and roles, its pending count, and up to ten active stops."""
         response: proto.GetStatusResponse = self.call(proto.GetStatusRequest(namespace=namespace))
         return response
 

@@ -15,7 +15,10 @@ use uuid::Uuid;
 
 pub(crate) use self::covering::{add_stops_of_retries, of_approvals, of_calls};
 use super::{
-    Lease, Store, StoreError, client::rows::Columns, log::append::LockedLog, removed_passkeys,
+    Lease, Store, StoreError,
+    client::rows::{Columns, sql_limit},
+    log::append::LockedLog,
+    removed_passkeys,
 };
 
 /// How many pages of approvals or budget uses are searched. For larger pages, the planner may
@@ -44,6 +47,15 @@ const ACTIVE: &str = concat!(
 SELECT ",
     stop!(),
     " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL ORDER BY s.stop_time"
+);
+
+const PAGE: &str = concat!(
+    "-- page_of_stops(): the active ones after a position
+SELECT ",
+    stop!(),
+    " FROM approval_authority.stops AS s
+WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.stop_time, s.id) > (coalesce($2::timestamptz, '-infinity'), $3::uuid)
+ORDER BY s.stop_time, s.id LIMIT $4"
 );
 
 const EFFECTIVE_OR_RECENT: &str = concat!(
@@ -97,6 +109,21 @@ impl Store {
     /// The stops of a namespace that have not been resumed, oldest first.
     pub async fn active_stops_in(&self, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
         let rows = self.reading_connection().await?.rows(ACTIVE, &[&namespace.as_str()]).await?;
+        rows.iter().map(|row| stop(&Columns::of(row))).collect()
+    }
+
+    /// At most `limit` active stops, in order of time and id, after the stop with this time and id.
+    pub async fn page_of_stops(
+        &self,
+        namespace: &Namespace,
+        after: Option<(Timestamp, Uuid)>,
+        limit: usize,
+    ) -> Result<Vec<Stop>, StoreError> {
+        let (time, id) = after.unzip();
+        let lease = self.reading_connection().await?;
+        let rows = lease
+            .rows(PAGE, &[&namespace.as_str(), &time, &id.unwrap_or_default(), &sql_limit(limit)])
+            .await?;
         rows.iter().map(|row| stop(&Columns::of(row))).collect()
     }
 

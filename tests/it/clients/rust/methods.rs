@@ -137,9 +137,16 @@ async fn approver_revokes_lifts_stops_and_resumes() -> Result<(), Error> {
     let lift = proto::LiftDenialRequest { approval_id, reason: reason(), ..Default::default() };
     alice.lift_denial(lift).await?;
 
-    alice.stop(proto::StopRequest { reason: reason(), ..Default::default() }).await?;
-    let stop_id = alice.list_stops(Default::default()).await?.remove(0).id;
-    alice.resume(proto::ResumeRequest { stop_id, reason: reason(), ..Default::default() }).await?;
+    for reason in ["an incident", "another incident"] {
+        alice.stop(proto::StopRequest { reason: reason.to_owned(), ..Default::default() }).await?;
+    }
+    let mut stops =
+        alice.list_stops(proto::ListStopsRequest { page_size: 1, ..Default::default() });
+    while let Some(proto::Stop { id: stop_id, .. }) = stops.try_next().await? {
+        alice
+            .resume(proto::ResumeRequest { stop_id, reason: reason(), ..Default::default() })
+            .await?;
+    }
     request(&backend).await;
     Ok(())
 }

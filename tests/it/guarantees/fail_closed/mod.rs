@@ -3,6 +3,7 @@
 mod database_outages;
 mod invalid_requests;
 mod late_answers;
+mod many_stops;
 mod random_requests;
 mod reach_of_stops;
 mod stop_cache;

@@ -7,9 +7,9 @@ use approval_api::{
     selector::Selector,
 };
 use approval_client::proto::{
-    ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListWorkspacesRequest,
-    ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest, WatchApprovalsRequest,
-    WatchStart, WithdrawApprovalRequest,
+    ApprovalState, BudgetUses, DeleteWorkspaceRequest, ListApprovalsRequest, ListStopsRequest,
+    ListWorkspacesRequest, ReportResultRequest, ResumeRequest, RevokeApprovalRequest, StopRequest,
+    WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest,
 };
 use approval_core::{
     approval::people::Actor,
@@ -156,6 +156,7 @@ async fn stop_and_resume(database: &Database, alice: &Caller, backend: &Caller) 
     while database.count(unswept).await > 0 {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    alice.approvals.clone().list_stops(ListStopsRequest::default()).await.expect("listed");
     let stop_id = stopped.stop.expect("the stop").id;
     let resume = ResumeRequest { stop_id, reason: "a test".to_owned(), ..Default::default() };
     alice.approvals.clone().resume(resume).await.expect("lifted");
