@@ -62,9 +62,12 @@ pub(super) async fn run(arguments: EraseArgs, config: &Path) -> Result<()> {
 
 async fn erase_one(config: &Config, store: &Store, namespace: &Namespace, id: Uuid) -> Result<()> {
     let erased = store.erase(namespace, id).await;
+    let removal = Removal::Erasure { namespace: namespace.clone(), id };
     // An earlier command may have ended before it had recorded the erasure.
-    if let Ok(Ok(()) | Err(NotErased::Already)) = erased {
-        removals::record(config, vec![Removal::Erasure { namespace: namespace.clone(), id }]);
+    if let Ok(Ok(()) | Err(NotErased::Already)) = erased
+        && !removals::is_recorded(config, &removal)
+    {
+        removals::record(config, vec![removal]);
     }
     match erased {
         Ok(Ok(())) => print_line!("erased the names, reasons and context of {id}"),
@@ -115,8 +118,11 @@ async fn erase_all(
             "nothing was changed: type the namespace's name, or pass --yes"
         );
     }
-    removals::try_record(config, Removal::Namespace { namespace: namespace.clone() })
-        .context("nothing was erased: database.removals_file must be writable")?;
+    let removal = Removal::Namespace { namespace: namespace.clone() };
+    if !removals::is_recorded(config, &removal) {
+        removals::try_record(config, removal)
+            .context("nothing was erased: database.removals_file must be writable")?;
+    }
     let erased = stop_and_erase(store, namespace).await;
     erased.context("the erasure is incomplete; run this command again")?;
     print_line!("Erased the namespace {namespace}.");

@@ -101,6 +101,13 @@ pub(super) fn try_record(config: &Config, removal: Removal) -> Result<()> {
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
+/// Whether the record already has a removal. `false` if it cannot be read, because a duplicate
+/// only costs a restore some time.
+pub(super) fn is_recorded(config: &Config, removal: &Removal) -> bool {
+    let records = read(&config.database.removals_file).unwrap_or_default();
+    records.iter().any(|record| record.removal == *removal)
+}
+
 fn to_lines(removals: Vec<Removal>) -> String {
     let records =
         removals.into_iter().map(|removal| RemovalRecord { time: Timestamp::now(), removal });

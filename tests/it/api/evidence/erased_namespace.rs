@@ -231,6 +231,8 @@ async fn killed_erasure_leaves_a_valid_log_and_can_be_repeated() {
         site.run_as_owner(&ERASE).await;
         site.assert_erased(&private).await;
     }
+    let removals = std::fs::read_to_string(site.file("removals.jsonl")).unwrap();
+    assert_eq!(removals.lines().count(), 1, "{removals}");
 }
 
 #[tokio::test]
@@ -298,4 +300,16 @@ async fn audit_reports_a_stop_that_was_erased_without_its_namespace() {
         let why = site.audit_altered(&tree, &alter).await.unwrap_err().to_string();
         assert!(why.contains(expected), "{why}");
     }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn repeated_erasure_of_one_approval_is_recorded_once() {
+    let site = Site::new().await;
+    let approval = one_operation(&site.server().await, "w1").await;
+    let erase = ["erase", &approval];
+    site.run_as_owner(&erase).await;
+    assert_fails(&site.owner_command(&erase).output().await.unwrap(), "already erased");
+    let removals = std::fs::read_to_string(site.file("removals.jsonl")).unwrap();
+    assert_eq!(removals.lines().count(), 1, "{removals}");
 }
