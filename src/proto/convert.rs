@@ -366,6 +366,7 @@ pub fn budget_use(event: &BudgetUseEvent, policy: &Policy) -> Result<proto::Budg
         amount,
         policy_digest: used.policy_digest.clone(),
         use_time: Some(timestamp(event.time)),
+        erase_time: used.erase_time.map(timestamp),
     })
 }
 

@@ -138,6 +138,7 @@ fn use_row(used: &BudgetUse) -> Result<Row, String> {
         amount: used.amount.clone(),
         request_hash: used.request_hash.clone(),
         policy_digest: used.policy_digest.clone(),
+        erased_utc: utc(used.erase_time),
         ..Row::default()
     })
 }

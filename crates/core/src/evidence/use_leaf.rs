@@ -108,6 +108,7 @@ pub fn texts(
     };
     let (private, private_hash) = match erased_hash {
         Some(hash) => private.is_erased().then_some((None, hash))?,
+        None if used.erase_time.is_some() => return None,
         None => {
             let text = serde_json::to_string(&private).ok()?;
             let hash = Sha256::digest(&text).into();

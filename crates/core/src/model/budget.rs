@@ -116,6 +116,9 @@ pub struct Use {
     /// As [`Operation::display_digest`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub display_digest: Option<String>,
+    /// When `erase` removed its personal data. No proof covers the time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erase_time: Option<Timestamp>,
 }
 
 fn serialize_context<S: Serializer>(context: &Context, serializer: S) -> Result<S::Ok, S::Error> {

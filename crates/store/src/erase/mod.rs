@@ -99,7 +99,7 @@ WITH used AS (
     SELECT u.revision, u.request_hash FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
 ), erased_event AS (
     UPDATE approval_authority.events AS e SET salt = NULL, private_hash = $3, requester = NULL, note = NULL,
-        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32))
+        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32), 'erase_time', approval_authority.clock())
     FROM used WHERE e.namespace = $1 AND e.revision = used.revision
 ), erased_run AS (
     UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title' FROM used

@@ -46,7 +46,8 @@ WITH erased_events AS (
     SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL, stop_aliases = NULL,
         actor = CASE WHEN e.type = 'BUDGET_USED' THEN e.actor ELSE 'erased:erased' END,
         requester = CASE WHEN e.type <> 'BUDGET_USED' AND e.requester IS NOT NULL THEN 'erased:erased' END,
-        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32))
+        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32),
+            'erase_time', coalesce(e.budget_use -> 'erase_time', to_jsonb(approval_authority.clock())))
     FROM unnest($4::bigint[], $5::bytea[]) AS n (revision, private_hash)
     WHERE e.namespace = $1 AND e.revision = n.revision AND e.revision BETWEEN $2 AND $3
     RETURNING e.stop_id

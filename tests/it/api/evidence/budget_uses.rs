@@ -6,6 +6,7 @@ use approval_core::evidence::VerifyError;
 use super::{Site, limits::erase};
 use crate::{
     api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
+    cli::{Person, export::rows},
     harness::refusal,
     server::policy_text,
 };
@@ -67,6 +68,8 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
     let counts = site.audit(&site.database.store(), &tree).await.expect("verified");
     assert_eq!((counts.verified, counts.erased), (1, 1));
     assert_eq!(uses(&viewer).await[0].amount, "20");
+    let export = Person::of("viewer", server.address).runs(&["list", "--output", "csv"]).await;
+    assert_ne!(rows(&export.out)[0]["erased_utc"], "");
 
     assert_eq!(refusal(&backend.ask(keyed).await.expect_err("used")).1, "IDEMPOTENCY_KEY_REUSED");
     use_budget(&backend, refund("w1", "B-1", 20)).await;
@@ -105,6 +108,9 @@ async fn erased_use_keeps_its_amount_its_key_and_its_proof() {
         }
     }
     site.audit(&store, &tree).await.expect("verified again");
+    let pretend = "UPDATE approval_authority.events SET budget_use = budget_use || jsonb_build_object('erase_time', now()) WHERE revision = 2";
+    owner.batch_execute(pretend).await.expect("altered");
+    assert!(matches!(site.audit(&store, &tree).await, Err(VerifyError::Altered(_))));
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use jiff::SignedDuration;
 
 use super::{Site, one_operation};
 use crate::{
-    api::policy::budget_uses::{REFUNDS, refund, use_budget},
+    api::policy::budget_uses::{REFUNDS, refund, use_budget, uses},
     database::connect,
     guarantees::fail_closed::stops::{resume, stop, stops},
     harness::{id, refusal, request},
@@ -227,10 +227,14 @@ async fn killed_erasure_leaves_a_valid_log_and_can_be_repeated() {
     assert!(!site.stored_among(&private).await.is_empty());
     site.assert_every_leaf_verifies().await;
 
+    let viewer = server.caller("viewer").await;
+    let mut erase_times = Vec::new();
     for _ in 0..2 {
         site.run_as_owner(&ERASE).await;
         site.assert_erased(&private).await;
+        erase_times.push(uses(&viewer).await[0].erase_time.unwrap());
     }
+    assert_eq!(erase_times[0], erase_times[1]);
     let removals = std::fs::read_to_string(site.file("removals.jsonl")).unwrap();
     assert_eq!(removals.lines().count(), 1, "{removals}");
 }

@@ -84,6 +84,7 @@ pub(super) fn allow(
                 end_time: after(now, budget.window),
                 policy_digest: call.terms.policy_digest.to_string(),
                 display_digest: call.terms.display_digest.as_deref().map(str::to_owned),
+                erase_time: None,
             },
         }))),
     }
