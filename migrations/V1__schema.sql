@@ -1245,16 +1245,13 @@ CREATE TRIGGER events_revisions AFTER INSERT ON approval_authority.events
 ALTER TABLE approval_authority.approvals
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN workspace_id SET (n_distinct = -1),
-    ALTER COLUMN action SET (n_distinct = -1),
-    ALTER COLUMN request_hash SET (n_distinct = -1);
+    ALTER COLUMN action SET (n_distinct = -1);
 ALTER TABLE approval_authority.open_approvals
     ALTER COLUMN namespace SET (n_distinct = 1),
-    ALTER COLUMN workspace_id SET (n_distinct = -1),
-    ALTER COLUMN request_hash SET (n_distinct = -1);
+    ALTER COLUMN workspace_id SET (n_distinct = -1);
 ALTER TABLE approval_authority.denials
     ALTER COLUMN namespace SET (n_distinct = 1),
-    ALTER COLUMN workspace_id SET (n_distinct = -1),
-    ALTER COLUMN denial_hash SET (n_distinct = -1);
+    ALTER COLUMN workspace_id SET (n_distinct = -1);
 ALTER TABLE approval_authority.events
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN approval_id SET (n_distinct = -1);
@@ -1264,6 +1261,25 @@ ALTER TABLE approval_authority.budget_uses
 ALTER TABLE approval_authority.workspaces
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN parent_id SET (n_distinct = -1);
+
+-- Statistics hold sample values, which the service can read in pg_stats. They outlast erasure and retention, and
+-- ANALYZE keeps them if it finds a table empty. So columns that can hold a name, a text or an unsalted hash have none.
+-- A later migration must switch them off for its own such columns.
+DO $$
+DECLARE
+    private record;
+BEGIN
+    FOR private IN
+        SELECT c.relname, a.attname FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
+        WHERE c.relnamespace = 'approval_authority'::regnamespace AND c.relkind = 'r' AND c.relname <> 'schema_history'
+            AND a.atttypid = ANY (ARRAY['text', 'text[]', 'jsonb', 'bytea']::regtype[])
+            AND a.attname NOT IN ('namespace', 'id', 'workspace_id', 'parent_id', 'action', 'budget', 'backend', 'endpoint',
+                'state', 'type', 'cancellation')
+    LOOP
+        EXECUTE format('ALTER TABLE approval_authority.%I ALTER COLUMN %I SET STATISTICS 0', private.relname, private.attname);
+    END LOOP;
+END
+$$;
 
 -- The planner knows nothing about a new table, and would scan it. So we insert sample rows, analyze them and delete them
 -- again. The statistics stay until 4,000 rows have changed. The empty pages stay too, so that no table looks small.

@@ -58,6 +58,7 @@ impl Tenant {
         let rename =
             "UPDATE approval_authority.workspaces SET display_name = 'Payroll' WHERE id = 'w1'";
         owner.batch_execute(rename).await.unwrap();
+        owner.batch_execute("ANALYZE").await.unwrap();
         let hashes = "SELECT encode(hash, 'hex') FROM (
             SELECT unnest(ARRAY[request_hash, denial_hash, series_hash]) FROM approval_authority.approvals
             UNION SELECT request_hash FROM approval_authority.budget_uses) AS h (hash) WHERE hash IS NOT NULL";
@@ -90,7 +91,7 @@ impl Site {
         self.owner_command(&ERASE[..4]).stdin(answer).output().await.unwrap()
     }
 
-    /// Returns the strings in `texts` that occur in any table.
+    /// Returns the strings in `texts` that occur in any table, or in its statistics.
     async fn stored_among(&self, texts: &[String]) -> Vec<String> {
         let owner = self.database.connect().await;
         let tables =
@@ -102,6 +103,11 @@ impl Site {
             for row in owner.query(&select, &[]).await.unwrap() {
                 dump.push_str(row.get::<_, &str>(0));
             }
+        }
+        let statistics =
+            "SELECT s::text FROM pg_stats AS s WHERE schemaname = 'approval_authority'";
+        for row in owner.query(statistics, &[]).await.unwrap() {
+            dump.push_str(row.get::<_, &str>(0));
         }
         texts.iter().filter(|text| dump.contains(text.as_str())).cloned().collect()
     }
