@@ -48,6 +48,7 @@ CREATE TABLE approval_authority.logs (
     floor_revision bigint NOT NULL DEFAULT 0,
     floor_tag      bigint NOT NULL DEFAULT 0,
     floor_time     timestamptz,
+    revisit_time   timestamptz,
     erasures       bigint NOT NULL DEFAULT 0,
     CONSTRAINT logs_pkey PRIMARY KEY (namespace),
     CONSTRAINT logs_namespace_check CHECK (namespace ~ '^[A-Za-z0-9_-]{1,63}$'),
@@ -63,6 +64,8 @@ COMMENT ON COLUMN approval_authority.logs.floor_tag IS
     'Tag of the event at floor_revision, to check a cursor that stands there';
 COMMENT ON COLUMN approval_authority.logs.floor_time IS
     'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is complete';
+COMMENT ON COLUMN approval_authority.logs.revisit_time IS
+    'When retention can next remove something that has outlived its event; null: nothing is left';
 COMMENT ON COLUMN approval_authority.logs.erasures IS
     'How often `erase` has changed events of this log. Servers drop their cached events when it changes';
 
@@ -342,12 +345,16 @@ CREATE TABLE approval_authority.series (
     namespace   text COLLATE "C" NOT NULL,
     series_hash bytea NOT NULL,
     last_run    jsonb NOT NULL,
+    run_time    timestamptz NOT NULL,
     CONSTRAINT series_pkey PRIMARY KEY (namespace, series_hash)
 );
-COMMENT ON TABLE approval_authority.series IS 'The series in which an operation has run. Retention keeps them';
+COMMENT ON TABLE approval_authority.series IS 'The series in which an operation has run. Retention keeps them, but removes the title with its event';
 COMMENT ON COLUMN approval_authority.series.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.series.series_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.series.last_run IS 'The time, hash, title and result of the last operation that ran';
+COMMENT ON COLUMN approval_authority.series.run_time IS 'The time in last_run';
+CREATE INDEX series_titles_idx ON approval_authority.series (namespace, run_time) WHERE last_run ->> 'title' IS NOT NULL;
+COMMENT ON INDEX approval_authority.series_titles_idx IS 'Finds the titles that retention removes';
 
 CREATE TABLE approval_authority.first_requests (
     namespace     text COLLATE "C" NOT NULL,
@@ -868,6 +875,60 @@ CREATE FUNCTION approval_authority.tag(batch_id uuid) RETURNS bigint
 COMMENT ON FUNCTION approval_authority.tag(uuid) IS
     'The first eight bytes of a batch''s id. Cursors hold it, to recognise the event at their revision';
 
+-- No name or text outlives its event, unless a decision still needs it. A row that another transaction has locked is
+-- left for the next round.
+CREATE FUNCTION approval_authority.prune_leftovers(namespace_ text, floor_ bigint, time_ timestamptz, cutoff timestamptz) RETURNS void
+    LANGUAGE plpgsql VOLATILE STRICT SET search_path = pg_catalog, pg_temp
+AS $$
+DECLARE
+    longest_window constant interval := interval '8784 hours';
+    oldest_event_time timestamptz := coalesce((
+        SELECT e.event_time FROM approval_authority.events AS e
+        WHERE e.namespace = namespace_ AND e.revision > floor_ ORDER BY e.namespace, e.revision LIMIT 1), 'infinity');
+    -- Anything earlier has no event left, is at least a day old, and is older than every open approval.
+    horizon timestamptz := least(oldest_event_time, cutoff);
+    resumed uuid[] := ARRAY(
+        SELECT s.id FROM approval_authority.stops AS s
+        WHERE s.namespace = namespace_ AND s.resume_time < cutoff AND s.stopped_by <> 'erased:erased'
+            AND NOT EXISTS (SELECT e.revision FROM approval_authority.events AS e WHERE e.namespace = namespace_ AND e.stop_id = s.id OFFSET 0));
+    erased_stops bigint;
+    next_time timestamptz;
+BEGIN
+    DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_ AND l.end_time <= time_;
+    DELETE FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= floor_ AND u.end_time <= time_;
+    DELETE FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(
+        SELECT o.denial_hash FROM approval_authority.budget_blocks AS o
+        WHERE o.namespace = namespace_ AND o.start_time <= time_ - longest_window FOR UPDATE SKIP LOCKED));
+    DELETE FROM approval_authority.first_requests AS f WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
+        SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
+        WHERE o.namespace = namespace_ AND o.update_time < horizon FOR UPDATE SKIP LOCKED);
+    UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title' WHERE s.namespace = namespace_ AND s.series_hash = ANY (ARRAY(
+        SELECT o.series_hash FROM approval_authority.series AS o
+        WHERE o.namespace = namespace_ AND o.last_run ->> 'title' IS NOT NULL AND o.run_time < horizon FOR UPDATE SKIP LOCKED));
+    -- As in `erase --all`. Until a stop is swept, its requester decides which approvals it cancels.
+    UPDATE approval_authority.stops AS s
+    SET stopped_by = 'erased:erased', reason = '', aliases = '{}', requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
+    WHERE s.namespace = namespace_ AND s.id = ANY (ARRAY(
+        SELECT o.id FROM approval_authority.stops AS o
+        WHERE o.namespace = namespace_ AND o.id = ANY (resumed) AND o.resume_time < cutoff AND o.is_swept FOR UPDATE SKIP LOCKED));
+    GET DIAGNOSTICS erased_stops = ROW_COUNT;
+
+    -- In a quiet namespace, no further event brings retention back for the rows that stay.
+    next_time := least(
+        (SELECT min(l.end_time) FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_),
+        (SELECT min(u.end_time) FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= floor_),
+        (SELECT min(b.start_time) + longest_window FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_),
+        (SELECT min(f.update_time) + (time_ - cutoff) FROM approval_authority.first_requests AS f
+            WHERE f.namespace = namespace_ AND f.update_time < oldest_event_time),
+        (SELECT min(s.run_time) + (time_ - cutoff) FROM approval_authority.series AS s
+            WHERE s.namespace = namespace_ AND s.last_run ->> 'title' IS NOT NULL AND s.run_time < oldest_event_time),
+        CASE WHEN erased_stops < cardinality(resumed) THEN time_ END);
+    UPDATE approval_authority.logs AS l SET revisit_time = next_time WHERE l.namespace = namespace_ AND l.revisit_time IS DISTINCT FROM next_time;
+END
+$$;
+COMMENT ON FUNCTION approval_authority.prune_leftovers(text, bigint, timestamptz, timestamptz) IS
+    'The part of prune_log that removes what has outlived its event. It takes the last deleted revision, the time, and the time before which events may be deleted';
+
 -- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait
 -- for it: inserting a row references its log, which FOR NO KEY UPDATE allows, and an approval that
 -- is locked is not deleted.
@@ -913,6 +974,7 @@ BEGIN
         last_time := event.event_time;
     END LOOP;
     IF last_revision IS NULL THEN
+        PERFORM approval_authority.prune_leftovers(namespace_, floor_, time_, time_ - age_ms * interval '1 millisecond');
         RETURN 0;
     END IF;
     -- Both bounds are given so that the planner expects few rows.
@@ -921,16 +983,7 @@ BEGIN
     GET DIAGNOSTICS cut = ROW_COUNT;
     DELETE FROM approval_authority.approvals AS a WHERE a.namespace = namespace_ AND a.id = ANY (ended);
     DELETE FROM approval_authority.denials AS d WHERE d.namespace = namespace_ AND d.approval_id = ANY (ended);
-    DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_ AND l.end_time <= time_;
-    DELETE FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= last_revision AND u.end_time <= time_;
-    -- No budget has a longer window than 366 days. A row that a batch has locked is in use.
-    DELETE FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(
-        SELECT o.denial_hash FROM approval_authority.budget_blocks AS o
-        WHERE o.namespace = namespace_ AND o.start_time <= time_ - interval '8784 hours' FOR UPDATE SKIP LOCKED));
-    -- All open approvals were requested after the last deleted event, which is at least a day old.
-    DELETE FROM approval_authority.first_requests AS f WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
-        SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
-        WHERE o.namespace = namespace_ AND o.update_time < last_time FOR UPDATE SKIP LOCKED);
+    PERFORM approval_authority.prune_leftovers(namespace_, last_revision, time_, time_ - age_ms * interval '1 millisecond');
     UPDATE approval_authority.logs AS l
     SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch), floor_time = greatest(l.floor_time, last_time)
     WHERE l.namespace = namespace_;

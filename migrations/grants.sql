@@ -33,7 +33,7 @@ GRANT SELECT,
 GRANT SELECT ON approval_authority.denials, approval_authority.budget_uses, approval_authority.restores TO approval_authority_service;
 GRANT SELECT, INSERT ON approval_authority.lifted_denials TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (start_time), DELETE ON approval_authority.budget_blocks TO approval_authority_service;
-GRANT SELECT, INSERT, UPDATE (last_run) ON approval_authority.series TO approval_authority_service;
+GRANT SELECT, INSERT, UPDATE (last_run, run_time) ON approval_authority.series TO approval_authority_service;
 GRANT SELECT, INSERT, UPDATE (request_time, request_hash, preceding_run, update_time), DELETE ON approval_authority.first_requests
     TO approval_authority_service;
 -- The deadlines job reschedules its next check of an approval.

@@ -40,6 +40,7 @@ DROP FUNCTION approval_authority.advance_wake_time();
 DROP FUNCTION approval_authority.delete_open_approvals();
 DROP FUNCTION approval_authority.add_open_approvals();
 DROP FUNCTION approval_authority.prune_log(text, bigint, integer);
+DROP FUNCTION approval_authority.prune_leftovers(text, bigint, timestamptz, timestamptz);
 DROP FUNCTION approval_authority.prune_workspaces(integer);
 DROP FUNCTION approval_authority.tag(uuid);
 DROP FUNCTION approval_authority.check_age(bigint);

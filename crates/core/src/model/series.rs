@@ -25,7 +25,7 @@ pub struct Run {
     /// after the clock was set back.
     pub time: Timestamp,
     pub operation: RequestHash,
-    /// `None` after `erase`.
+    /// `None` after `erase`, or once retention has deleted its event.
     pub title: Option<String>,
     /// The approval that it consumed. `None`: a budget allowed it.
     pub approval_id: Option<Uuid>,

@@ -30,9 +30,10 @@ ORDER BY q.ordinal";
 /// An entry without a time is deleted. No entry occurs twice, so the parts do not conflict.
 pub(super) const WRITE: &str = "-- write_series(): last runs and first requests
 WITH runs AS (
-    INSERT INTO approval_authority.series (namespace, series_hash, last_run)
-    SELECT n.namespace, n.series_hash, n.last_run FROM unnest($1::text[], $2::bytea[], $3::jsonb[]) AS n (namespace, series_hash, last_run)
-    ON CONFLICT (namespace, series_hash) DO UPDATE SET last_run = excluded.last_run
+    INSERT INTO approval_authority.series (namespace, series_hash, last_run, run_time)
+    SELECT n.namespace, n.series_hash, n.last_run, (n.last_run ->> 'time')::timestamptz
+    FROM unnest($1::text[], $2::bytea[], $3::jsonb[]) AS n (namespace, series_hash, last_run)
+    ON CONFLICT (namespace, series_hash) DO UPDATE SET last_run = excluded.last_run, run_time = excluded.run_time
 ), changed AS (
     SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.request_hash, n.preceding_run, n.update_time
     FROM unnest($4::text[], $5::bytea[], $6::bytea[], $7::timestamptz[], $8::bytea[], $9::timestamptz[], $10::timestamptz[])

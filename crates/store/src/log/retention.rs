@@ -6,10 +6,7 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::{
     Store, StoreError,
-    client::{
-        rows::{Columns, milliseconds},
-        transaction::Transaction,
-    },
+    client::rows::{Columns, milliseconds},
 };
 
 /// The maximum number of events that one transaction deletes.
@@ -19,13 +16,13 @@ const CLOCK: &str = "-- clock()
 SELECT approval_authority.clock() AS now";
 
 const WITH_OLD_EVENTS: &str =
-    "-- logs_with_old_events(): namespaces whose oldest event is from before a time
+    "-- logs_with_old_events(): namespaces whose oldest event is from before a time, or that are due for another visit
 SELECT l.namespace FROM approval_authority.logs AS l
-CROSS JOIN LATERAL (
+LEFT JOIN LATERAL (
     SELECT e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
-) AS e
-WHERE e.event_time < $1";
+) AS e ON true
+WHERE e.event_time < $1 OR l.revisit_time <= $2";
 
 /// The service can delete events and approvals through this function only.
 const PRUNE_LOG: &str = "-- prune_log(): the oldest events, and the approvals that end there
@@ -40,20 +37,29 @@ impl Store {
     pub async fn prune_workspaces(&self) -> Result<u64, StoreError> {
         let tx = self.begin().await?;
         let row = tx.with_timeout(tx.query_one(PRUNE_WORKSPACES, &[&CHUNK_SIZE])).await?;
-        end_pruning(tx, Columns::of(&row).get("deleted")?).await
+        let deleted: i64 = Columns::of(&row).get("deleted")?;
+        if deleted > 0 {
+            tx.commit().await?;
+        } else {
+            tx.rollback().await?;
+        }
+        u64::try_from(deleted).map_err(StoreError::corrupt)
     }
 
-    /// Namespaces whose logs hold events older than `age`.
+    /// Namespaces whose logs hold events older than `age`, or whose deleted events have left rows
+    /// behind that are no longer needed.
     pub async fn logs_to_prune(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
-        let before = self.clock().await?.checked_sub(age).unwrap_or(Timestamp::MIN);
+        let now = self.clock().await?;
+        let before = now.checked_sub(age).unwrap_or(Timestamp::MIN);
         let lease = self.reading_connection().await?;
-        let rows = lease.rows(WITH_OLD_EVENTS, &[&before]).await?;
+        let rows = lease.rows(WITH_OLD_EVENTS, &[&before, &now]).await?;
         rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
 
     /// Deletes a chunk of events older than `age` from the beginning of a log, and the approvals
     /// whose last events are among them. Stops before the first event of an open approval, or of a
-    /// denial in its cooldown. Returns the number of events.
+    /// denial in its cooldown. It also removes the names, texts and hashes that have outlived their
+    /// events, once no decision needs them. Returns the number of events.
     pub async fn prune_log(
         &self,
         namespace: &Namespace,
@@ -63,7 +69,8 @@ impl Store {
         let name = namespace.as_str();
         let age = milliseconds(age);
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
-        end_pruning(tx, Columns::of(&row).get("deleted")?).await
+        tx.commit().await?;
+        u64::try_from(Columns::of(&row).get::<i64>("deleted")?).map_err(StoreError::corrupt)
     }
 
     /// The database's time.
@@ -72,14 +79,4 @@ impl Store {
         let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
         Columns::of(&row).get("now")
     }
-}
-
-/// Commits if any row was deleted.
-async fn end_pruning(tx: Transaction, deleted: i64) -> Result<u64, StoreError> {
-    if deleted > 0 {
-        tx.commit().await?;
-    } else {
-        tx.rollback().await?;
-    }
-    u64::try_from(deleted).map_err(StoreError::corrupt)
 }

@@ -126,7 +126,7 @@ const GRANTED: &str = "
     register_passkey() EXECUTE; request_groups DELETE; request_groups INSERT; request_groups SELECT;
     request_groups.first_time UPDATE; request_groups.last_time UPDATE; request_groups.names UPDATE; request_groups.request_count UPDATE;
     restores SELECT; schema USAGE;
-    schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE;
+    schema_compatibility SELECT; series INSERT; series SELECT; series.last_run UPDATE; series.run_time UPDATE;
     sessions DELETE; sessions SELECT; sessions.alias INSERT; sessions.groups INSERT; sessions.key_hash INSERT;
     sessions.login_for INSERT; sessions.login_time INSERT; sessions.may_approve INSERT; sessions.passkey INSERT;
     sessions.principal INSERT; sessions.use_time INSERT; sessions.use_time UPDATE; stop_changes SELECT;

@@ -79,7 +79,7 @@ impl Site {
         command
     }
 
-    async fn run_as_owner(&self, arguments: &[&str]) -> String {
+    pub(super) async fn run_as_owner(&self, arguments: &[&str]) -> String {
         let output = self.owner_command(arguments).output().await.unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap()
@@ -92,7 +92,7 @@ impl Site {
     }
 
     /// Returns the strings in `texts` that occur in any table, or in its statistics.
-    async fn stored_among(&self, texts: &[String]) -> Vec<String> {
+    pub(super) async fn stored_among(&self, texts: &[String]) -> Vec<String> {
         let owner = self.database.connect().await;
         let tables =
             "SELECT tablename::text FROM pg_tables WHERE schemaname = 'approval_authority'";

@@ -1,0 +1,241 @@
+//! No name or text outlives its event, unless a decision still needs it.
+
+use approval_api::names::Namespace;
+use approval_client::proto::{self, Decision, RequireApprovalRequest};
+use approval_core::traffic::{Count, FieldNames, Group, TrafficOutcome};
+use jiff::{SignedDuration, Timestamp};
+
+use super::Site;
+use crate::{
+    api::policy::budget_uses::{REFUNDS, refund, use_budget},
+    database::Database,
+    guarantees::fail_closed::stops::{resume, stop},
+    harness::{TestServer, id},
+    server::{Process, policy_text},
+};
+
+const DAY: SignedDuration = SignedDuration::from_hours(24);
+
+const UNSWEPT: &str = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_swept";
+
+/// Each text of a tenant is its name, a hyphen, and one of these.
+const TEXTS: [&str; 11] = [
+    "user", "order", "reason", "verdict", "lift", "suspect", "incident", "resume", "intruder",
+    "breach", "display",
+];
+
+fn policy() -> String {
+    policy_text() + &REFUNDS.replace("series_key", "deny_cooldown = '10d'\nseries_key")
+}
+
+/// Gives a tenant a budget use, a run, a lifted denial and a pending request.
+async fn add_requests(server: &Process, tenant: &str) {
+    let backend = server.caller("backend").await;
+    let mut alice = server.caller("alice").await.approvals;
+    let call = |amount| RequireApprovalRequest {
+        namespace: tenant.to_owned(),
+        on_behalf_of: format!("{tenant}-user"),
+        reason: format!("{tenant}-reason"),
+        ..refund(tenant, &format!("{tenant}-order-{amount}"), amount)
+    };
+    let mut decide = async |amount, decision: Decision| {
+        let approval_id = id(&backend.ask(call(amount)).await.unwrap());
+        let verdict = proto::DecideRequest {
+            namespace: tenant.to_owned(),
+            approval_id: approval_id.clone(),
+            decision: decision.into(),
+            reason: format!("{tenant}-verdict"),
+            ..Default::default()
+        };
+        alice.decide(verdict).await.unwrap();
+        approval_id
+    };
+    use_budget(&backend, call(20)).await;
+    decide(100, Decision::Approve).await;
+    backend.ask(call(100)).await.unwrap();
+    let lift = proto::LiftDenialRequest {
+        namespace: tenant.to_owned(),
+        approval_id: decide(200, Decision::Deny).await,
+        reason: format!("{tenant}-lift"),
+    };
+    server.caller("bob").await.approvals.lift_denial(lift).await.unwrap();
+    backend.ask(call(300)).await.unwrap();
+}
+
+/// Gives a tenant a resumed stop, and a workspace that has carried an active one along.
+async fn add_stops(server: &Process, tenant: &str) {
+    let mut admin = server.caller("admin").await.workspaces;
+    let mut carol = server.caller("carol").await.approvals;
+    let mut put = async |id: &str, parent: &str| {
+        let workspace = Some(proto::Workspace {
+            namespace: tenant.to_owned(),
+            id: id.to_owned(),
+            parent_id: parent.to_owned(),
+            display_name: format!("{tenant}-display"),
+            tags: None,
+        });
+        admin.put_workspace(proto::PutWorkspaceRequest { workspace }).await.unwrap();
+    };
+    let stop = |requester: &str, reason: &str| proto::StopRequest {
+        namespace: tenant.to_owned(),
+        workspace_id: "team".to_owned(),
+        requester: format!("{tenant}-{requester}"),
+        reason: format!("{tenant}-{reason}"),
+    };
+    put("team", "").await;
+    put("w1", "team").await;
+    let stopped = carol.stop(stop("suspect", "incident")).await.unwrap().into_inner();
+    let resume = proto::ResumeRequest {
+        namespace: tenant.to_owned(),
+        stop_id: stopped.stop.unwrap().id,
+        reason: format!("{tenant}-resume"),
+    };
+    carol.resume(resume).await.unwrap();
+    carol.stop(stop("intruder", "breach")).await.unwrap();
+    put("w1", "").await;
+}
+
+async fn add_traffic(database: &Database, tenant: &str) {
+    let names = FieldNames { headers: vec![format!("{tenant}-reason")], query: Vec::new() };
+    let counts = [(Group::overflow(TrafficOutcome::Allowed), Count::once(Timestamp::now(), names))];
+    let namespace = Namespace::parse(tenant).unwrap();
+    database.store().add_request_groups(&namespace, "shop", &counts).await.unwrap();
+}
+
+async fn strings(database: &Database, query: &str) -> Vec<String> {
+    let rows = database.connect().await.query(query, &[]).await.unwrap();
+    rows.iter().map(|row| row.get(0)).collect()
+}
+
+/// Fails for a new table with tenants' rows, until this test fills it too.
+async fn assert_every_table_is_filled(database: &Database, tenant: &str) {
+    // A webhook's cursor is only a position.
+    let tables = "SELECT table_name::text FROM information_schema.columns
+        WHERE table_schema = 'approval_authority' AND column_name = 'namespace' AND table_name <> 'endpoint_cursors'";
+    for table in strings(database, tables).await {
+        let rows =
+            format!("SELECT count(*) FROM approval_authority.{table} WHERE namespace = '{tenant}'");
+        assert!(database.count(&rows).await > 0, "{table} is empty");
+    }
+}
+
+async fn until_none(database: &Database, count: &str) {
+    while database.count(count).await > 0 {
+        crate::poll::pause().await;
+    }
+}
+
+/// Runs retention with a maximum age of one day, at some time from now.
+async fn prune_after(database: &Database, interval: &str) {
+    database.move_clock(interval).await;
+    let store = database.store();
+    for namespace in store.logs_to_prune(DAY).await.unwrap() {
+        store.prune_log(&namespace, DAY).await.unwrap();
+    }
+    store.delete_old_request_groups(DAY).await.unwrap();
+}
+
+impl Site {
+    /// Which of a tenant's [`TEXTS`] are anywhere in the database.
+    async fn texts_of(&self, tenant: &str) -> Vec<String> {
+        let found = self.stored_among(&TEXTS.map(|text| format!("{tenant}-{text}"))).await;
+        found.iter().map(|text| text[tenant.len() + 1..].to_owned()).collect()
+    }
+
+    async fn assert_all_logs_verify(&self) {
+        let store = self.database.store();
+        let trees = loop {
+            let trees = store.trees(None).await.unwrap();
+            if trees.len() == 2 && trees.iter().all(|tree| tree.signed_size() >= tree.newest) {
+                break trees;
+            }
+            crate::poll::pause().await;
+        };
+        for tree in &trees {
+            self.audit(&store, tree).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn erasure_and_retention_leave_only_what_the_docs_list() {
+    let site = Site::new().await;
+    let database = &site.database;
+    let server = site.server_with(&policy()).await;
+    for tenant in ["gone", "quiet"] {
+        add_requests(&server, tenant).await;
+        add_stops(&server, tenant).await;
+        add_traffic(database, tenant).await;
+    }
+    until_none(database, UNSWEPT).await;
+    site.assert_all_logs_verify().await;
+    database.connect().await.batch_execute("ANALYZE").await.unwrap();
+    for tenant in ["gone", "quiet"] {
+        assert_every_table_is_filled(database, tenant).await;
+        assert_eq!(site.texts_of(tenant).await, TEXTS);
+    }
+    let hashes = "SELECT encode(request_hash, 'hex') FROM approval_authority.approvals WHERE namespace = 'quiet' AND state <> 'CONSUMED'";
+    let hashes = strings(database, hashes).await;
+    let approvers = ["tokens:alice", "tokens:bob"].map(str::to_owned);
+
+    site.run_as_owner(&["erase", "--namespace", "gone", "--all", "--yes"]).await;
+    assert_eq!(site.texts_of("gone").await, [""; 0]);
+    assert_eq!(site.texts_of("quiet").await, TEXTS);
+
+    // The pending request expires, and that is the last event.
+    database.move_clock("7 days 1 hour").await;
+    until_none(
+        database,
+        "SELECT count(*) FROM approval_authority.approvals WHERE state = 'PENDING'",
+    )
+    .await;
+    site.assert_all_logs_verify().await;
+    server.stop().await;
+
+    prune_after(database, "9 days").await;
+    assert_eq!(database.count("SELECT count(*) FROM approval_authority.events").await, 0);
+    assert_eq!(site.texts_of("quiet").await, ["user", "intruder", "breach", "display"]);
+    assert_eq!(site.stored_among(&approvers).await, ["tokens:bob"], "he lifted the denial");
+    assert_eq!(database.store().logs_to_prune(DAY).await.unwrap(), [], "nothing is due yet");
+    site.assert_all_logs_verify().await;
+
+    prune_after(database, "11 days").await;
+    assert_eq!(site.stored_among(&approvers).await, [""; 0]);
+
+    prune_after(database, "31 days").await;
+    assert_eq!(site.texts_of("quiet").await, ["intruder", "breach", "display"]);
+    assert_eq!(site.stored_among(&hashes).await.len(), 1, "the denial blocks budgets");
+
+    prune_after(database, "377 days").await;
+    assert_eq!(site.stored_among(&hashes).await, [""; 0]);
+    let stops = "SELECT count(*) FROM approval_authority.stops WHERE namespace = 'quiet'";
+    assert_eq!(database.count(stops).await, 3);
+    site.assert_all_logs_verify().await;
+}
+
+#[tokio::test]
+async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone() {
+    let (database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    let stop_id = stop(&alice, "", "mallory").await.unwrap();
+    database.move_clock("5 days").await;
+    resume(&alice, &stop_id).await.unwrap();
+    until_none(&database, UNSWEPT).await;
+    server.drain().await;
+
+    let owner = database.connect().await;
+    let requester = "SELECT requester FROM approval_authority.stops";
+    for (interval, is_swept, expected) in [
+        ("5 days", true, "mallory"),
+        ("7 days", false, "mallory"),
+        ("7 days", true, "erased:erased"),
+    ] {
+        owner
+            .execute("UPDATE approval_authority.stops SET is_swept = $1", &[&is_swept])
+            .await
+            .unwrap();
+        prune_after(&database, interval).await;
+        assert_eq!(strings(&database, requester).await, [expected], "{interval}, {is_swept}");
+    }
+}
