@@ -1,11 +1,12 @@
 //! Retention: deletes old events and approvals in the background.
 
-use std::time::Duration;
+use std::{collections::HashMap, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{Store, StoreError};
 use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
 
 /// The shortest time between two rounds.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -13,10 +14,14 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Chunks that are deleted from one log before the next log has its turn.
 const MAX_CHUNKS_PER_LOG: usize = 50;
 
+/// The last denial that was logged for holding back each namespace, so that each is logged once.
+type LoggedDenials = HashMap<Namespace, Uuid>;
+
 /// Deletes old events and approvals until this is dropped. `age` is how long events are kept.
 pub(super) async fn run(store: &Store, age: SignedDuration) {
+    let mut logged = LoggedDenials::new();
     loop {
-        let done = one_round(store, age).await;
+        let done = one_round(store, age, &mut logged).await;
         if done.is_ok() {
             METRICS.retention_last_run.set(Timestamp::now().as_second());
         }
@@ -42,10 +47,14 @@ enum RemainingWork {
 }
 
 /// Truncates every log that has expired events. Returns the last failure.
-async fn one_round(store: &Store, age: SignedDuration) -> Result<RemainingWork, StoreError> {
+async fn one_round(
+    store: &Store,
+    age: SignedDuration,
+    logged: &mut LoggedDenials,
+) -> Result<RemainingWork, StoreError> {
     let mut done = Ok(RemainingWork::Nothing);
     for namespace in store.logs_to_prune(age).await? {
-        match cut(store, &namespace, age).await {
+        match cut(store, &namespace, age, logged).await {
             Ok(RemainingWork::Nothing) => {}
             Ok(RemainingWork::More) => done = done.and(Ok(RemainingWork::More)),
             Err(failure) => {
@@ -64,6 +73,7 @@ async fn cut(
     store: &Store,
     namespace: &Namespace,
     age: SignedDuration,
+    logged: &mut LoggedDenials,
 ) -> Result<RemainingWork, StoreError> {
     let mut events = 0;
     let mut remaining = RemainingWork::More;
@@ -78,6 +88,12 @@ async fn cut(
     }
     if events > 0 {
         tracing::info!(%namespace, events, "deleted old events");
+    }
+    if let Some(denial) = store.blocking_denial(namespace, age).await?
+        && logged.insert(namespace.clone(), denial.approval_id) != Some(denial.approval_id)
+    {
+        tracing::warn!(%namespace, approval = %denial.approval_id, until = %denial.cooldown_end,
+            "a denial holds back retention until its cooldown ends or an approver lifts it");
     }
     Ok(remaining)
 }

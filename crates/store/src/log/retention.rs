@@ -3,6 +3,7 @@
 
 use approval_api::names::Namespace;
 use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
 
 use crate::{
     Store, StoreError,
@@ -30,6 +31,25 @@ SELECT approval_authority.prune_log($1, $2, $3) AS deleted";
 
 const PRUNE_WORKSPACES: &str = "-- prune_workspaces(): tombstones that nothing refers to
 SELECT approval_authority.prune_workspaces($1) AS deleted";
+
+const BLOCKING_DENIAL: &str = "-- blocking_denial(): that of the oldest event, if only its cooldown keeps the event
+SELECT d.approval_id, d.cooldown_end FROM approval_authority.logs AS l
+CROSS JOIN LATERAL (
+    SELECT e.approval_id, e.event_time FROM approval_authority.events AS e
+    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
+) AS e
+CROSS JOIN LATERAL (
+    SELECT d.approval_id, d.cooldown_end FROM approval_authority.denials AS d WHERE d.namespace = l.namespace AND d.approval_id = e.approval_id OFFSET 0
+) AS d
+WHERE l.namespace = $1 AND d.cooldown_end > approval_authority.clock()
+    AND e.event_time < approval_authority.clock() - $2::bigint * interval '1 millisecond'";
+
+/// A denial in its cooldown, which keeps its own events and all later ones beyond their retention.
+#[derive(Clone, Copy, Debug)]
+pub struct BlockingDenial {
+    pub approval_id: Uuid,
+    pub cooldown_end: Timestamp,
+}
 
 impl Store {
     /// Removes a chunk of the tombstones that no event, child or stop refers to, and returns their
@@ -71,6 +91,21 @@ impl Store {
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
         tx.commit().await?;
         u64::try_from(Columns::of(&row).get::<i64>("deleted")?).map_err(StoreError::corrupt)
+    }
+
+    /// The denial at which [`Self::prune_log`] has stopped, if any.
+    pub async fn blocking_denial(
+        &self,
+        namespace: &Namespace,
+        age: SignedDuration,
+    ) -> Result<Option<BlockingDenial>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(BLOCKING_DENIAL, &[&namespace.as_str(), &milliseconds(age)]).await?;
+        let Some(columns) = rows.first().map(Columns::of) else { return Ok(None) };
+        Ok(Some(BlockingDenial {
+            approval_id: columns.get("approval_id")?,
+            cooldown_end: columns.get("cooldown_end")?,
+        }))
     }
 
     /// The database's time.

@@ -11,7 +11,7 @@ use crate::{
     database::Database,
     guarantees::fail_closed::stops::{resume, stop},
     harness::{TestServer, id},
-    server::{Process, policy_text},
+    server::{Process, ServerBuilder, policy_text},
 };
 
 const DAY: SignedDuration = SignedDuration::from_hours(24);
@@ -238,4 +238,19 @@ async fn resumed_stop_keeps_its_names_until_it_is_swept_and_both_events_are_gone
         prune_after(&database, interval).await;
         assert_eq!(strings(&database, requester).await, [expected], "{interval}, {is_swept}");
     }
+}
+
+#[tokio::test]
+async fn cooldown_that_holds_back_retention_is_logged() {
+    let database = Database::new().await;
+    let builder = || ServerBuilder::new(&database.url).policy(&policy().replace("10d", "300d"));
+    let server = builder().start().await;
+    let denied = id(&server.caller("backend").await.ask(refund("w1", "A-17", 500)).await.unwrap());
+    server.caller("alice").await.deny(&denied).await;
+    let too_early = database.store().blocking_denial(&Namespace::default_namespace(), DAY).await;
+    assert!(too_early.unwrap().is_none());
+
+    database.move_clock("91 days").await;
+    let lines = builder().spawn().await.logs("a denial holds back retention").await;
+    assert!(lines.concat().contains(&denied), "{lines:?}");
 }

@@ -331,6 +331,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
     store.create_logs(&[Namespace::parse(&new).expect("a name")].into()).await.expect("a log");
     for namespace in store.logs_to_prune(age).await.expect("some") {
         assert!(store.prune_log(&namespace, age).await.expect("cut") > 0);
+        store.blocking_denial(&namespace, age).await.expect("read");
     }
 
     let plans = plan_log.plans(database).await;
