@@ -17,7 +17,7 @@ use crate::{
     transport::deadline::{self, OnTimeout, run_unary, run_unary_with},
 };
 
-/// A stop or resume should take effect even if its caller cannot wait for it.
+/// A stop should take effect even if its caller cannot wait for it.
 fn keep_trying(_: CallState) -> OnTimeout {
     OnTimeout::Continue(Error::LogLocked)
 }
@@ -143,7 +143,7 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         &self,
         request: Request<proto::ResumeRequest>,
     ) -> Result<Response<proto::ResumeResponse>, Status> {
-        run_unary_with(self, request, keep_trying, RESUME).await
+        run_unary(self, request, RESUME).await
     }
 
     async fn list_stops(

@@ -42,7 +42,7 @@ const COMMIT_CUTOFF_SHARE: f64 = 0.9;
 /// The fraction of the client's deadline that the response needs to arrive.
 const NETWORK_SHARE: f64 = 0.05;
 
-/// What becomes of a call's work when the call times out.
+/// What becomes of a call's work when the call times out, or its client cancels it.
 pub(crate) enum OnTimeout {
     /// It commits nothing more. The call waits for the result of a commit in progress.
     Cancel(CallState),
@@ -114,7 +114,11 @@ pub(crate) async fn with_deadline<Resp: Send + 'static>(
         Some(deadline) => start + deadline.mul_f64(share).min(at - start),
         None => at,
     };
-    let work = DetachOnDrop(Some(Work { work, slot, trace: Trace::current() }));
+    let call = match &on_timeout {
+        OnTimeout::Cancel(call) => Some(call.clone()),
+        OnTimeout::Continue(_) => None,
+    };
+    let work = DetachOnDrop(Some(Work { work, slot, call, trace: Trace::current() }));
     let mut work = AssertUnwindSafe(work).catch_unwind();
     let cutoff = limit(start + DEFAULT_TIMEOUT + wait, COMMIT_CUTOFF_SHARE);
     let finished = match (timeout_at(cutoff, &mut work).await, on_timeout) {
@@ -151,6 +155,8 @@ struct Work<Resp> {
     /// Kept until the work has finished. Otherwise clients could start any number of statements by
     /// cancelling their calls at once.
     slot: Arc<CallSlot>,
+    /// The call that begins no commit once its caller is gone. `None` if the work should continue.
+    call: Option<CallState>,
     trace: Trace,
 }
 
@@ -170,10 +176,13 @@ impl<Resp: Send + 'static> Future for DetachOnDrop<Resp> {
 
 impl<Resp: Send + 'static> Drop for DetachOnDrop<Resp> {
     fn drop(&mut self) {
+        let Some(Work { work, slot, call, trace }) = self.0.take() else { return };
+        // The client may send a newer change next, which this one must not overwrite.
+        if let Some(call) = call {
+            call.cancel();
+        }
         // Without a runtime the process is exiting.
-        if let Some(Work { work, slot, trace }) = self.0.take()
-            && let Ok(runtime) = Handle::try_current()
-        {
+        if let Ok(runtime) = Handle::try_current() {
             let task = async move {
                 let _result = work.await;
                 drop(slot);

@@ -79,8 +79,8 @@ const (
 	ErrorReason_ERROR_REASON_OWN_STOP ErrorReason = 22
 	// No such stop is active.
 	ErrorReason_ERROR_REASON_STOP_NOT_FOUND ErrorReason = 23
-	// A stop or resume is not confirmed yet. The server keeps trying, so it may
-	// still take effect.
+	// A stop is not confirmed yet. The server keeps trying, so it may still take
+	// effect.
 	ErrorReason_ERROR_REASON_LOG_LOCKED ErrorReason = 24
 	// The cursor was not issued by this service for this namespace.
 	ErrorReason_ERROR_REASON_CURSOR_INVALID ErrorReason = 25

@@ -164,7 +164,7 @@ errors! {
     /// No such stop, or it is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";
-    /// A stop or resume is still waiting for the log's lock. The server keeps retrying for a while.
+    /// A stop is still waiting for the log's lock. The server keeps retrying for a while.
     #[error(
         "not confirmed yet, perhaps because another server has locked the namespace's event log; \
          list the stops to check, or retry"

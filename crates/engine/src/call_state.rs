@@ -62,6 +62,11 @@ impl CallState {
         state.commit_start.ok_or_else(|| state.timeout_error())
     }
 
+    /// Refuses all further commits, as after a timeout, because the client has stopped waiting.
+    pub fn cancel(&self) {
+        self.0.lock().is_timed_out = true;
+    }
+
     /// The call's error, if it has timed out with no commit in progress.
     pub fn timeout_error(&self) -> Option<Error> {
         let state = self.0.lock();

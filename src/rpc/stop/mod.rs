@@ -62,8 +62,11 @@ impl ApprovalService {
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { aliases, reason, ..stop };
-        let stop =
-            commit(&self.store, &stop.namespace, caller, || self.store.stop(stop.clone())).await?;
+        let attempt = || async {
+            let _commit = caller.commit_permissions().begin_commit()?.or_fail()?;
+            self.store.stop(stop.clone()).await
+        };
+        let stop = commit(&self.store, &stop.namespace, caller, attempt).await?;
         tracing::warn!(actor = %stop.stopped_by, namespace = %stop.namespace, "operations are stopped");
         self.read_stops().await;
         Ok(stop)
@@ -136,8 +139,11 @@ impl ApprovalService {
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
-        let resume =
-            || self.store.resume(&stop, &caller.principal, &caller.passkeys, reason.clone());
+        // The caller may give up, or lose their role, during the wait for the lock.
+        let permit = || caller.commit_permissions().begin_commit()?.or_fail();
+        let resume = || {
+            self.store.resume_if(&stop, &caller.principal, &caller.passkeys, reason.clone(), permit)
+        };
         commit(&self.store, namespace, caller, resume).await?;
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
@@ -177,7 +183,7 @@ impl ApprovalService {
 }
 
 /// Commits a stop or resume. Retries if another transaction holds the log's lock, because nothing
-/// is more urgent than a stop. The caller's permissions are checked before each attempt.
+/// is more urgent than a stop. A resume gives up once its call is cancelled or has timed out.
 async fn commit<Changed, Changing>(
     store: &Store,
     namespace: &Namespace,
@@ -191,10 +197,10 @@ where
     loop {
         let turn = timeout_at(deadline, store.stop_turn(namespace)).await;
         let _turn = turn.map_err(|_| Error::LogLocked)??;
-        let commit = caller.commit_permissions().begin_commit()?.or_fail()?;
-        let changed = change().await;
-        drop(commit);
-        match changed {
+        if let Some(error) = caller.call.timeout_error() {
+            return Err(error);
+        }
+        match change().await {
             Err(Error::LogLocked) if Instant::now() < deadline => {}
             changed => return changed,
         }

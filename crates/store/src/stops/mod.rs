@@ -182,6 +182,23 @@ impl Store {
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
+        self.resume_if(stop, actor, passkeys, reason, || Ok(())).await
+    }
+
+    /// Like [`Self::resume`], but calls `permit` once it holds the log's lock, and keeps the result
+    /// until the commit has ended.
+    ///
+    /// # Errors
+    ///
+    /// Also fails with the error of `permit`, and then changes nothing.
+    pub async fn resume_if<Permit>(
+        &self,
+        stop: &Stop,
+        actor: &Principal,
+        passkeys: &[Uuid],
+        reason: Text,
+        permit: impl FnOnce() -> Result<Permit, Error>,
+    ) -> Result<(), Error> {
         if stop.is_permanent() {
             return Err(Error::stopped(stop));
         }
@@ -192,6 +209,13 @@ impl Store {
             log.tx.rollback().await?;
             return Err(Error::Unauthenticated);
         }
+        let _permit = match permit() {
+            Ok(permit) => permit,
+            Err(refusal) => {
+                log.tx.rollback().await?;
+                return Err(refusal);
+            }
+        };
         let parameters: [&(dyn ToSql + Sync); 3] = [&stop.namespace.as_str(), &stop.id, &time];
         if tx.with_timeout(tx.execute(RESUME, &parameters)).await? == 0 {
             log.tx.rollback().await?;

@@ -1,5 +1,6 @@
 //! Fail closed: no error, timeout or unknown value allows anything.
 
+mod cancelled_calls;
 mod database_outages;
 mod invalid_requests;
 mod late_answers;
