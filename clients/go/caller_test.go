@@ -25,7 +25,7 @@ func TestCredentialInTheContextIsNeverSent(t *testing.T) {
 	if err == nil {
 		t.Fatal("a gate without a token called as", status.Principal)
 	}
-	equal(t, errorOfType[*approvals.Refused](t, err).Reason, "UNAUTHENTICATED")
+	equal(t, errorOfType[*approvals.Unauthenticated](t, err).Reason, "UNAUTHENTICATED")
 	equal(t, forwarded.Len(), 2)
 }
 

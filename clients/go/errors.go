@@ -19,6 +19,7 @@ func (*Pending) approvalError()           {}
 func (*Denied) approvalError()            {}
 func (*InvalidOperation) approvalError()  {}
 func (*Refused) approvalError()           {}
+func (*Unauthenticated) approvalError()   {}
 func (*Unavailable) approvalError()       {}
 func (*InvalidResponse) approvalError()   {}
 func (*SubscriptionError) approvalError() {}
@@ -90,6 +91,18 @@ type Refused struct {
 
 func (r *Refused) Error() string {
 	return "the authority refused the call: " + r.message
+}
+
+// Unauthenticated is the error after the authority rejected this gate's own token or certificate.
+// That says nothing about the operation, so keep the work, and retry when the credential is fixed.
+type Unauthenticated struct {
+	// Reason is "UNAUTHENTICATED", or empty if the error has another source, such as a proxy.
+	Reason  string
+	message string
+}
+
+func (u *Unauthenticated) Error() string {
+	return "the authority rejected the credential: " + u.message
 }
 
 // Unavailable is the error for an outage: no server answered in time, or the server failed. Retry

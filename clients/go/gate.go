@@ -148,7 +148,7 @@ func (g *Gate) Require(ctx context.Context, operation Operation, options ...Requ
 }
 
 // Call makes any API call, chosen by the message types, and fills in response. Every stable RPC
-// also has its own method. Errors are *InvalidOperation, *Refused or *Unavailable.
+// also has its own method. Errors are *InvalidOperation, *Refused, *Unauthenticated or *Unavailable.
 //
 // It retries temporary errors. An attempt that got no response may still have succeeded.
 func (g *Gate) Call(ctx context.Context, request, response proto.Message) error {

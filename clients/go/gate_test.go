@@ -60,6 +60,7 @@ func describeOutcome(err error) (gate, reason string, retryAfter time.Duration) 
 	var pending *approvals.Pending
 	var denied *approvals.Denied
 	var refused *approvals.Refused
+	var unauthenticated *approvals.Unauthenticated
 	var unavailable *approvals.Unavailable
 	switch {
 	case err == nil:
@@ -72,6 +73,8 @@ func describeOutcome(err error) (gate, reason string, retryAfter time.Duration) 
 		return "unavailable", unavailable.Reason, 0
 	case errors.As(err, &refused):
 		return "refused", refused.Reason, 0
+	case errors.As(err, &unauthenticated):
+		return "unauthenticated", unauthenticated.Reason, 0
 	case errors.As(err, new(*approvals.InvalidOperation)):
 		return "invalid_operation", "", 0
 	case errors.As(err, new(*approvals.InvalidResponse)):

@@ -3,6 +3,7 @@ package approvals
 import (
 	"context"
 	"errors"
+	"log/slog"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
@@ -17,7 +18,7 @@ import (
 // Put it after the interceptors that authenticate and authorise. A pending operation becomes
 // FAILED_PRECONDITION, a denied one PERMISSION_DENIED, both with google.rpc.ErrorInfo that has the
 // approval's id; a refused one PERMISSION_DENIED, an invalid one INVALID_ARGUMENT, and an outage
-// UNAVAILABLE.
+// or a rejected credential UNAVAILABLE.
 func UnaryServerInterceptor(
 	gate *Gate, operation func(ctx context.Context, request any, method string) (Operation, error),
 ) grpc.UnaryServerInterceptor {
@@ -75,6 +76,7 @@ func statusOf(err error) error {
 		// Without the message, which can contain a stop's reason.
 		return status.Error(codes.PermissionDenied, "the approval authority refused the call: "+refused.Reason)
 	}
+	slog.Warn("an operation is held", "error", err)
 	return status.Error(codes.Unavailable, "the approval authority is unavailable")
 }
 

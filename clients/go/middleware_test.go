@@ -28,6 +28,7 @@ var heldCases = []struct {
 	{"another user was denied the same", 403, "denied", codes.PermissionDenied},
 	{"INVALID_ARGUMENT", 400, "invalid", codes.InvalidArgument},
 	{"STOPPED", 403, "refused", codes.PermissionDenied},
+	{"UNAUTHENTICATED", 503, "unavailable", codes.Unavailable},
 	{"INTERNAL", 503, "unavailable", codes.Unavailable},
 	{"", 400, "invalid", codes.InvalidArgument},
 }

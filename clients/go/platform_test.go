@@ -50,7 +50,7 @@ func TestTokenForOneCallNeverFallsBackToTheGatesOwn(t *testing.T) {
 		errorOfType[*approvals.Unavailable](t, call(gate.WithToken(source)))
 	}
 	alwaysNew := func(context.Context) (string, error) { return fmt.Sprint(rand.Int()), nil }
-	errorOfType[*approvals.Refused](t, call(gate.WithToken(alwaysNew)))
+	errorOfType[*approvals.Unauthenticated](t, call(gate.WithToken(alwaysNew)))
 }
 
 func TestSecretDigests(t *testing.T) {

@@ -143,6 +143,13 @@ func (s *servers) call(
 				continue
 			}
 		}
+		isOutcomeUnknown := outage != nil && outage.Reason == "OUTCOME_UNKNOWN"
+		if details.code == codes.Unauthenticated {
+			if isOutcomeUnknown {
+				return outage
+			}
+			return &Unauthenticated{details.reason, details.message}
+		}
 		if details.code == codes.InvalidArgument {
 			return &InvalidOperation{details.reason, "the authority refused the call: " + details.message}
 		}
@@ -150,7 +157,7 @@ func (s *servers) call(
 			return &Refused{details.reason, details.state, details.message}
 		}
 		// A later "nothing was changed" is true only of its own attempt.
-		if outage == nil || outage.Reason != "OUTCOME_UNKNOWN" {
+		if !isOutcomeUnknown {
 			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}
 		server = (server + 1) % len(s.connections)

@@ -176,7 +176,9 @@ impl From<Error> for CommandFailure {
         match error {
             Error::InvalidOperation(_) => Self::new(Exit::Usage, error),
             Error::InvalidResponse(_) => Self::new(Exit::Failure, error),
-            Error::Refused(status) | Error::Unavailable(status) => status.into(),
+            Error::Refused(status)
+            | Error::Unauthenticated(status)
+            | Error::Unavailable(status) => status.into(),
         }
     }
 }

@@ -16,6 +16,7 @@ from approval_client import (
     Pending,
     Refused,
     Tls,
+    Unauthenticated,
     Unavailable,
     proto,
 )
@@ -150,9 +151,9 @@ def test_unverified_server_is_not_called(run):
         assert set(threads.map(lambda tls: type(outcome(**trusted | tls)), wrong)) == {Unavailable}
 
 
-def test_wrong_token_is_refused(run, tmp_path):
+def test_wrong_token_is_unauthenticated(run, tmp_path):
     (tmp_path / "token").write_text("nobody-token-for-tests")
-    with pytest.raises(Refused) as held:
+    with pytest.raises(Unauthenticated) as held:
         Gate(run["authority"], tmp_path / "token").require(operation("python-4"))
     assert held.value.reason == "UNAUTHENTICATED"
 

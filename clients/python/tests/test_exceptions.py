@@ -15,6 +15,7 @@ from approval_client import (
     Pending,
     Refused,
     SubscriptionError,
+    Unauthenticated,
     Unavailable,
     proto,
 )
@@ -30,6 +31,7 @@ MESSAGES = {
     Denied(APPROVAL, retry_after=1.5): "approval a1 was denied: too much",
     InvalidOperation("no user"): "no user",
     InvalidResponse("no outcome"): "no outcome",
+    Unauthenticated("unknown token", reason="UNAUTHENTICATED"): "unknown token",
     Refused("it is stopped", reason="STOPPED"): "it is stopped",
     Unavailable("no answer", reason="DRAINING"): "no answer",
     Closed("it was used", "NOT_APPROVED", state="CONSUMED"): "it was used",

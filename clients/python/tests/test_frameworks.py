@@ -43,6 +43,7 @@ def test_endpoints(run):
             ("another user was denied the same", 403, "denied"),
             ("INVALID_ARGUMENT", 400, "invalid"),
             ("STOPPED", 403, "refused"),
+            ("UNAUTHENTICATED", 503, "unavailable"),
             ("INTERNAL", 503, "unavailable"),
         ]:
             response = client.delete(f"/workspaces/{case}")

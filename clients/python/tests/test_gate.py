@@ -20,6 +20,7 @@ from approval_client import (
     Pending,
     Permit,
     Refused,
+    Unauthenticated,
     Unavailable,
 )
 from servers import cases
@@ -51,6 +52,8 @@ def describe_outcome(outcome):
             return {"gate": "invalid_operation"}
         case Refused():
             return {"gate": "refused", "reason": outcome.reason}
+        case Unauthenticated():
+            return {"gate": "unauthenticated", "reason": outcome.reason}
         case Unavailable():
             return {"gate": "unavailable", "reason": outcome.reason}
         case InvalidResponse():

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 import pages
-from approval_client import Closed, Denied, Gate, Operation, Pending, Refused, Unavailable, proto, secret_digest
+from approval_client import Closed, Denied, Gate, Operation, Pending, Unauthenticated, Unavailable, proto, secret_digest
 from approval_client.testing import AsyncFakeGate, FakeGate
 from servers import RUN, cases
 
@@ -36,7 +36,7 @@ def test_token_for_one_call_never_falls_back_to_the_gates_own():
     for failing in (lambda: "", lambda: 1 / 0):
         with pytest.raises(Unavailable):
             principal(gate.with_token(failing))
-    with pytest.raises(Refused):
+    with pytest.raises(Unauthenticated):
         principal(gate.with_token(lambda: str(uuid.uuid4())))
 
 

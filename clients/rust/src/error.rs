@@ -62,6 +62,10 @@ pub enum Error {
     /// same way until someone removes the cause.
     #[error("the authority refused the call: {}", .0.message())]
     Refused(Status),
+    /// The authority rejected this gate's own token or certificate. That says nothing about the
+    /// operation, so keep the work, and retry when the credential is fixed.
+    #[error("the authority rejected the credential: {}", .0.message())]
+    Unauthenticated(Status),
     /// An outage: no server answered in time, or the server failed. Retry later. The call may have
     /// taken effect, for example if the reason is `OUTCOME_UNKNOWN`.
     #[error("the authority is unavailable: {}", .0.message())]
@@ -75,7 +79,9 @@ impl Error {
     /// The authority's `ErrorReason`. Empty if the error has another source, such as a proxy.
     pub fn reason(&self) -> String {
         match self {
-            Self::Refused(status) | Self::Unavailable(status) => reason(status),
+            Self::Refused(status) | Self::Unauthenticated(status) | Self::Unavailable(status) => {
+                reason(status)
+            }
             Self::InvalidOperation(_) | Self::InvalidResponse(_) => String::new(),
         }
     }
@@ -85,7 +91,10 @@ impl Error {
     pub fn state(&self) -> Option<String> {
         match self {
             Self::Refused(status) => status.get_details_error_info()?.metadata.remove("state"),
-            Self::InvalidOperation(_) | Self::Unavailable(_) | Self::InvalidResponse(_) => None,
+            Self::InvalidOperation(_)
+            | Self::Unauthenticated(_)
+            | Self::Unavailable(_)
+            | Self::InvalidResponse(_) => None,
         }
     }
 }

@@ -9,7 +9,7 @@
 //! | 403 | `{"status":"denied","approval_id","action","reason"}` and `Retry-After` | an approver denied it; the reason is theirs |
 //! | 403 | `{"status":"refused","reason"}` | the authority refused the call; the reason is its `ErrorReason`, such as `STOPPED` |
 //! | 400 | `{"status":"invalid","reason"}` | the operation is invalid |
-//! | 503 | `{"status":"unavailable","reason"}` | the authority is unavailable, or its response is invalid; the log says why |
+//! | 503 | `{"status":"unavailable","reason"}` | the authority is unavailable, rejects your credential or sends an invalid response; the log says why |
 //!
 //! **Authenticate and authorise before this layer.** It uses the approval before it passes the
 //! request on. If a later check refuses the user, the approval is used up and nothing was executed.
@@ -233,7 +233,9 @@ pub fn response<Body: From<String>>(held: &ApprovalError) -> Response<Body> {
             tracing::warn!(%error, reason = error.reason(), "an operation is refused");
             (StatusCode::FORBIDDEN, plain("refused", &error.reason()))
         }
-        ApprovalError::Call(error @ (Error::Unavailable(_) | Error::InvalidResponse(_))) => {
+        ApprovalError::Call(
+            error @ (Error::Unauthenticated(_) | Error::Unavailable(_) | Error::InvalidResponse(_)),
+        ) => {
             tracing::warn!(%error, reason = error.reason(), "an operation is held");
             let why = "the approval authority is unavailable";
             (StatusCode::SERVICE_UNAVAILABLE, plain("unavailable", why))

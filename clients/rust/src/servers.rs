@@ -146,6 +146,11 @@ impl Servers {
             if reason(&status) == "OUTCOME_UNKNOWN" {
                 unknown_outcome = Some(status.clone());
             }
+            if status.code() == Code::Unauthenticated {
+                return Err(
+                    unknown_outcome.map_or(Error::Unauthenticated(status), Error::Unavailable)
+                );
+            }
             if is_refusal(&status) {
                 return Err(Error::Refused(status));
             }
@@ -190,6 +195,9 @@ impl Servers {
         };
         let status = match timeout(deadline, attempt).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
+            Ok(Err(status)) if status.code() == Code::Unauthenticated => {
+                return Err(Error::Unauthenticated(status));
+            }
             Ok(Err(status)) if is_refusal(&status) => return Err(Error::Refused(status)),
             Ok(Err(status)) => status,
             Err(_) => Status::deadline_exceeded("no answer in time"),

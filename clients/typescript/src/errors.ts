@@ -96,6 +96,14 @@ export class Closed extends Refused {
 }
 
 /**
+ * The authority rejected this gate's own token or certificate. That says nothing about the
+ * operation, so keep the work, and retry when the credential is fixed.
+ */
+export class Unauthenticated extends CallError {
+  override readonly name = "Unauthenticated";
+}
+
+/**
  * An outage: no server answered in time, or the server failed. Retry later. The call may have taken
  * effect, for example if the reason is "OUTCOME_UNKNOWN".
  */

@@ -10,6 +10,7 @@ export {
   messageForModel,
   Pending,
   Refused,
+  Unauthenticated,
   Unavailable,
 } from "./errors.js";
 export { Gate, Permit, type RequireOptions } from "./gate.js";

@@ -9,7 +9,7 @@ import { createGrpcTransport } from "@connectrpc/connect-node";
 import { abortable, childController, pause } from "./abort.js";
 import { Backoff } from "./backoff.js";
 import { SessionManager } from "./connection.js";
-import { Closed, InvalidOperation, Refused, Unavailable } from "./errors.js";
+import { Closed, InvalidOperation, Refused, Unauthenticated, Unavailable } from "./errors.js";
 import { ErrorInfoSchema, RetryInfoSchema } from "./gen/details_pb.js";
 import { ApprovalService, WorkspaceService } from "./proto.js";
 import { credential, type Token } from "./token.js";
@@ -159,6 +159,10 @@ export class Servers {
       }
       const { reason, state, retryAfter, isTemporary } = errorDetails(error);
       const options = { cause: error };
+      if (error.code === Code.Unauthenticated) {
+        const message = `the authority rejected the credential: ${error.rawMessage}`;
+        throw unknownOutcome ?? new Unauthenticated(message, reason, options);
+      }
       if (hasOversizedHeaders(error)) throw unknownOutcome ?? new Refused(HEADERS_TOO_LARGE, "", options);
       if (!isTemporary && !SERVER_FAILURE_CODES.includes(error.code)) {
         const message = `the authority refused the call: ${error.rawMessage}`;

@@ -17,6 +17,7 @@ const {
   Pending,
   Refused,
   SubscriptionError,
+  Unauthenticated,
   Unavailable,
 } = client;
 const approval = create(ApprovalSchema, {
@@ -39,6 +40,7 @@ const examples = [
   [new Denied(approval, 1.5), { approval: json, reason: "too much", retryAfter: 1.5 }],
   [new InvalidOperation("no user"), { reason: "" }],
   [new InvalidResponse("no outcome"), { reason: "" }],
+  [new Unauthenticated("unknown token", "UNAUTHENTICATED", options), { reason: "UNAUTHENTICATED" }],
   [new Refused("it is stopped", "STOPPED", options), { reason: "STOPPED" }],
   [new Closed("used", "NOT_APPROVED", "CONSUMED", options), { reason: "NOT_APPROVED", state: "CONSUMED" }],
   [new Unavailable("no answer", "DRAINING", options), { reason: "DRAINING" }],

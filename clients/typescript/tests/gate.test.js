@@ -15,6 +15,7 @@ import {
   NOBODY,
   Pending,
   Refused,
+  Unauthenticated,
   Unavailable,
 } from "approval-client";
 import { cases, run } from "./run.js";
@@ -37,6 +38,7 @@ async function describeOutcome(gate, asked, options) {
     const errors = {
       invalid_operation: InvalidOperation,
       refused: Refused,
+      unauthenticated: Unauthenticated,
       unavailable: Unavailable,
       invalid_response: InvalidResponse,
     };

@@ -57,6 +57,7 @@ for (const [name, start] of Object.entries(applications)) {
       ["another user was denied the same", 403, "denied", "it holds the payroll"],
       ["INVALID_ARGUMENT", 400, "invalid"],
       ["STOPPED", 403, "refused", "STOPPED"],
+      ["UNAUTHENTICATED", 503, "unavailable"],
       ["INTERNAL", 503, "unavailable"],
     ]) {
       const response = await ask(id);

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { Closed, Gate, OperationResult, Pending, Refused, secretDigest, Unavailable } from "approval-client";
+import { Closed, Gate, OperationResult, Pending, secretDigest, Unauthenticated, Unavailable } from "approval-client";
 import { FakeGate } from "approval-client/testing";
 import { cases, run } from "./run.js";
 
@@ -21,7 +21,7 @@ test("a token for one call never falls back to the gate's own", async (t) => {
   for (const failing of [() => "", () => Promise.reject(new Error("down"))]) {
     await assert.rejects(principal(gate.withToken(failing)), Unavailable);
   }
-  await assert.rejects(principal(gate.withToken(randomUUID)), Refused);
+  await assert.rejects(principal(gate.withToken(randomUUID)), Unauthenticated);
 });
 
 test("closing a gate closes those derived from it, but not its origin", async (t) => {

@@ -2,7 +2,17 @@
 
 from . import proto
 from .context import request_hash
-from .errors import ApprovalError, Closed, Denied, InvalidOperation, InvalidResponse, Pending, Refused, Unavailable
+from .errors import (
+    ApprovalError,
+    Closed,
+    Denied,
+    InvalidOperation,
+    InvalidResponse,
+    Pending,
+    Refused,
+    Unauthenticated,
+    Unavailable,
+)
 from .gate import AsyncGate, AsyncPermit, Gate, Permit
 from .listing import AsyncListing, Listing
 from .operation import NOBODY, Nobody, Operation
@@ -38,6 +48,7 @@ __all__ = [
     "Subscription",
     "SubscriptionError",
     "Tls",
+    "Unauthenticated",
     "Unavailable",
     "proto",
     "request_hash",

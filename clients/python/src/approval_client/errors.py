@@ -81,6 +81,12 @@ class Closed(Refused):
         """The state of the approval, such as "CONSUMED"."""
 
 
+class Unauthenticated(_CallError):
+    """The authority rejected this gate's own token or certificate. That says nothing about the
+    operation, so keep the work, and retry when the credential is fixed.
+    """
+
+
 class Unavailable(_CallError):
     """An outage: no server answered in time, or the server failed. Retry later. The call may have
     taken effect, for example if the reason is "OUTCOME_UNKNOWN".

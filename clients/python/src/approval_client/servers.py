@@ -16,7 +16,7 @@ from google.protobuf.message import Message
 from google.rpc import error_details_pb2, status_pb2
 
 from . import proto, tokens
-from .errors import Closed, InvalidOperation, Refused, Unavailable
+from .errors import Closed, InvalidOperation, Refused, Unauthenticated, Unavailable
 from .proto import approval_service_pb2, workspaces_pb2
 
 TEMPORARY_CODES = {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
@@ -166,6 +166,8 @@ class Attempts:
             self.has_renewed_token = True
             if self._metadata(self.request) != self.metadata:
                 return 0
+        if code == grpc.StatusCode.UNAUTHENTICATED:
+            raise self.unknown_outcome or Unauthenticated(f"the authority rejected the credential: {details}", reason)
         if has_oversized_headers(error):
             raise self.unknown_outcome or Refused(HEADERS_TOO_LARGE)
         is_temporary = code in TEMPORARY_CODES or (

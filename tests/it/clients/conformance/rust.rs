@@ -43,6 +43,7 @@ fn describe_outcome(outcome: Result<Permit, ApprovalError>) -> (&'static str, St
             let kind = match error {
                 Error::InvalidOperation(_) => "invalid_operation",
                 Error::Refused(_) => "refused",
+                Error::Unauthenticated(_) => "unauthenticated",
                 Error::Unavailable(_) => "unavailable",
                 Error::InvalidResponse(_) => "invalid_response",
             };

@@ -29,7 +29,6 @@ async fn refused_operations_are_held_with_their_reason() {
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     pending(gate(server.address).await.require(operation("w1")).await);
     for (subject, asked, reason) in [
-        ("nobody", operation("w1"), "UNAUTHENTICATED"),
         ("stranger", operation("w1"), "ROLE_MISSING"),
         ("viewer", operation("w1"), "ROLE_MISSING"),
         ("backend", Operation::new("w1", "reboot", User::nobody()), "ACTION_UNKNOWN"),
@@ -39,6 +38,8 @@ async fn refused_operations_are_held_with_their_reason() {
         assert!(matches!(error, Error::Refused(_)), "{error:?}");
         assert_eq!(error.reason(), reason);
     }
+    let error = error_of(server.address, "nobody", operation("w1")).await;
+    assert!(matches!(error, Error::Unauthenticated(_)), "{error:?}");
 }
 
 #[tokio::test]

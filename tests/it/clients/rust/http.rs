@@ -183,9 +183,11 @@ async fn handlers_finish_without_their_client_and_a_permit_works_once() {
 
 #[tokio::test]
 async fn refusal_is_403_and_outage_is_503() {
+    let unavailable = ["unavailable", "the approval authority is unavailable"];
     for (code, reason, status, body) in [
         (Code::FailedPrecondition, "STOPPED", 403, ["refused", "STOPPED"]),
-        (Code::Internal, "INTERNAL", 503, ["unavailable", "the approval authority is unavailable"]),
+        (Code::Internal, "INTERNAL", 503, unavailable),
+        (Code::Unauthenticated, "UNAUTHENTICATED", 503, unavailable),
     ] {
         let metadata = std::collections::HashMap::new();
         let details = ErrorDetails::with_error_info(reason, "approvals.v1", metadata);

@@ -71,7 +71,7 @@ async fn nothing_passes_with_a_refused_token_until_its_file_is_replaced() {
     let passed = scene.backend.count();
     assert_eq!(proxy.send("GET /", &[], "").await.outcome(), "503 unavailable");
     assert_eq!(scene.backend.count(), passed);
-    until(&mut proxy.log, "the authority refused the call").await;
+    until(&mut proxy.log, "the authority rejected the credential").await;
     std::fs::write(&token, "backend-token-for-tests").unwrap();
     assert_eq!(proxy.send("GET /", &[], "").await.status, 200);
 }
