@@ -29,6 +29,7 @@ name = "platform"
 kind = "webhook"
 url_file = "webhook-url"
 keys_file = "webhook-keys"
+events = ["REQUESTED", "ESCALATED"]
 namespaces = ["*"]
 "#;
 

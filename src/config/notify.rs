@@ -42,8 +42,8 @@ pub struct NotifyConfig {
     /// For e-mail: whether the server may be reached without TLS.
     #[serde(default)]
     pub allow_plaintext: bool,
-    #[serde(default = "default_events")]
-    pub events: Selector<EntryKind>,
+    /// `None` selects the default of this kind: see [`Self::selected_events`].
+    pub events: Option<Selector<EntryKind>>,
     #[serde(default = "default_namespace")]
     pub namespaces: Selector<Namespace>,
     /// The workspaces, including their descendants.
@@ -67,15 +67,25 @@ pub enum EndpointKind {
     Email,
 }
 
-fn default_events() -> Selector<EntryKind> {
-    Selector::Some([EventKind::Requested, EventKind::Escalated].map(EntryKind::Approval).to_vec())
-}
-
 fn default_namespace() -> Selector<Namespace> {
     Selector::Some(vec![Namespace::default_namespace()])
 }
 
 impl NotifyConfig {
+    /// The events to send. By default, people get those that need a decision, and webhooks all.
+    pub fn selected_events(&self) -> Selector<EntryKind> {
+        self.events.clone().unwrap_or_else(|| match self.kind {
+            EndpointKind::Webhook => Selector::All,
+            EndpointKind::Slack
+            | EndpointKind::Teams
+            | EndpointKind::Ntfy
+            | EndpointKind::Email => {
+                let kinds = [EventKind::Requested, EventKind::Escalated];
+                Selector::Some(kinds.map(EntryKind::Approval).to_vec())
+            }
+        })
+    }
+
     /// Resolves the paths relative to `dir`.
     pub(super) fn resolve_paths(self, dir: &Path) -> Self {
         let url_file = dir.join(self.url_file);
@@ -100,7 +110,7 @@ impl NotifyConfig {
             if self.headers_file.is_some() {
                 return Err("has headers_file, which is for webhooks");
             }
-            if let Selector::Some(kinds) = &self.events
+            if let Some(Selector::Some(kinds)) = &self.events
                 && !kinds.iter().all(|kind| matches!(kind, EntryKind::Approval(_)))
             {
                 return Err(
@@ -163,14 +173,19 @@ mod tests {
     }
 
     #[test]
-    fn endpoint_defaults_to_requests_in_the_default_namespace() {
+    fn endpoint_defaults_to_all_workspaces_of_the_default_namespace() {
         let usual = endpoint(WEBHOOK).expect("well-formed");
-        assert_eq!(usual.events, default_events());
         assert!(usual.namespaces.selects(&Namespace::default_namespace()));
         assert!(!usual.namespaces.selects(&Namespace::parse("acme").expect("a name")));
         assert_eq!(usual.workspaces, Selector::All);
-        let all = endpoint(&format!("{WEBHOOK}events = [\"*\"]")).expect("well-formed");
-        assert!(EventKind::ALL.iter().all(|kind| all.events.selects(&EntryKind::Approval(*kind))));
+    }
+
+    #[test]
+    fn webhooks_default_to_all_events_and_people_to_requests() {
+        let events = |text: &str| endpoint(text).expect("well-formed").selected_events();
+        assert_eq!(events(WEBHOOK), Selector::All);
+        assert_eq!(events(MAIL), events(&format!("{WEBHOOK}events = ['REQUESTED', 'ESCALATED']")));
+        assert_eq!(events(&format!("{MAIL}events = ['*']")), Selector::All);
         assert!(endpoint(&format!("{WEBHOOK}events = [\"ASKED\"]")).is_err());
     }
 

@@ -77,7 +77,7 @@ impl Endpoint {
         Self {
             name,
             namespaces: config.namespaces.clone(),
-            events: config.events.clone(),
+            events: config.selected_events(),
             workspaces: config.workspaces.clone(),
             receiver,
             recipient,
