@@ -3,6 +3,9 @@ package approvals_test
 import (
 	"context"
 	"errors"
+	"os"
+	"os/exec"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/metadata"
@@ -51,4 +54,22 @@ func TestSubscriptionErrorIsAnApprovalError(t *testing.T) {
 	subscription := backend(t).Subscribe(&pb.WatchApprovalsRequest{AfterCursor: "damaged"})
 	defer subscription.Close()
 	errorOfType[approvals.ApprovalError](t, errorOf(subscription.Next(context.Background())))
+}
+
+func TestConnectionWithoutTLSUsesNoProxy(t *testing.T) {
+	if proxy := run.Endpoints["gone"]; os.Getenv("HTTPS_PROXY") != proxy {
+		// Go reads these variables only once, so this needs a new process.
+		command := exec.Command(os.Args[0], "-test.run", t.Name())
+		command.Env = append(os.Environ(), "HTTPS_PROXY="+proxy, "NO_PROXY=", "no_proxy=")
+		if output, err := command.CombinedOutput(); err != nil {
+			t.Fatalf("%s", output)
+		}
+		return
+	}
+	// This address reaches the same machine, but Go does not exempt it like a loopback address.
+	endpoint := strings.Replace(run.Authority, "127.0.0.1", "0.0.0.0", 1)
+	gate := gateWith(t, approvals.Config{Endpoints: []string{endpoint}, TokenFile: run.Tokens.Backend, AllowPlaintext: true})
+	if _, err := gate.GetStatus(ctx, &pb.GetStatusRequest{}); err != nil {
+		t.Error(err)
+	}
 }

@@ -80,7 +80,7 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 		// Many systems try ::1 first, where another user of the machine could listen.
 		host = "127.0.0.1"
 	}
-	return grpc.NewClient(net.JoinHostPort(host, port),
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(transport),
 		// Idle connections are pinged too, so that the next call does not hit a dead one.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{
@@ -91,7 +91,12 @@ func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 2, Jitter: 0.2, MaxDelay: 5 * time.Second},
 			MinConnectTimeout: 2 * time.Second,
 		}),
-	)
+	}
+	if at.Scheme == "http" {
+		// A proxy from HTTPS_PROXY could read the token.
+		options = append(options, grpc.WithNoProxy())
+	}
+	return grpc.NewClient(net.JoinHostPort(host, port), options...)
 }
 
 func isLoopback(host string) bool {

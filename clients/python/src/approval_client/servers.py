@@ -106,7 +106,8 @@ class Servers:
         """A lazy `grpc` or `grpc.aio` channel to one of the servers, in rotation."""
         secure, address = self.addresses[server % len(self.addresses)]
         if not secure:
-            return api.insecure_channel(address, CHANNEL_OPTIONS)
+            # gRPC sends even loopback calls to `http_proxy`, which could read the token.
+            return api.insecure_channel(address, [*CHANNEL_OPTIONS, ("grpc.enable_http_proxy", 0)])
         tls = self.tls
         name = [("grpc.ssl_target_name_override", tls.server_name)] if tls.server_name else []
         credentials = grpc.ssl_channel_credentials(tls.ca_certificates, tls.key, tls.certificate)
