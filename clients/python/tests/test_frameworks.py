@@ -1,6 +1,4 @@
-"""Tests FastAPI endpoints and agent tools against the scripted server. The workspace selects the
-case.
-"""
+"""Tests agent tools against the scripted server. The workspace selects the case."""
 
 import asyncio
 import enum
@@ -8,57 +6,13 @@ import inspect
 from dataclasses import replace
 from datetime import date
 from decimal import Decimal
-from typing import Annotated, Any
+from typing import Any
 
 import pytest
-from fastapi import Depends, FastAPI
-from fastapi.testclient import TestClient
 from pydantic import BaseModel, SecretStr
 
 import models
-from approval_client import AsyncGate, AsyncPermit, Gate, Operation, Pending, proto, tools
-from approval_client.asgi import HeldMiddleware
-from approval_client.fastapi import gated
-
-
-def test_endpoints(run):
-    app, done = FastAPI(), []
-    app.add_middleware(HeldMiddleware)
-
-    def deletion(workspace_id: str, user: str = "sam@example.com") -> Operation:
-        return Operation(workspace_id=workspace_id, action="delete_workspace", on_behalf_of=user, reason="unused")
-
-    gate = AsyncGate(run["endpoints"]["server"])
-
-    @app.delete("/workspaces/{workspace_id}")
-    async def delete(permit: Annotated[AsyncPermit, Depends(gated(gate, deletion))]) -> str:
-        done.append(permit.operation.workspace_id)
-        return "deleted"
-
-    with TestClient(app) as client:
-        blocked = client.delete("/workspaces/nobody can approve").json()
-        assert blocked["url"].endswith("/a1") and blocked["blocked_reason"] == "too few approvers"
-        for case, code, status in [
-            ("the approval is pending", 202, "pending_approval"),
-            ("another user was denied the same", 403, "denied"),
-            ("INVALID_ARGUMENT", 400, "invalid"),
-            ("STOPPED", 403, "refused"),
-            ("UNAUTHENTICATED", 503, "unavailable"),
-            ("INTERNAL", 503, "unavailable"),
-        ]:
-            response = client.delete(f"/workspaces/{case}")
-            assert (response.status_code, response.json()["status"]) == (code, status)
-            assert response.headers.get("retry-after") == ("900" if status == "denied" else None)
-            if status == "refused":
-                assert response.json()["reason"] == "STOPPED"
-            elif code in (202, 403):
-                about = {"approval_id", "action", "reason", "status"}
-                assert response.json().keys() == about and response.json()["action"] == "delete_workspace"
-        assert client.delete("/workspaces/the approval is pending").json()["reason"] == "unused"
-        assert client.delete("/workspaces/an approval is consumed?user=").status_code == 400
-        assert done == []
-        assert client.delete("/workspaces/an approval is consumed").json() == "deleted"
-        assert done == ["an approval is consumed"]
+from approval_client import AsyncGate, Gate, Operation, Pending, proto, tools
 
 
 def test_tools(run):

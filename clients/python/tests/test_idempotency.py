@@ -1,18 +1,15 @@
 """Gated endpoints behind real idempotency middlewares, against the real authority."""
 
 import asyncio
-from typing import Annotated
 
 import fastapi_idempotency
 import fastapi_idempotency_key
 import pytest
-from fastapi import Depends, FastAPI
-from fastapi.responses import JSONResponse
+from fastapi import FastAPI
 from fastapi.testclient import TestClient
 
-from approval_client import ApprovalError, AsyncGate, AsyncPermit, Operation, proto
+from approval_client import AsyncGate, Operation, proto
 from approval_client.asgi import HeldMiddleware
-from approval_client.fastapi import gated
 
 
 def application(run, middleware, executed):
@@ -20,13 +17,11 @@ def application(run, middleware, executed):
     app.add_middleware(middleware)
     app.add_middleware(HeldMiddleware)
 
-    def deletion(workspace: str) -> Operation:
-        return Operation(workspace_id=workspace, action="delete_workspace", on_behalf_of="sam")
-
     @app.post("/{workspace}")
-    async def delete(permit: Annotated[AsyncPermit, Depends(gated(gate, deletion))]) -> str:
-        executed.append(permit.operation.workspace_id)
-        return "deleted"
+    async def delete(workspace: str) -> str:
+        async with await gate.require(Operation(workspace_id=workspace, action="delete_workspace", on_behalf_of="sam")):
+            executed.append(workspace)
+            return "deleted"
 
     return app
 
@@ -45,20 +40,6 @@ def test_approved_operation_runs_once_with_the_same_key(run, approver, package):
         assert [client.post(f"/{workspace}").json() for _ in range(2)] == ["deleted", "deleted"]
     assert executed == [workspace]
     assert approver.results(workspace) == [proto.OPERATION_RESULT_SUCCEEDED], "the replay requests no approval"
-
-
-def test_authority_is_not_asked_after_the_response(run, approver):
-    def replaying(app):
-        async def replay_and_continue(scope, receive, send):
-            await JSONResponse("replayed")(scope, receive, send)
-            await app(dict(scope), receive, send)
-
-        return replay_and_continue
-
-    executed = []
-    with pytest.raises(ApprovalError, match="already been sent"):
-        TestClient(application(run, replaying, executed)).post("/replayed")
-    assert not executed and not approver.approvals("replayed")
 
 
 def test_other_exceptions_pass_through():

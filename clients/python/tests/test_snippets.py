@@ -40,6 +40,7 @@ def test_readme_snippets_run(approver):
     with TestClient(names["app"]) as client:
         assert client.delete("/workspaces/w1", headers={"x-user": "sam"}).status_code == 202
         approver.decide_newest("w1")
+        assert client.delete("/workspaces/w1?force=maybe", headers={"x-user": "sam"}).status_code == 422
         assert client.delete("/workspaces/w1", headers={"x-user": "sam"}).json() == "deleted w1"
 
     exec(readme("Tools of agents"), names)

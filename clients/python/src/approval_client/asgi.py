@@ -16,12 +16,13 @@ _Message = MutableMapping[str, Any]
 _Receive = Callable[[], Awaitable[_Message]]
 _Send = Callable[[_Message], Awaitable[None]]
 
-_SCOPE_KEY = "approval_client.response_started"
-
 
 class HeldMiddleware:
     """Turns `ApprovalError` into an HTTP response: 202 if the operation is pending, 403 if it was
     denied or refused, 400 if it is invalid, and otherwise 503.
+
+    Add it with `add_middleware`, also to each mounted application, because an application turns
+    exceptions into a 500 before anything outside sees them.
 
     Put it outside any idempotency middleware, which then sees an exception and releases its key.
     It would store the response of an exception handler, and replay it after the approval.
@@ -40,8 +41,6 @@ class HeldMiddleware:
             started = started or message["type"] == "http.response.start"
             await send(message)
 
-        # A function, because inner middlewares may copy the scope.
-        scope[_SCOPE_KEY] = lambda: started
         try:
             await self.app(scope, receive, send_and_record)
         except ApprovalError as held:
@@ -55,11 +54,6 @@ class HeldMiddleware:
                 headers.append((b"retry-after", b"%d" % math.ceil(held.retry_after)))
             await send({"type": "http.response.start", "status": status, "headers": headers})
             await send({"type": "http.response.body", "body": body})
-
-
-def response_started(scope: _Scope) -> bool:
-    """Whether `HeldMiddleware` has seen the start of the response to this request."""
-    return _SCOPE_KEY in scope and bool(scope[_SCOPE_KEY]())
 
 
 def _status_and_fields(held: ApprovalError) -> tuple[int, dict[str, str]]:

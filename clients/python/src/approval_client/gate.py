@@ -144,8 +144,6 @@ class _Permit:
         self._entered = threading.Lock()
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
-        self.result_on_exception: OperationResult = "unknown"
-        """The result to report for an exception in a `with` block."""
         self.operation = operation
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
@@ -170,7 +168,7 @@ class _Permit:
         """The request at the end of a `with` block. None if the block has reported a result itself."""
         if self.is_reported:
             return None
-        return self._report("succeeded" if error is None else self.result_on_exception)
+        return self._report("succeeded" if error is None else "unknown")
 
 
 class Permit(_Permit):
