@@ -3,6 +3,7 @@
  * and the app waits.
  */
 
+import { inspect } from "node:util";
 import type {
   ModelMessage,
   SingleToolApprovalFunction,
@@ -99,16 +100,31 @@ export function gated<Tools extends ToolSet>(
     gatedTools[name] = {
       ...tool,
       execute: async (input: unknown, options: ToolExecutionOptions<unknown>) => {
+        const requested = operation(input);
+        const before = snapshot([input, requested.context]);
         const permit = await gate
-          .require(operation(input), { approvalId: resumedApprovalId(options.messages, options.toolCallId) })
+          .require(requested, { approvalId: resumedApprovalId(options.messages, options.toolCallId) })
           .catch((error: unknown) => {
             throw error instanceof ApprovalError ? new Error(messageForModel(error), { cause: error }) : error;
           });
+        if (snapshot([input, requested.context]) !== before) {
+          await permit.tryReport("failed");
+          throw new Error("Not executed: the arguments changed while the call waited for its approval.");
+        }
         return permit.run(async () => last(await execute(input as never, options)));
       },
     } as Tool;
   }
   return { tools: gatedTools as Tools, toolApproval };
+}
+
+/**
+ * A complete description of a value, to find out whether another task changes it. Canonical JSON
+ * would not do: with a custom context, the input can have dates and maps, or be very large.
+ */
+function snapshot(value: unknown): string {
+  const unlimited = { depth: null, maxArrayLength: null, maxStringLength: null };
+  return inspect(value, { ...unlimited, customInspect: false, getters: true, sorted: true });
 }
 
 /** Evaluates the app's own rule for a call, because the gate's rule hides it from the SDK. */

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 import { generateText, isStepCount, jsonSchema, tool } from "ai";
-import { Decision, Gate, NOBODY } from "approval-client";
+import { Decision, Gate, NOBODY, OperationResult } from "approval-client";
 import { gated } from "approval-client/ai";
 import { run } from "./run.js";
 
@@ -86,6 +86,34 @@ for (const decision of [Decision.APPROVE, Decision.DENY]) {
     }
   });
 }
+
+/** Approves a call. Returns functions that execute it, and that read its reported result. */
+async function approvedCall(input, context, execute) {
+  const operation = { workspaceId: randomUUID(), action: "delete_workspace", onBehalfOf: NOBODY, context };
+  const { approval } = await gate.prepareApproval({ ...operation, context: context ?? input });
+  await approver.decide(approval, "approve");
+  const remove = tool({ inputSchema: jsonSchema({}), execute });
+  const { tools } = gated(gate, { remove }, { remove: () => operation });
+  return {
+    execute: () => tools.remove.execute(input, { messages: [], toolCallId: "c" }),
+    result: async () => (await approver.getApproval({ approvalId: approval.id })).result,
+  };
+}
+
+test("a tool does not run if its input changes during the wait", async () => {
+  for (const [input, context, change] of [
+    [{ a: { b: { paths: ["old"] } } }, undefined, ({ a }) => a.b.paths.push("new")],
+    [{ before: new Date(0) }, {}, ({ before }) => before.setTime(1)],
+    [{ data: Buffer.alloc(1000) }, {}, ({ data }) => data.fill(1, 999)],
+    [{}, { selection: ["old"] }, (_, { selection }) => selection.push("new")],
+  ]) {
+    const call = await approvedCall(input, context, () => assert.fail("nobody approved this input"));
+    const waiting = call.execute();
+    change(input, context);
+    await assert.rejects(waiting, /Not executed: the arguments changed/);
+    assert.equal(await call.result(), OperationResult.FAILED);
+  }
+});
 
 test("an unknown tool name is rejected", () => {
   const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });

@@ -6,14 +6,14 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from agent_framework import Content, FunctionInvocationContext, FunctionMiddleware, MiddlewareFailure
 
-from .errors import ApprovalError, Pending
+from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
+from .tool_call import ARGUMENTS_CHANGED, ToolCall
 from .tools import (
     check_async_gate,
     is_gate_pause,
     message_for_model,
-    operation_of,
     pending_details,
     require_after_pause,
 )
@@ -53,16 +53,22 @@ class Gated(FunctionMiddleware):
             answer = Content.from_dict(details["app_answer"]) if details.get("app_answer") else None
             context.metadata["approval_response"] = answer
         try:
-            operation = operation_of(self.operations[name], arguments, {})
-            permit = await require_after_pause(self.gate, operation, approval_id)
+            call = ToolCall(self.operations[name], arguments, {})
+            permit = await require_after_pause(self.gate, call.operation, approval_id)
         except Pending as held:
-            call = Content.from_function_call(context.metadata["call_id"], name, arguments=arguments, id=occurrence)
+            paused = Content.from_function_call(context.metadata["call_id"], name, arguments=arguments, id=occurrence)
             details = {**pending_details(held, occurrence), "app_answer": answer.to_dict() if answer else None}
-            context.result = Content.from_function_approval_request(occurrence, call, additional_properties=details)
+            context.result = Content.from_function_approval_request(occurrence, paused, additional_properties=details)
         except ApprovalError as held:
             context.result = message_for_model(held)
         else:
             async with permit:
+                # Other middleware may have replaced them meanwhile.
+                call.arguments = dict(context.arguments)
+                if call.has_changed():
+                    permit.result_on_exit = "failed"
+                    context.result = message_for_model(InvalidOperation(ARGUMENTS_CHANGED))
+                    return
                 await call_next()
 
 

@@ -66,8 +66,13 @@ def model_arguments(arguments: Mapping[str, object], types: Mapping[str, Any]) -
     return {
         name: _as_json(name, value, types.get(name))
         for name, value in arguments.items()
-        if not any(is_declared(kind, types.get(name, type(value))) for kind in INJECTED_TYPES)
+        if not is_injected(types.get(name, type(value)))
     }
+
+
+def is_injected(declared: Any) -> bool:
+    """Whether the framework fills in a parameter of this type, and not the model."""
+    return any(is_declared(kind, declared) for kind in INJECTED_TYPES)
 
 
 def is_declared(kind: tuple[str, str], declared: Any) -> bool:

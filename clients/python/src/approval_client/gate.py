@@ -144,6 +144,8 @@ class _Permit:
         self._entered = threading.Lock()
         self.is_reported = False
         """Whether the result was reported, or needs no report."""
+        self.result_on_exit: OperationResult = "succeeded"
+        """The result that a `with` block reports if it ends without an exception."""
         self.operation = operation
         self.approval = approval
         """The approval that was used. None if the policy requires none."""
@@ -168,7 +170,7 @@ class _Permit:
         """The request at the end of a `with` block. None if the block has reported a result itself."""
         if self.is_reported:
             return None
-        return self._report("succeeded" if error is None else "unknown")
+        return self._report(self.result_on_exit if error is None else "unknown")
 
 
 class Permit(_Permit):

@@ -28,7 +28,7 @@ from . import proto
 from .errors import ApprovalError
 from .gate import AsyncGate, AsyncPermit
 from .operation import Operation
-from .tools import check_async_gate, gated_with, is_decided, message_for_model, operation_builder
+from .tools import call_builder, check_async_gate, gated_with, is_decided, message_for_model
 
 
 class PendingCall(TypedDict):
@@ -107,7 +107,7 @@ def gated(
     app_rule = options.pop("needs_approval", False)
 
     def decorate(function: Callable[..., Any]) -> FunctionTool:
-        build_operation = operation_builder(operation, function)
+        build_call = call_builder(operation, function)
         schema = function_schema(function, strict_json_schema=options.get("strict_mode", True))
 
         @functools.wraps(function)
@@ -132,7 +132,7 @@ def gated(
                     call["needs_app_approval"] = bool(await applies if inspect.isawaitable(applies) else applies)
                 args, kwargs = schema.to_call_args(parsed)
                 response = await gate.prepare_approval(
-                    build_operation(*([context] if schema.takes_context else []), *args, **kwargs)
+                    build_call(*([context] if schema.takes_context else []), *args, **kwargs).operation
                 )
                 call["approval"], call["namespace"] = response.approval.id, response.approval.namespace
                 is_pending = response.approval.state == proto.APPROVAL_STATE_PENDING

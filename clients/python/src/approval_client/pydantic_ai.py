@@ -27,14 +27,14 @@ from pydantic_ai.toolsets import (
     WrapperToolset,
 )
 
-from .errors import ApprovalError, Pending
+from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
+from .tool_call import ARGUMENTS_CHANGED, ToolCall
 from .tools import (
     check_async_gate,
     is_gate_pause,
     message_for_model,
-    operation_of,
     pending_details,
     require_after_pause,
 )
@@ -119,15 +119,18 @@ class _GatedToolset(WrapperToolset[Any]):
             # The tool must not mistake the answer to the gate's pause for the app's approval.
             ctx = replace(ctx, tool_call_approved=details["app_approved"], tool_call_metadata=details["app_metadata"])
         try:
-            operation = operation_of(self.operations[name], tool_args, {})
-            permit = await require_after_pause(self.gate, operation, approval_id)
+            call = ToolCall(self.operations[name], tool_args, {})
+            permit = await require_after_pause(self.gate, call.operation, approval_id)
         except Pending as held:
             app_answer = {"app_approved": ctx.tool_call_approved, "app_metadata": ctx.tool_call_metadata}
             raise ApprovalRequired({**pending_details(held, ctx.run_id or ""), **app_answer}) from held
         except ApprovalError as held:
             raise ToolFailed(message_for_model(held)) from held
         async with permit:
-            return await super().call_tool(name, tool_args, ctx, tool)
+            if not call.has_changed():
+                return await super().call_tool(name, tool_args, ctx, tool)
+            permit.result_on_exit = "failed"
+        raise ToolFailed(message_for_model(InvalidOperation(ARGUMENTS_CHANGED)))
 
 
 def _unfiltered(toolset: AbstractToolset[Any]) -> AbstractToolset[Any]:

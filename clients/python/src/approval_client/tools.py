@@ -5,14 +5,14 @@ import inspect
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from dataclasses import replace
 from typing import Any, get_type_hints
 
 from . import proto
-from .arguments import is_declared, model_arguments
+from .arguments import is_declared
 from .errors import ApprovalError, Closed, InvalidOperation, Pending, Refused
 from .gate import AsyncGate, AsyncPermit, Gate
 from .operation import Operation
+from .tool_call import ARGUMENTS_CHANGED, ToolCall
 
 
 def message_for_model(held: ApprovalError) -> str:
@@ -75,6 +75,9 @@ def gated(
     held if two different values would look the same. It keeps its name, signature and description.
     With an AsyncGate it is async.
 
+    If `operation` or another task changes an argument before the tool starts, the tool does not
+    run, and the approval's result is "failed".
+
     `held_result` builds the result of a held call, for tools whose result is not text.
     `message_for_model(held)` is the text.
 
@@ -105,16 +108,20 @@ def gated_with(
             raise TypeError(f"{name} is a generator, which runs after the gate: return the complete result")
         if inspect.iscoroutinefunction(tool) and isinstance(gate, Gate):
             raise TypeError(f"{name} is async: give it an AsyncGate")
-        build_operation = operation_builder(operation, tool)
+        build_call = call_builder(operation, tool)
 
         if isinstance(gate, AsyncGate):
 
             async def async_wrapper(*args: Any, **kwargs: Any) -> Any:
                 try:
-                    permit = await get_permit(build_operation(*args, **kwargs))
+                    call = build_call(*args, **kwargs)
+                    permit = await get_permit(call.operation)
                 except ApprovalError as held:
                     return held_result(held)
                 async with permit:
+                    if call.has_changed():
+                        permit.result_on_exit = "failed"
+                        return held_result(InvalidOperation(ARGUMENTS_CHANGED))
                     result = tool(*args, **kwargs)
                     return _complete(name, await result if inspect.isawaitable(result) else result)
 
@@ -122,10 +129,14 @@ def gated_with(
 
         def sync_wrapper(*args: Any, **kwargs: Any) -> Any:
             try:
-                permit = get_permit(build_operation(*args, **kwargs))
+                call = build_call(*args, **kwargs)
+                permit = get_permit(call.operation)
             except ApprovalError as held:
                 return held_result(held)
             with permit:
+                if call.has_changed():
+                    permit.result_on_exit = "failed"
+                    return held_result(InvalidOperation(ARGUMENTS_CHANGED))
                 return _complete(name, tool(*args, **kwargs))
 
         return _wraps(tool, sync_wrapper)
@@ -164,31 +175,16 @@ def check_async_gate(gate: Gate | AsyncGate) -> None:
         raise TypeError(f"this needs an AsyncGate, not a {type(gate).__name__}")
 
 
-def operation_builder(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., Operation]:
-    """Returns a function that maps a tool's call arguments to the call's operation."""
+def call_builder(operation: Callable[..., Operation], tool: Callable[..., Any]) -> Callable[..., ToolCall]:
+    """Returns a function that takes the same arguments as the tool, and describes that call."""
     signature, types = inspect.signature(tool), _types(tool)
 
-    def build_operation(*args: Any, **kwargs: Any) -> Operation:
-        call = signature.bind(*args, **kwargs)
-        call.apply_defaults()
-        return operation_of(operation, call.arguments, types)
+    def build_call(*args: Any, **kwargs: Any) -> ToolCall:
+        bound = signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return ToolCall(operation, bound.arguments, types)
 
-    return build_operation
-
-
-def operation_of(
-    operation: Callable[..., Operation], arguments: Mapping[str, Any], types: Mapping[str, Any]
-) -> Operation:
-    """The operation of a tool call. Without a context, it gets the arguments that the model chose.
-    Raises InvalidOperation.
-    """
-    result = operation(**arguments)
-    if result.context is not None:
-        return result
-    try:
-        return replace(result, context=model_arguments(arguments, types))
-    except ValueError as error:
-        raise InvalidOperation(f"invalid operation: {error}") from error
+    return build_call
 
 
 def _complete(name: str, result: object) -> object:

@@ -1,0 +1,126 @@
+"""What a gated tool runs with, and what it reports, against the real authority."""
+
+import asyncio
+import threading
+from dataclasses import dataclass
+from uuid import uuid4
+
+import pytest
+from pydantic import BaseModel, SecretStr
+
+import models
+from approval_client import AsyncGate, Gate, Operation, proto, tools
+from approval_client.tool_call import ToolCall
+from servers import RUN, Approver
+
+
+def run_function(gate, operation, tool):
+    return tools.gated(gate(Gate), operation)(tool)({"path": "old"})
+
+
+def run_coroutine(gate, operation, tool):
+    return asyncio.run(tools.gated(gate(AsyncGate), operation)(tool)({"path": "old"}))
+
+
+def tool_calls(_):
+    return {"c": ("delete", {"options": {"path": "old"}})}
+
+
+def run_pydantic_ai(gate, operation, tool):
+    pydantic_ai = pytest.importorskip("pydantic_ai")
+    from approval_client.pydantic_ai import Gated
+
+    gates = [Gated(gate(AsyncGate), {"delete": operation})]
+    agent = pydantic_ai.Agent(models.pydantic_ai(tool_calls), tools=[tool], capabilities=gates)
+    return asyncio.run(agent.run("go")).output
+
+
+def run_agent_framework(gate, operation, tool):
+    framework = pytest.importorskip("agent_framework")
+    from approval_client.agent_framework import Gated
+
+    gates = [Gated(gate(AsyncGate), {"delete": operation})]
+    agent = framework.Agent(models.agent_framework(tool_calls), tools=[tool], middleware=gates)
+    return asyncio.run(agent.run("go")).text
+
+
+def approve_during_call(run_tool, tool, *, context=None, meanwhile=lambda _: None):
+    """Returns the tool's output, and the result that was reported."""
+    workspace = str(uuid4())
+    approver = Approver()
+    seen = []
+
+    def gate(kind):
+        return kind(RUN["authority"], RUN["tokens"]["backend"], wait=60, deadline=70)
+
+    def approve():
+        approver.until_event(workspace, proto.EVENT_TYPE_REQUESTED)
+        meanwhile(seen[0])
+        approver.decide_newest(workspace)
+
+    def operation(options):
+        seen.append(options)
+        threading.Thread(target=approve, daemon=True).start()
+        return Operation(workspace_id=workspace, action="delete_workspace", on_behalf_of="sam", context=context)
+
+    output = run_tool(gate, operation, tool)
+    assert len(seen) == 1
+    [result] = approver.results(workspace)
+    return output, result
+
+
+@pytest.mark.parametrize("context", [None, {"summary": "one path"}])
+@pytest.mark.parametrize("run_tool", [run_function, run_coroutine, run_pydantic_ai, run_agent_framework])
+def test_tool_does_not_run_if_its_arguments_change_during_the_wait(run_tool, context):
+    executed = []
+
+    def delete(options: dict) -> None:
+        executed.append(options)
+
+    output, result = approve_during_call(
+        run_tool, delete, context=context, meanwhile=lambda options: options.update(path="new")
+    )
+    assert executed == []
+    assert "Not executed: the arguments changed" in output
+    assert result == proto.OPERATION_RESULT_FAILED
+
+
+@dataclass
+class Batch:
+    paths: list
+
+
+class Login(BaseModel, extra="allow"):
+    password: SecretStr
+
+
+def call_with(argument, context):
+    operation = Operation(workspace_id="w1", action="delete_workspace", on_behalf_of="sam", context=context)
+    return ToolCall(lambda **_: operation, {"argument": argument}, {})
+
+
+@pytest.mark.parametrize(
+    ("argument", "change"),
+    [
+        ({"force": 1}, lambda options: options.update(force=True)),
+        ({"text": "x" * 100_000}, lambda options: options.update(text="x" * 100_001)),
+        ([float("nan"), threading.Lock(), {"a"}], lambda items: items[2].add("b")),
+        ([bytearray(b"a")], lambda items: items[0].clear()),
+        ([], lambda items: items.append(items)),
+        (Batch(["a"]), lambda batch: batch.paths.append("b")),
+        (Login(password="one"), lambda login: setattr(login, "password", SecretStr("two"))),
+        (Login(password="one"), lambda login: setattr(login, "user", "root")),
+    ],
+)
+def test_change_is_found_in_arguments_that_the_context_omits(argument, change):
+    call = call_with(argument, {})
+    assert not call.has_changed()
+    change(argument)
+    assert call.has_changed()
+
+
+def test_change_is_found_in_shared_data_of_the_context():
+    selection = ["a"]
+    call = call_with(None, {"selection": selection})
+    selection.append("b")
+    assert call.has_changed()
