@@ -10,7 +10,7 @@ from pydantic import BaseModel, SecretStr
 
 import models
 from approval_client import AsyncGate, Gate, Operation, proto, tools
-from approval_client.tool_call import ToolCall
+from approval_client.tool_call import ToolCall, result_of
 from servers import RUN, Approver
 
 
@@ -124,3 +124,30 @@ def test_change_is_found_in_shared_data_of_the_context():
     call = call_with(None, {"selection": selection})
     selection.append("b")
     assert call.has_changed()
+
+
+@pytest.mark.parametrize("is_error", [True, False])
+@pytest.mark.parametrize("run_tool", [run_function, run_coroutine, run_pydantic_ai])
+def test_mcp_result_is_reported(run_tool, is_error):
+    def delete(options: dict):
+        return {"content": [], "isError": is_error}
+
+    _, result = approve_during_call(run_tool, delete)
+    assert result == (proto.OPERATION_RESULT_FAILED if is_error else proto.OPERATION_RESULT_SUCCEEDED)
+
+
+def test_error_formats_of_frameworks_are_not_successes():
+    messages = pytest.importorskip("langchain_core.messages")
+    types = pytest.importorskip("mcp.types")
+    for output, result in [
+        (types.CallToolResult(content=[], is_error=True), "failed"),
+        (types.CallToolResult(content=[]), "succeeded"),
+        ({"content": [], "is_error": True}, "failed"),
+        ({"content": [], "status": "error"}, "failed"),
+        (messages.ToolMessage("locked", tool_call_id="c", status="error"), "failed"),
+        (messages.ToolMessage("deleted", tool_call_id="c"), "succeeded"),
+        (types.InputRequiredResult(request_state="1"), "unknown"),
+        ({"deleted_job": 7, "status": "error"}, "succeeded"),
+        (None, "succeeded"),
+    ]:
+        assert result_of(output) == result, output

@@ -111,7 +111,11 @@ export function gated<Tools extends ToolSet>(
           await permit.tryReport("failed");
           throw new Error("Not executed: the arguments changed while the call waited for its approval.");
         }
-        return permit.run(async () => last(await execute(input as never, options)));
+        return permit.run(async () => {
+          const output = await last(await execute(input as never, options));
+          if (isMcpError(output)) await permit.tryReport("failed");
+          return output;
+        });
       },
     } as Tool;
   }
@@ -225,6 +229,11 @@ function resumedApprovalId(messages: readonly ModelMessage[], toolCallId: string
       answers.some((answer) => answer.type === "tool-approval-response" && answer.approvalId === part.approvalId),
   );
   return request?.type === "tool-approval-request" ? parsePause(request.reason)?.approval || undefined : undefined;
+}
+
+/** The tools of an MCP server return their errors instead of throwing them. */
+function isMcpError(output: unknown): boolean {
+  return typeof output === "object" && output !== null && "isError" in output && output.isError === true;
 }
 
 /** The final result of a tool that may stream partial results. */

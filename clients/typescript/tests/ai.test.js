@@ -115,6 +115,15 @@ test("a tool does not run if its input changes during the wait", async () => {
   }
 });
 
+test("an MCP result with isError is reported as a failure", async () => {
+  for (const isError of [true, false]) {
+    const output = { content: [], isError };
+    const call = await approvedCall({ before: new Date(0) }, {}, () => output);
+    assert.equal(await call.execute(), output);
+    assert.equal(await call.result(), isError ? OperationResult.FAILED : OperationResult.SUCCEEDED);
+  }
+});
+
 test("an unknown tool name is rejected", () => {
   const remove = tool({ inputSchema: jsonSchema({}), execute: () => assert.fail("nobody was asked") });
   assert.throws(() => gated(gate, { remove }, { removes: assert.fail }), /removes is not a tool/);

@@ -65,7 +65,7 @@ fn stated_result(
     let has_field = |name: &str| !event.tool_response[name].is_null();
     let has_failed = match event.name.as_str() {
         "PostToolUseFailure" => true,
-        "PostToolUse" => false,
+        "PostToolUse" => event.tool_response["isError"] == true,
         "AfterTool" => has_field("error"),
         _ => return None,
     };

@@ -30,7 +30,7 @@ from pydantic_ai.toolsets import (
 from .errors import ApprovalError, InvalidOperation, Pending
 from .gate import AsyncGate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ToolCall
+from .tool_call import ARGUMENTS_CHANGED, ToolCall, result_of
 from .tools import (
     check_async_gate,
     is_gate_pause,
@@ -128,7 +128,9 @@ class _GatedToolset(WrapperToolset[Any]):
             raise ToolFailed(message_for_model(held)) from held
         async with permit:
             if not call.has_changed():
-                return await super().call_tool(name, tool_args, ctx, tool)
+                output = await super().call_tool(name, tool_args, ctx, tool)
+                permit.result_on_exit = result_of(output)
+                return output
             permit.result_on_exit = "failed"
         raise ToolFailed(message_for_model(InvalidOperation(ARGUMENTS_CHANGED)))
 

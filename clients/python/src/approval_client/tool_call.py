@@ -7,6 +7,7 @@ from typing import Any
 from .arguments import is_injected, model_arguments
 from .errors import InvalidOperation
 from .operation import Operation
+from .requests import OperationResult
 
 ARGUMENTS_CHANGED = "the arguments changed while the call waited for its approval"
 
@@ -49,6 +50,26 @@ class ToolCall:
             for name, value in self.arguments.items()
             if not is_injected(self._types.get(name, type(value)))
         }
+
+
+def result_of(output: object) -> OperationResult:
+    """The result to report for a tool's output, which can be an error in its framework's format."""
+
+    def has(name: str, expected: object) -> bool:
+        value = field(name)
+        return type(value) is type(expected) and value == expected
+
+    def field(name: str) -> object:
+        return output.get(name) if isinstance(output, Mapping) else getattr(output, name, None)
+
+    # MCP and the Claude Agent SDK.
+    if has("isError", True) or has("is_error", True):
+        return "failed"
+    # LangChain's ToolMessage and Strands' ToolResult.
+    if has("status", "error") and field("content") is not None:
+        return "failed"
+    # An MCP tool that asks its client a question has not finished.
+    return "unknown" if has("result_type", "input_required") else "succeeded"
 
 
 def _snapshot(value: Any, ancestors: tuple[int, ...] = ()) -> object:

@@ -12,7 +12,7 @@ from .arguments import is_declared
 from .errors import ApprovalError, Closed, InvalidOperation, Pending, Refused
 from .gate import AsyncGate, AsyncPermit, Gate
 from .operation import Operation
-from .tool_call import ARGUMENTS_CHANGED, ToolCall
+from .tool_call import ARGUMENTS_CHANGED, ToolCall, result_of
 
 
 def message_for_model(held: ApprovalError) -> str:
@@ -123,7 +123,9 @@ def gated_with(
                         permit.result_on_exit = "failed"
                         return held_result(InvalidOperation(ARGUMENTS_CHANGED))
                     result = tool(*args, **kwargs)
-                    return _complete(name, await result if inspect.isawaitable(result) else result)
+                    output = _complete(name, await result if inspect.isawaitable(result) else result)
+                    permit.result_on_exit = result_of(output)
+                    return output
 
             return _wraps(tool, async_wrapper)
 
@@ -137,7 +139,9 @@ def gated_with(
                 if call.has_changed():
                     permit.result_on_exit = "failed"
                     return held_result(InvalidOperation(ARGUMENTS_CHANGED))
-                return _complete(name, tool(*args, **kwargs))
+                output = _complete(name, tool(*args, **kwargs))
+                permit.result_on_exit = result_of(output)
+                return output
 
         return _wraps(tool, sync_wrapper)
 
