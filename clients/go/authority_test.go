@@ -72,7 +72,7 @@ func snippet(t *testing.T, index int, port string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.Split(string(readme), "```go\n")[index+1]
+	text := "package main" + strings.Split(string(readme), "```go\npackage main")[index+1]
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.NewReplacer(
 		"https://approvals.example.com:50051", run.Authority, "/run/secrets/token", run.Tokens.Backend, "3000", port,

@@ -1,11 +1,13 @@
 package approvals
 
 import (
+	"bufio"
 	"context"
 	"encoding/json"
 	"errors"
 	"log/slog"
 	"math"
+	"net"
 	"net/http"
 	"strconv"
 
@@ -33,11 +35,17 @@ func PermitFrom(ctx context.Context) *Permit {
 // the reported result.
 //
 // If an earlier middleware has already responded, it asks nobody and skips the handler. net/http
-// does not reveal that, so this needs the ResponseWriter of Gin, Negroni or chi, or a cancelled
-// context as with http.TimeoutHandler.
+// does not reveal that, so this needs a ResponseWriter with a Written or BytesWritten method, or a
+// cancelled context as with http.TimeoutHandler.
+//
+// It holds back only the handler that it wraps. It cannot abort a chain of gin handlers, so it
+// panics if it gets gin's ResponseWriter. There, use Gate.Require and WriteError.
 func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) func(http.Handler) http.Handler {
 	return func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if isGinWriter(w) {
+				panic("approvals.Middleware cannot abort gin's handlers: call Gate.Require in the handler, and pass its error to approvals.WriteError")
+			}
 			resolved, err := operation(r)
 			if errors.Is(err, ErrUngated) {
 				next.ServeHTTP(w, r)
@@ -47,12 +55,12 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 				return
 			}
 			if err != nil {
-				respond(w, invalidOperation("%v", err))
+				WriteError(w, invalidOperation("%v", err))
 				return
 			}
 			permit, err := gate.Require(r.Context(), resolved)
 			if err != nil {
-				respond(w, err)
+				WriteError(w, err)
 				return
 			}
 			ctx := context.WithValue(context.WithoutCancel(r.Context()), permitKey{}, permit)
@@ -63,6 +71,21 @@ func Middleware(gate *Gate, operation func(*http.Request) (Operation, error)) fu
 			result = recorder.result()
 		})
 	}
+}
+
+// isGinWriter reports whether w, or a writer that it wraps, is a gin.ResponseWriter.
+func isGinWriter(w http.ResponseWriter) bool {
+	_, found := findWriter[interface{ WriteHeaderNow() }](w)
+	return found
+}
+
+// findWriter returns the first writer that is a T, among w and those that it wraps.
+func findWriter[T any](w http.ResponseWriter) (T, bool) {
+	writer, found := w.(T)
+	if wrapper, ok := w.(interface{ Unwrap() http.ResponseWriter }); ok && !found {
+		return findWriter[T](wrapper.Unwrap())
+	}
+	return writer, found
 }
 
 // responseStarted reports whether w, or a writer that it wraps, says that it has been written to.
@@ -78,10 +101,12 @@ func responseStarted(w http.ResponseWriter) bool {
 	return ok && responseStarted(wrapper.Unwrap())
 }
 
-// recorder remembers the status of a response.
+// recorder remembers the status of a response. It has the optional methods of a ResponseWriter,
+// because gin panics without them.
 type recorder struct {
 	http.ResponseWriter
-	status int
+	status     int
+	isHijacked bool
 }
 
 func (r *recorder) WriteHeader(status int) {
@@ -91,6 +116,31 @@ func (r *recorder) WriteHeader(status int) {
 	r.ResponseWriter.WriteHeader(status)
 }
 
+func (r *recorder) Flush() {
+	r.FlushError()
+}
+
+// FlushError is what http.ResponseController prefers to Flush.
+func (r *recorder) FlushError() error {
+	return http.NewResponseController(r.ResponseWriter).Flush()
+}
+
+func (r *recorder) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	connection, buffer, err := http.NewResponseController(r.ResponseWriter).Hijack()
+	if err == nil {
+		r.isHijacked = true
+	}
+	return connection, buffer, err
+}
+
+// CloseNotify never notifies if the underlying writer cannot.
+func (r *recorder) CloseNotify() <-chan bool {
+	if notifier, found := findWriter[http.CloseNotifier](r.ResponseWriter); found {
+		return notifier.CloseNotify()
+	}
+	return nil
+}
+
 // Unwrap lets http.ResponseController reach the underlying writer.
 func (r *recorder) Unwrap() http.ResponseWriter {
 	return r.ResponseWriter
@@ -98,6 +148,8 @@ func (r *recorder) Unwrap() http.ResponseWriter {
 
 func (r *recorder) result() OperationResult {
 	switch {
+	case r.isHijacked:
+		return Unknown
 	case r.status == 0 || r.status < 300 || r.status == http.StatusSeeOther:
 		return Succeeded
 	case r.status >= 400 && r.status < 500:
@@ -106,8 +158,9 @@ func (r *recorder) result() OperationResult {
 	return Unknown
 }
 
-// respond answers a request whose operation is held.
-func respond(w http.ResponseWriter, err error) {
+// WriteError writes the JSON response for an error of a Gate: 202 for *Pending, 403 for *Denied and
+// *Refused, 400 for *InvalidOperation, and otherwise 503. Return from your handler after it.
+func WriteError(w http.ResponseWriter, err error) {
 	approvalFields := func(status string, approval *pb.Approval, reason string) map[string]string {
 		return map[string]string{
 			"status": status, "approval_id": approval.GetId(), "action": approval.GetAction(), "reason": reason,

@@ -111,13 +111,13 @@ func TestMiddlewareReportsTheResult(t *testing.T) {
 	}
 }
 
-type ginWriter struct{ *httptest.ResponseRecorder }
+type trackingWriter struct{ *httptest.ResponseRecorder }
 
-func (w ginWriter) Written() bool { return w.Body.Len() > 0 }
+func (w trackingWriter) Written() bool { return w.Body.Len() > 0 }
 
-type chiWriter struct{ *httptest.ResponseRecorder }
+type countingWriter struct{ *httptest.ResponseRecorder }
 
-func (w chiWriter) BytesWritten() int { return w.Body.Len() }
+func (w countingWriter) BytesWritten() int { return w.Body.Len() }
 
 type wrappingWriter struct{ http.ResponseWriter }
 
@@ -130,7 +130,7 @@ func TestMiddlewareDoesNotAskAfterTheResponse(t *testing.T) {
 	newApprover(t).decide(pendingID(t, gate, "go-replay"), pb.Decision_DECISION_APPROVE)
 	request := httptest.NewRequest("DELETE", "/", nil)
 	for _, w := range []http.ResponseWriter{
-		ginWriter{httptest.NewRecorder()}, chiWriter{httptest.NewRecorder()}, wrappingWriter{ginWriter{httptest.NewRecorder()}},
+		trackingWriter{httptest.NewRecorder()}, countingWriter{httptest.NewRecorder()}, wrappingWriter{trackingWriter{httptest.NewRecorder()}},
 	} {
 		w.Write([]byte("replayed"))
 		gated.ServeHTTP(w, request)
@@ -142,7 +142,7 @@ func TestMiddlewareDoesNotAskAfterTheResponse(t *testing.T) {
 	if executed != 0 {
 		t.Fatal("the handler ran after the response")
 	}
-	if gated.ServeHTTP(ginWriter{httptest.NewRecorder()}, request); executed != 1 {
+	if gated.ServeHTTP(trackingWriter{httptest.NewRecorder()}, request); executed != 1 {
 		t.Fatal("the approval was consumed after the response")
 	}
 }
