@@ -2,20 +2,16 @@
 
 use std::{net::SocketAddr, os::unix::process::ExitStatusExt, process::Output};
 
-use nix::{
-    sys::signal::{Signal, kill},
-    unistd::Pid,
-};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
+use super::script::{Script, run_command};
 use crate::{
     inbox::browser::{Browser, DESKTOP},
     operations::documents::{root, section},
     poll,
     port::free_port,
-    program,
     tool::{listening, tool},
 };
 
@@ -23,7 +19,7 @@ const DATABASE: &str = "-h $PLATFORM_DATA/postgres/socket -U authority -d approv
 
 struct Example {
     address: SocketAddr,
-    script: Child,
+    _script: Script,
     python: String,
     /// The script creates its data directory in here.
     dir: TempDir,
@@ -34,11 +30,9 @@ impl Example {
         let python = tool("python-platform");
         let dir = tempfile::tempdir().unwrap();
         let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
-        let path = format!("{}:{}", program::directory().display(), std::env::var("PATH").unwrap());
-        let mut run = Command::new(root().join("examples/platform/run"));
-        run.arg(address.port().to_string()).env("PATH", path).env("TMPDIR", dir.path());
+        let mut run = run_command("platform", address, dir.path());
         run.env("UVICORN_LOG_LEVEL", "warning");
-        Self { address, script: listening(&mut run, address).await, python, dir }
+        Self { address, _script: Script(listening(&mut run, address).await), python, dir }
     }
 
     /// A shell with the environment that the script offers for a second terminal.
@@ -105,17 +99,6 @@ impl Example {
         browser.run(&format!("await Promise.all([page.waitForEvent('load'), page.selectOption('#login', '{login}')])")).await;
         browser.see("Approval settings").await;
         browser
-    }
-}
-
-impl Drop for Example {
-    /// SIGKILL would leave the script's servers running.
-    fn drop(&mut self) {
-        let script = &mut self.script;
-        kill(Pid::from_raw(script.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
-        while script.try_wait().unwrap().is_none() {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
     }
 }
 

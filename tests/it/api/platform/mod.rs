@@ -14,7 +14,9 @@ use crate::{
 };
 
 mod example;
+mod gin;
 mod reader_view;
+mod script;
 mod tenants;
 
 const ACME: &str = "org_2NxY7";

@@ -1,0 +1,175 @@
+//! `examples/gin`, started with its own script.
+
+use std::{net::SocketAddr, process::Stdio};
+
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
+use reqwest::{Client, Response};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    process::Command,
+};
+
+use super::script::{Script, run_command};
+use crate::{
+    operations::documents::{read, root},
+    poll,
+    port::free_port,
+    tool::{listening, tool},
+};
+
+/// As in `clients/go/test`, so that the compiled modules are shared.
+const GO_FLAGS: &str = "'-gcflags=all=-N -l -dwarf=false' -ldflags=-w";
+
+const ROUTES: [&str; 4] = [
+    "POST /tokens",
+    "PUT /workspaces/w2/secrets/DB_PASSWORD",
+    "POST /workspaces/w2/deprovision",
+    "DELETE /workspaces/w2",
+];
+
+struct Example {
+    address: SocketAddr,
+    authority: Pid,
+    client: Client,
+    _script: Script,
+    _dir: TempDir,
+}
+
+impl Example {
+    async fn start() -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let mut run = run_command("gin", address, dir.path());
+        // The first build can take longer than `listening` waits.
+        go("build").await;
+        run.env("GOFLAGS", GO_FLAGS).stdout(Stdio::piped());
+        let mut script = Script(listening(&mut run, address).await);
+        let mut output = BufReader::new(script.0.stdout.as_mut().unwrap()).lines();
+        let hint = output.next_line().await.unwrap().unwrap();
+        let (_, authority) = hint.split_once("kill ").expect(&hint);
+        let authority = Pid::from_raw(authority.parse().unwrap());
+        Self { address, authority, client: Client::new(), _script: script, _dir: dir }
+    }
+
+    /// `route` is a method and a path.
+    async fn send(&self, credential: &str, route: &str, body: Value) -> Response {
+        let (method, path) = route.split_once(' ').unwrap();
+        let url = format!("http://{}{path}", self.address);
+        let request = self.client.request(method.parse().unwrap(), url);
+        request.bearer_auth(credential).body(body.to_string()).send().await.unwrap()
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        let response = self.send("olivia-session", &format!("GET {path}"), json!({})).await;
+        serde_json::from_str(&response.text().await.unwrap()).unwrap()
+    }
+
+    /// Calls as Sam's agent, and checks that the call has an effect only if the status is 200.
+    async fn assert_agent_gets(&self, route: &str, status: u16) {
+        let before = self.get("/workspaces").await;
+        let body = json!({"value": "hunter2", "scopes": ["read"]});
+        assert_eq!(self.send("sam-agent-key", route, body).await.status(), status, "{route}");
+        assert_eq!(self.get("/workspaces").await != before, status == 200, "{route}");
+    }
+
+    /// Decides the newest pending request, and returns the status.
+    async fn decide(&self, credential: &str, decision: &str) -> u16 {
+        let request = &self.get("/approvals").await[0];
+        assert!(!request.to_string().contains("hunter2"));
+        let route = format!("POST /approvals/{}", request["id"].as_str().unwrap());
+        let hash = &request["requestHash"];
+        let verdict = json!({"decision": decision, "requestHash": hash, "reason": "as discussed"});
+        self.send(credential, &route, verdict).await.status().as_u16()
+    }
+}
+
+async fn go(subcommand: &str) {
+    let mut command = Command::new(root().join("clients/go/with-modules"));
+    command.args(["--in", "examples/gin", "go", subcommand, "-tags", "nomsgpack"]);
+    let output = command.env("GOFLAGS", GO_FLAGS).env("CGO_ENABLED", "0").output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+async fn read_until(stream: &mut Response, text: &str) -> String {
+    let mut received = String::new();
+    while !received.contains(text) {
+        let chunk = stream.chunk().await.unwrap().expect(&received);
+        received.push_str(&String::from_utf8_lossy(&chunk));
+    }
+    received
+}
+
+#[tokio::test]
+#[ignore = "needs Go"]
+async fn client_is_safe_inside_and_around_gin() {
+    go("test").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go and jq"]
+async fn readme_works_and_its_events_arrive_live() {
+    let jq = tool("jq");
+    let example = Example::start().await;
+    let mut events = example.send("olivia-session", "GET /approvals/events", json!({})).await;
+    read_until(&mut events, "bookmark").await;
+
+    let readme = read("examples/gin/README.md").replace("jq ", &format!("{jq} "));
+    let readme = readme.replace("127.0.0.1:8000", &example.address.to_string());
+    let commands: Vec<&str> = readme.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
+    let output = Command::new("bash").arg("-ec").arg(commands.join("\n")).output().await.unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    for line in readme.lines().filter(|line| line.starts_with(['{', '"'])) {
+        assert!(line.split('…').all(|part| printed.contains(part)), "{line}: {output:?}");
+    }
+
+    let received = read_until(&mut events, "WORKSPACE_DELETED").await;
+    for kind in ["REQUESTED", "APPROVED", "CONSUMED", "RESULT_REPORTED"] {
+        assert!(received.contains(kind), "{received}");
+    }
+    let mut refused = example.send("sam-session", "GET /approvals/events", json!({})).await;
+    read_until(&mut refused, "ROLE_MISSING").await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go"]
+async fn each_action_runs_only_after_a_signed_in_approver_agrees() {
+    let example = Example::start().await;
+    for route in ROUTES {
+        example.assert_agent_gets(route, 202).await;
+        for credential in ["olivia-agent-key", "sam-agent-key", "sam-session", "gustav-session"] {
+            assert_eq!(example.decide(credential, "approve").await, 403, "{credential}");
+        }
+        example.assert_agent_gets(route, 202).await;
+        assert_eq!(example.decide("olivia-session", "approve").await, 200);
+        example.assert_agent_gets(route, 200).await;
+    }
+    example.assert_agent_gets("DELETE /workspaces/w2", 404).await;
+    example.assert_agent_gets("POST /tokens", 202).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Go"]
+async fn no_action_runs_after_a_denial_or_during_an_outage() {
+    let example = Example::start().await;
+    for route in ROUTES {
+        example.assert_agent_gets(route, 202).await;
+        assert_eq!(example.decide("olivia-session", "deny").await, 200);
+        example.assert_agent_gets(route, 403).await;
+    }
+
+    kill(example.authority, Signal::SIGTERM).unwrap();
+    while kill(example.authority, None).is_ok() {
+        poll::pause().await;
+    }
+    // Each call retries until its deadline.
+    let [mint, write, deprovision, delete] =
+        ROUTES.map(|route| example.assert_agent_gets(route, 503));
+    tokio::join!(mint, write, deprovision, delete);
+    let by_person = example.send("sam-session", "DELETE /workspaces/w2", json!({})).await;
+    assert_eq!(by_person.status(), 200, "people are not gated");
+}
