@@ -19,23 +19,39 @@ const deletion = (request) => ({
   reason: "unused",
 });
 
-/** An application whose handler answers with a status, and its URL. */
+const withExpress = (mount) => async (gate, operation, handled) => {
+  const app = express();
+  mount(app, forExpress.gated(gate, operation), (request, response) => {
+    response.sendStatus(handled(forExpress.permitOf(request)));
+  });
+  const server = app.listen(0, "127.0.0.1");
+  await once(server, "listening");
+  return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close() };
+};
+
+const withFastify = (mount) => async (gate, operation, handled) => {
+  const app = fastify();
+  mount(app, forFastify.gated(gate, operation), async (request, reply) => {
+    return reply.code(handled(forFastify.permitOf(request))).send();
+  });
+  return { url: await app.listen({ port: 0 }), close: () => app.close() };
+};
+
+/** For each usual way to mount the gate, an application whose handler answers with a status. */
 const applications = {
-  async express(gate, operation, handled) {
-    const app = express().delete("/:id", forExpress.gated(gate, operation), (request, response) => {
-      response.sendStatus(handled(forExpress.permitOf(request)));
-    });
-    const server = app.listen(0, "127.0.0.1");
-    await once(server, "listening");
-    return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close() };
-  },
-  async fastify(gate, operation, handled) {
-    const app = fastify();
-    app.delete("/:id", { preHandler: forFastify.gated(gate, operation) }, async (request, reply) => {
-      return reply.code(handled(forFastify.permitOf(request))).send();
-    });
-    return { url: await app.listen({ port: 0 }), close: () => app.close() };
-  },
+  expressRoute: withExpress((app, gated, handler) => app.delete("/:id", gated, handler)),
+  expressUse: withExpress((app, gated, handler) => app.use("/:id", gated).delete("/:id", handler)),
+  expressRouter: withExpress((app, gated, handler) =>
+    app.use(express.Router().all("/:id", gated).delete("/:id", handler)),
+  ),
+  expressSubApp: withExpress((app, gated, handler) => app.use("/:id", gated).use(express().delete("/:id", handler))),
+  fastifyRoute: withFastify((app, gated, handler) => app.delete("/:id", { preHandler: gated }, handler)),
+  fastifyHook: withFastify((app, gated, handler) => app.addHook("preHandler", gated).delete("/:id", handler)),
+  fastifyPlugin: withFastify((app, gated, handler) =>
+    app.register(async (plugin) => {
+      plugin.addHook("preHandler", gated).delete("/:id", handler);
+    }),
+  ),
 };
 
 for (const [name, start] of Object.entries(applications)) {

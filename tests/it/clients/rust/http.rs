@@ -153,6 +153,25 @@ fn write_secret(_: &Parts) -> Gating {
     Gating::Gated(Operation::new("w1", "secret_write", User::nobody()))
 }
 
+#[tokio::test]
+async fn layer_holds_requests_wherever_axum_mounts_it() {
+    let refuse_with_path = |parts: &Parts| Gating::Invalid(parts.uri.path().to_owned());
+    let layer = GateLayer::new(nowhere().await, refuse_with_path);
+    let handler = || axum::routing::delete(|| ready("executed"));
+    let routes = |path| Router::new().route(path, handler());
+    for (router, seen_path) in [
+        (routes("/api/w1").layer(layer.clone()), "/api/w1"),
+        (routes("/api/w1").route_layer(layer.clone()), "/api/w1"),
+        (Router::new().route("/api/w1", handler().layer(layer.clone())), "/api/w1"),
+        (Router::new().nest("/api", routes("/w1")).layer(layer.clone()), "/api/w1"),
+        (Router::new().nest("/api", routes("/w1").layer(layer)), "/w1"),
+    ] {
+        let (status, body) = delete(&format!("{}/api/w1", serve(router).await)).await;
+        assert_eq!(status, StatusCode::BAD_REQUEST);
+        assert_eq!(body["reason"], seen_path);
+    }
+}
+
 /// The approval is consumed when the authority has answered, so the handler must run.
 #[tokio::test]
 async fn handlers_finish_without_their_client_and_a_permit_works_once() {
