@@ -4,12 +4,13 @@ import json
 import uuid
 from contextlib import ExitStack
 from dataclasses import asdict
-from sqlite3 import Connection
+from sqlite3 import Connection, Row
 
 import operations
-from accounts import Actor
+from accounts import Actor, User
 from authority import backend
 from database import transaction
+from fastapi import HTTPException
 from fastapi.responses import JSONResponse
 
 from approval_client import Operation, proto, request_hash
@@ -28,8 +29,8 @@ def submit(
     )
     # The permit outlasts the transaction, so that it reports after the commit.
     with ExitStack() as permits, transaction() as db:
-        if actor.is_agent and (response := read_job(db, operation)):
-            return response
+        if actor.is_agent and (job := find_open_job(db, operation)):
+            return queued(job["approval_id"])
         operations.check(db, operation)
         if actor.is_agent:
             prepared = backend.prepare_approval(operation)
@@ -48,7 +49,7 @@ def store_job(db: Connection, operation: Operation, approval: proto.Approval, se
         return JSONResponse({"status": "denied", "reason": " ".join(reasons)}, 403)
     db.execute(
         """INSERT INTO jobs (approval_id, idempotency_key, tenant, user_id, request_hash, operation, secret_value)
-        VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (approval_id) DO UPDATE SET is_awaited = 1""",
+        VALUES (?, ?, ?, ?, ?, ?, ?) ON CONFLICT (approval_id) DO NOTHING""",
         (
             approval.id,
             str(uuid.uuid4()),
@@ -59,21 +60,34 @@ def store_job(db: Connection, operation: Operation, approval: proto.Approval, se
             secret_value,
         ),
     )
-    return JSONResponse({"status": "pending_approval", "approval_id": approval.id}, 202)
+    return queued(approval.id)
 
 
-def read_job(db: Connection, operation: Operation) -> JSONResponse | None:
-    """Answers a repeated call. Once the agent has read the result, the same call is a new request."""
-    job = db.execute(
-        "SELECT * FROM jobs WHERE user_id = ? AND request_hash = ? AND is_awaited",
-        (operation.on_behalf_of, request_hash(operation.workspace_id, operation.action, operation.context)),
+def find_open_job(db: Connection, operation: Operation) -> Row | None:
+    """A finished job never answers a call, because another operation may have undone its effect."""
+    operation_hash = request_hash(operation.workspace_id, operation.action, operation.context)
+    return db.execute(
+        "SELECT * FROM jobs WHERE tenant = ? AND user_id = ? AND request_hash = ? AND state = 'queued'",
+        (operation.namespace, operation.on_behalf_of, operation_hash),
     ).fetchone()
-    if job is None:
-        return None
-    if job["state"] == "open":
-        return JSONResponse({"status": "pending_approval", "approval_id": job["approval_id"]}, 202)
-    db.execute("UPDATE jobs SET is_awaited = 0, result = NULL WHERE approval_id = ?", (job["approval_id"],))
-    fields = {"status": job["state"], "approval_id": job["approval_id"], "finish_time": job["finish_time"]}
-    if job["state"] == "failed":
-        return JSONResponse(fields | {"reason": job["error"]}, 409)
-    return JSONResponse(fields | {"result": job["result"]})
+
+
+def queued(approval_id: str) -> JSONResponse:
+    url = f"/jobs/{approval_id}"
+    message = f"This will run once it is approved. Do not repeat the call: read {url} for the result."
+    body = {"status": "queued", "approval_id": approval_id, "url": url, "message": message}
+    return JSONResponse(body, 202, headers={"Location": url})
+
+
+def read(user: User, approval_id: str) -> JSONResponse:
+    with transaction() as db:
+        job = db.execute(
+            "SELECT * FROM jobs WHERE approval_id = ? AND tenant = ? AND user_id = ?",
+            (approval_id, user.tenant, user.id),
+        ).fetchone()
+        if job is None:
+            raise HTTPException(404, "there is no such job")
+        if json.loads(job["operation"])["action"] in operations.ACTIONS_WITH_SECRET_RESULTS:
+            db.execute("UPDATE jobs SET result = NULL WHERE approval_id = ?", (approval_id,))
+    body = {"status": job["state"], "result": job["result"], "reason": job["error"], "finish_time": job["finish_time"]}
+    return JSONResponse(body, headers={"Cache-Control": "no-store"})

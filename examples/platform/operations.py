@@ -8,6 +8,8 @@ from fastapi import HTTPException
 
 from approval_client import Operation
 
+ACTIONS_WITH_SECRET_RESULTS = {"org_token_mint"}
+
 
 def check(db: Connection, operation: Operation) -> None:
     """Call it before the gate, so that an operation that fails anyway uses up no approval."""

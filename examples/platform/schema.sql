@@ -39,12 +39,11 @@ CREATE TABLE jobs (
     tenant          TEXT NOT NULL,
     user_id         TEXT NOT NULL,
     request_hash    TEXT NOT NULL,
-    operation       TEXT NOT NULL,                 -- as JSON
-    secret_value    TEXT,                          -- the authority gets only its digest
-    state           TEXT NOT NULL DEFAULT 'open',  -- open, done or failed
-    result          TEXT,                          -- only for the agent, because it can be a token
+    operation       TEXT NOT NULL,                   -- as JSON
+    secret_value    TEXT,                            -- the authority gets only its digest
+    state           TEXT NOT NULL DEFAULT 'queued',  -- queued, done or failed
+    result          TEXT,                            -- only for its user, because it can be a token
     error           TEXT,
     finish_time     TEXT,
-    is_awaited      INTEGER NOT NULL DEFAULT 1,    -- the agent has not read the result yet
     is_reported     INTEGER NOT NULL DEFAULT 0
 );

@@ -20,7 +20,7 @@ log = logging.getLogger("worker")
 def run(approval_id: str) -> None:
     with transaction() as db:
         job = db.execute("SELECT * FROM jobs WHERE approval_id = ?", (approval_id,)).fetchone()
-        if job["state"] != "open":
+        if job["state"] != "queued":
             return
         operation = Operation(**json.loads(job["operation"]))
         try:
@@ -51,7 +51,7 @@ def finish(db: Connection, approval_id: str, state: str, result: str | None = No
 def report(approval_id: str) -> None:
     """A report ends the idempotency key, so it must follow the commit. It is safe to repeat."""
     [job] = query("SELECT * FROM jobs WHERE approval_id = ?", approval_id)
-    if job["state"] == "open":
+    if job["state"] == "queued":
         return
     tenant = job["tenant"]
     result = "succeeded" if job["state"] == "done" else "failed"

@@ -15,6 +15,8 @@ use crate::{
     tool::{listening, tool},
 };
 
+mod jobs;
+
 const DATABASE: &str = "-h $PLATFORM_DATA/postgres/socket -U authority -d approvals";
 
 struct Example {
@@ -89,8 +91,19 @@ impl Example {
     /// Returns the id of the pending approval.
     async fn ask(&self, login: &str, route: &str, body: Value) -> String {
         let response = self.agent(login, route, body).await;
-        assert_eq!(response["status"], "pending_approval", "{response}");
+        assert_eq!(response["status"], "queued", "{response}");
         response["approval_id"].as_str().unwrap().to_owned()
+    }
+
+    /// Waits until a job has ended, and returns what its agent reads.
+    async fn finished_job(&self, login: &str, id: &str) -> Value {
+        loop {
+            let job = self.agent(login, &format!("GET /jobs/{id}"), json!({})).await;
+            if job["status"] != "queued" {
+                return job;
+            }
+            poll::pause().await;
+        }
     }
 
     async fn sign_in(&self, login: &str) -> Browser {
@@ -131,17 +144,14 @@ async fn tenant_signs_up_grows_and_is_erased() {
 
     // Two colleagues join, and the quorum rises.
     let delete = "DELETE /workspaces/w1";
-    example.ask("initech.fiona", delete, json!({})).await;
+    let mut deletion = example.ask("initech.fiona", delete, json!({})).await;
     fiona.see("0 of 1 approved").await;
-    let mut deletion = String::new();
     for (name, quorum) in [("gustav", 1), ("hana", 2)] {
         fiona.run(&format!("await page.getByLabel('New owner').fill('{name}')")).await;
         fiona.press("button", "Add owner").await;
         fiona.see(&format!("{name} owner")).await;
         see_history(&mut fiona, "Delete workspace w1", "cancelled").await;
-        while example.agent("initech.fiona", delete, json!({})).await["status"] != "failed" {
-            poll::pause().await;
-        }
+        assert_eq!(example.finished_job("initech.fiona", &deletion).await["status"], "failed");
         deletion = example.ask("initech.fiona", delete, json!({})).await;
         fiona.see("You cannot approve your own agent's request").await;
         fiona.see(&format!("0 of {quorum} approved")).await;
@@ -168,8 +178,7 @@ async fn tenant_signs_up_grows_and_is_erased() {
     see_history(&mut fiona, "Delete workspace w1", "succeeded").await;
     assert!(!tenant().await.to_string().contains("Payments"));
     // A second run would have failed the job, because the workspace is gone.
-    let job = example.agent("initech.fiona", delete, json!({})).await;
-    assert!(job["result"] == "deleted" && job["approval_id"] == deletion.as_str(), "{job}");
+    assert_eq!(example.finished_job("initech.fiona", &deletion).await["result"], "deleted");
 
     // A colleague leaves.
     example.ask("initech.gustav", "DELETE /workspaces/w2", json!({})).await;
@@ -246,16 +255,16 @@ async fn sample_tenant_runs_each_action_or_says_why_not() {
     assert!(!lena.text().await.contains("first-value"));
     lena.press("button", "Approve").await;
     see_history(&mut lena, "Write a secret", "succeeded").await;
-    let job = example.agent("acme.sam", write, json!({"value": "first-value"})).await;
-    assert!(job["result"] == "written" && job["approval_id"] == first.as_str(), "{job}");
+    assert_eq!(example.finished_job("acme.sam", &first).await["result"], "written");
 
     let delete = guide_command("Try the example", "curl");
-    assert!(example.shell(&delete).await.contains("pending_approval"));
+    let queued: Value = serde_json::from_str(&example.shell(&delete).await).unwrap();
     lena.press("button", "Approve").await;
     olivia.see("1 of 2 approved").await;
     olivia.press("button", "Approve").await;
     see_history(&mut olivia, "Delete workspace w1", "succeeded").await;
-    assert!(example.shell(&delete).await.contains("deleted"));
+    let read_job = format!("GET {}", queued["url"].as_str().unwrap());
+    assert_eq!(example.agent("acme.sam", &read_job, json!({})).await["result"], "deleted");
     assert!(example.shell(&delete).await.contains("no such workspace"));
     assert!(!example.sign_in("globex.lena").await.text().await.contains("Delete workspace"));
 
