@@ -41,9 +41,10 @@ CREATE TABLE jobs (
     request_hash    TEXT NOT NULL,
     operation       TEXT NOT NULL,                   -- as JSON
     secret_value    TEXT,                            -- the authority gets only its digest
-    state           TEXT NOT NULL DEFAULT 'queued',  -- queued, done or failed
+    state           TEXT NOT NULL DEFAULT 'queued',  -- queued, done, failed or unknown
     result          TEXT,                            -- only for its user, because it can be a token
     error           TEXT,
+    create_time     INTEGER NOT NULL DEFAULT (strftime('%s')),
     finish_time     TEXT,
     is_reported     INTEGER NOT NULL DEFAULT 0
 );

@@ -3,16 +3,19 @@
 import json
 import logging
 import time
-from sqlite3 import Connection
+from sqlite3 import Connection, Row
 
 import operations
 from authority import backend
 from database import query, transaction
 from fastapi import HTTPException
 
-from approval_client import Denied, InvalidOperation, Operation, Pending, Refused, proto
+from approval_client import ApprovalError, Closed, Denied, InvalidOperation, Operation, Refused, proto
 
 POLL_INTERVAL_SECONDS = 1
+
+# Longer than the policy's pending_ttl and approved_ttl together.
+RETRY_PERIOD_SECONDS = 48 * 3600
 
 log = logging.getLogger("worker")
 
@@ -22,22 +25,46 @@ def run(approval_id: str) -> None:
         job = db.execute("SELECT * FROM jobs WHERE approval_id = ?", (approval_id,)).fetchone()
         if job["state"] != "queued":
             return
-        operation = Operation(**json.loads(job["operation"]))
         try:
-            operations.check(db, operation)
-            # After a crash, the same key is allowed again. The job is still open, so it has not run.
-            backend.require(operation, approval_id, idempotency_key=job["idempotency_key"])
-        except Pending:
+            attempt(db, job)
+        except ApprovalError:
+            if time.time() < job["create_time"] + RETRY_PERIOD_SECONDS:
+                raise
+            # Only the authority knows whether an earlier attempt has used the approval.
+            finish(db, approval_id, "unknown", error="the approval could not be checked in time")
+
+
+def attempt(db: Connection, job: Row) -> None:
+    """Raises ApprovalError if the problem is not the job's, such as an outage or a wrong token."""
+    operation = Operation(**json.loads(job["operation"]))
+    approval = backend.get_approval(job["approval_id"], namespace=job["tenant"])
+    try:
+        operations.check(db, operation)
+        if approval.state == proto.APPROVAL_STATE_PENDING:
             return
-        except HTTPException as error:
-            finish(db, approval_id, "failed", error=error.detail)
-        except Denied as denial:
-            finish(db, approval_id, "failed", error=f"denied: {denial.reason}")
-        except (Refused, InvalidOperation) as error:
-            # Not the message, which can contain a stop's reason.
-            finish(db, approval_id, "failed", error=error.reason)
-        else:
-            finish(db, approval_id, "done", result=operations.execute(db, operation, job["secret_value"]))
+        # After a crash, the same key is allowed again. A `with` block would report before the commit.
+        backend.require(operation, approval.id, idempotency_key=job["idempotency_key"])
+    except HTTPException as error:
+        fail(db, approval, error.detail)
+    except Denied as denial:
+        fail(db, approval, f"denied: {denial.reason}")
+    except Closed as closed:
+        fail(db, approval, f"the request is {closed.state.lower()}")
+    except (Refused, InvalidOperation) as error:
+        if error.reason == "ROLE_MISSING":  # A mistake in the policy causes this too.
+            raise
+        # Not the message, which can contain a stop's reason.
+        fail(db, approval, error.reason)
+    else:
+        finish(db, approval.id, "done", result=operations.execute(db, operation, job["secret_value"]))
+
+
+def fail(db: Connection, approval: proto.Approval, reason: str) -> None:
+    """A worker that died after it used the approval may have had effects outside the database."""
+    if approval.state == proto.APPROVAL_STATE_CONSUMED:
+        finish(db, approval.id, "unknown", error=f"it may have run, so check before you ask again ({reason})")
+    else:
+        finish(db, approval.id, "failed", error=reason)
 
 
 def finish(db: Connection, approval_id: str, state: str, result: str | None = None, error: str | None = None) -> None:
@@ -54,7 +81,7 @@ def report(approval_id: str) -> None:
     if job["state"] == "queued":
         return
     tenant = job["tenant"]
-    result = "succeeded" if job["state"] == "done" else "failed"
+    result = "succeeded" if job["state"] == "done" else "unknown"
     if result == "succeeded":
         operations.update_tree(Operation(**json.loads(job["operation"])))
     match backend.get_approval(approval_id, namespace=tenant).state:

@@ -88,7 +88,7 @@ function historyRow({ title, state, result, error, closeReason, cancellation, ve
   const status = words(result ?? state).replace("consumed", "running");
   const denial = verdicts.find(({ decision }) => decision === "DECISION_DENY");
   const cause = words(cancellation?.cause ?? "").replace("workspace tags", "the approval settings");
-  const why = (status === "failed" ? error : (denial?.reason ?? closeReason)) ?? cause;
+  const why = (status === "unknown" ? error : (denial?.reason ?? closeReason)) ?? cause;
   const text = element("div", "", title, element("p", "muted", visible(why)));
   return element("li", "", text, element("span", `badge ${status}`, status));
 }

@@ -57,3 +57,54 @@ async fn call_joins_only_an_open_job_and_its_result_is_private() {
     let again = example.finished_job("acme.sam", &id).await;
     assert!(again["status"] == "done" && again["result"].is_null(), "{again}");
 }
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn job_outlasts_a_bad_credential_until_its_deadline() {
+    let example = Example::start().await;
+    example.shell("kill -KILL $WORKER_PID").await;
+    let kept = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
+    let overdue = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    example.approve("acme.lena", &kept).await;
+
+    // Lena's token can read the approval, but lacks the requester role.
+    let attempts = format!(
+        "import accounts, authority, worker
+for token in authority.token_for(accounts.signed_in('acme.lena').id), 'wrong':
+    worker.backend = authority.backend.with_token(token)
+    try:
+        worker.run('{kept}')
+    except worker.ApprovalError as error:
+        print(error.reason)
+worker.RETRY_PERIOD_SECONDS = 0
+worker.run('{overdue}')"
+    );
+    assert_eq!(example.script(&attempts).await, "ROLE_MISSING\nUNAUTHENTICATED");
+
+    let _worker = example.worker("examples/platform/worker.py");
+    assert_eq!(example.finished_job("acme.sam", &kept).await["status"], "done");
+    assert_eq!(example.finished_job("acme.sam", &overdue).await["status"], "unknown");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn user_reads_whether_a_request_was_revoked_or_has_expired() {
+    let example = Example::start().await;
+    example.shell("kill -KILL $WORKER_PID").await;
+    let revoked = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
+    let expired = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    example.approve("acme.lena", &revoked).await;
+    let revoke = format!(
+        "import accounts, authority
+lena = authority.backend.with_token(authority.token_for(accounts.signed_in('acme.lena').id))
+lena.revoke_approval('{revoked}', reason='a mistake', namespace='acme')"
+    );
+    example.script(&revoke).await;
+    example.advance_clock(25 * 60).await;
+
+    let _worker = example.worker("examples/platform/worker.py");
+    for (id, reason) in [(revoked, "the request is revoked"), (expired, "the request is expired")] {
+        let job = example.finished_job("acme.sam", &id).await;
+        assert!(job["status"] == "failed" && job["reason"] == reason, "{job}");
+    }
+}

@@ -56,8 +56,12 @@ impl Example {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    async fn sql(&self, statement: &str) -> String {
-        self.shell(&format!("$PG_BIN/psql -XAt {DATABASE} -c \"{statement}\"")).await
+    async fn advance_clock(&self, minutes: u32) {
+        let statement = format!(
+            "CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz \
+             LANGUAGE sql AS 'SELECT clock_timestamp() + make_interval(mins => {minutes})'"
+        );
+        self.shell(&format!("$PG_BIN/psql -XAt {DATABASE} -c \"{statement}\"")).await;
     }
 
     fn worker(&self, script: &str) -> Child {
@@ -284,11 +288,12 @@ async fn sample_tenant_runs_each_action_or_says_why_not() {
 
     // The worker stays away for longer than its key lasts.
     example.shell("kill -KILL $WORKER_PID").await;
-    example.ask("acme.sam", "POST /workspaces/w2/deprovision", json!({})).await;
+    let late = example.ask("acme.sam", "POST /workspaces/w2/deprovision", json!({})).await;
     olivia.press("button", "Approve").await;
     example.kill_worker_after_consume().await;
-    example.sql("CREATE OR REPLACE FUNCTION approval_authority.clock() RETURNS timestamptz LANGUAGE sql AS 'SELECT clock_timestamp() + make_interval(mins => 11)'").await;
+    example.advance_clock(11).await;
     let _worker = example.worker("examples/platform/worker.py");
-    see_history(&mut olivia, "Deprovision.*IDEMPOTENCY_KEY_SPENT", "failed").await;
+    see_history(&mut olivia, "Deprovision.*may have run.*KEY_SPENT", "unknown").await;
+    assert_eq!(example.finished_job("acme.sam", &late).await["status"], "unknown");
     assert!(!olivia.text().await.contains("deprovisioned"));
 }
