@@ -1,7 +1,6 @@
 """Sign-up, members and the tenant's setting. Only people change these, never their agents."""
 
 import secrets
-from contextlib import suppress
 from sqlite3 import Connection
 from typing import Annotated
 
@@ -11,7 +10,7 @@ from database import query, transaction
 from fastapi import APIRouter, Body, HTTPException
 from pydantic import BaseModel, Field
 
-from approval_client import ROOT, Refused, proto
+from approval_client import ROOT
 
 SAMPLE_WORKSPACES = [("team", "org", "Checkout"), ("w1", "team", "Payments"), ("w2", "org", "Analytics")]
 
@@ -103,10 +102,7 @@ def add_member(owner: Owner, member: Member) -> User:
 
 @router.delete("/members/{user_id}")
 def remove_member(owner: Owner, user_id: str) -> None:
+    """The worker then withdraws the open requests that this user has made or approved."""
     if user_id == owner.id:
         raise HTTPException(409, "Ask another owner to remove you.")
     query("DELETE FROM users WHERE tenant = ? AND id = ?", owner.tenant, user_id)
-    states = [proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED]
-    for approval in backend.list_approvals(namespace=owner.tenant, on_behalf_of=user_id, states=states):
-        with suppress(Refused):  # It has been closed meanwhile.
-            backend.withdraw_approval(approval.id, reason="the user has left", namespace=owner.tenant)

@@ -6,6 +6,7 @@ import time
 from sqlite3 import Connection, Row
 
 import operations
+from accounts import find_user
 from authority import backend
 from database import query, transaction
 from fastapi import HTTPException
@@ -40,8 +41,9 @@ def attempt(db: Connection, job: Row) -> None:
     approval = backend.get_approval(job["approval_id"], namespace=job["tenant"])
     try:
         operations.check(db, operation)
+        check_approvers(approval)
         if approval.state == proto.APPROVAL_STATE_PENDING:
-            return
+            return  # Otherwise a verdict that arrives now would count without the check.
         # After a crash, the same key is allowed again. A `with` block would report before the commit.
         backend.require(operation, approval.id, idempotency_key=job["idempotency_key"])
     except HTTPException as error:
@@ -57,6 +59,14 @@ def attempt(db: Connection, job: Row) -> None:
         fail(db, approval, error.reason)
     else:
         finish(db, approval.id, "done", result=operations.execute(db, operation, job["secret_value"]))
+
+
+def check_approvers(approval: proto.Approval) -> None:
+    """The authority does not know who has left the product, so it still counts their verdicts."""
+    if approval.state in (proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED):
+        for verdict in approval.verdicts:
+            if find_user(verdict.approver.removeprefix("app:")) is None:
+                raise HTTPException(409, "an approver has left")
 
 
 def fail(db: Connection, approval: proto.Approval, reason: str) -> None:

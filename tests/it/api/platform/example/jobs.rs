@@ -108,3 +108,21 @@ lena.revoke_approval('{revoked}', reason='a mistake', namespace='acme')"
         assert!(job["status"] == "failed" && job["reason"] == reason, "{job}");
     }
 }
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn verdict_of_a_removed_owner_does_not_count() {
+    let example = Example::start().await;
+    example.shell("kill -KILL $WORKER_PID").await;
+    let id = example.ask("acme.sam", "DELETE /workspaces/w1", json!({})).await;
+    example.approve("acme.omar", &id).await;
+    let omar = example.script("import accounts; print(accounts.signed_in('acme.omar').id)").await;
+    example
+        .call("Cookie: session=acme.olivia", &format!("DELETE /members/{omar}"), json!({}))
+        .await;
+    example.approve("acme.olivia", &id).await;
+
+    let _worker = example.worker("examples/platform/worker.py");
+    let job = example.finished_job("acme.sam", &id).await;
+    assert!(job["status"] == "failed" && job["reason"] == "an approver has left", "{job}");
+}
