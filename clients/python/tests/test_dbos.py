@@ -17,7 +17,7 @@ from approval_client import proto
 @pytest.mark.skipif(sys.version_info < (3, 11), reason="the frameworks need Python 3.11")
 def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver, tmp_path):
     (module,) = pages.snippets(pages.FRAMEWORKS, "DBOS and Restate")
-    (tmp_path / "deleting.py").write_text(module.replace("DBOS.sleep(10)", "DBOS.sleep(0.2)"))
+    (tmp_path / "deleting.py").write_text(module.replace("INTERVAL_SECONDS = 10", "INTERVAL_SECONDS = 0.2"))
     workspaces = [f"{name}-{uuid4()}" for name in ("approved", "denied", "crash", "catch")]
     approved, denied, crash, catch = workspaces
     command = [
@@ -61,3 +61,21 @@ def test_each_approval_runs_once_and_nobody_is_asked_twice_across_kills(approver
     assert set(subprocess.run(command, timeout=120, check=True, **options).stdout.splitlines()) == ends
     assert approver.results(approved) == approver.results(catch) == [proto.OPERATION_RESULT_SUCCEEDED]
     assert approver.results(denied) == approver.results(crash) == [proto.OPERATION_RESULT_UNSPECIFIED]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="the frameworks need Python 3.11")
+def test_bad_credential_is_retried_until_the_deadline(run, tmp_path):
+    (module,) = pages.snippets(pages.FRAMEWORKS, "DBOS and Restate")
+    backend, without_role = (Path(run["tokens"][name]).read_text().strip() for name in ("backend", "approver"))
+    # A rejected token is read twice. Both steps get both errors, and only the first one recovers.
+    bad = ["wrong", "wrong", without_role]
+    settings = f"""
+INTERVAL_SECONDS = 0.1
+MAX_ATTEMPTS = 2
+gate = gate.with_token(iter({[*bad, backend, *bad]}).__next__)
+"""
+    (tmp_path / "deleting.py").write_text(module + settings)
+    worker = Path(__file__).with_name("dbos_worker.py")
+    command = [os.environ["PYTHON_TESTS"], worker, tmp_path / "dbos.sqlite", "dbos-credential"]
+    env = os.environ | {"PYTHONPATH": f"{tmp_path}:{os.environ['PYTHONPATH']}"}
+    assert subprocess.check_output(command, env=env, text=True, timeout=120) == "TimeoutError dbos-credential\n"

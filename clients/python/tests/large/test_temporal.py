@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import shutil
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -29,7 +30,7 @@ def worker(client, directory):
             process.kill()
 
 
-async def waits(approver, client, workspace):
+async def waits(approver, client, workspace, error="Pending"):
     """Returns between two attempts of an activity. Temporal would notice a killed attempt only
     after its timeout.
     """
@@ -37,14 +38,16 @@ async def waits(approver, client, workspace):
         if approver.approvals(workspace):
             activities = (await client.get_workflow_handle(workspace).describe()).raw_description.pending_activities
             paused = [one.last_failure for one in activities if one.HasField("next_attempt_schedule_time")]
-            if paused and paused[0].application_failure_info.type == "Pending":
+            if paused and paused[0].application_failure_info.type == error:
                 return
         await asyncio.sleep(0.05)
 
 
 def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, approver, tmp_path):
     (module,) = pages.snippets(pages.FRAMEWORKS, "Temporal")
-    (tmp_path / "deleting.py").write_text(module)
+    token = tmp_path / "token"
+    shutil.copy(run["tokens"]["backend"], token)
+    (tmp_path / "deleting.py").write_text(module.replace(run["tokens"]["backend"], str(token)))
     first, second, denied, withdrawn, cancelled, stopped = (str(uuid4()) for _ in range(6))
 
     async def steps(client):
@@ -73,6 +76,17 @@ def test_parallel_calls_are_decided_separately_and_survive_worker_restarts(run, 
                 with pytest.raises(WorkflowFailureError) as failure:
                     await client.get_workflow_handle(workspace).result()
                 assert failure.value.cause.cause.type == error
+
+            # A new workflow, because its retries are still quick.
+            retried = await client.start_workflow("DeleteWorkspace", "retried", id="retried", task_queue="q")
+            await waits(approver, client, "retried")
+            token.write_text("wrong")
+            await waits(approver, client, "retried", "Unauthenticated")
+            shutil.copy(run["tokens"]["approver"], token)
+            await waits(approver, client, "retried", "RoleMissing")
+            shutil.copy(run["tokens"]["backend"], token)
+            approver.decide_newest("retried")
+            assert await retried.result() == "deleted retried"
             await waits(approver, client, first)
 
         approver.decide_newest(first)
