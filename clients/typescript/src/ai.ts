@@ -14,10 +14,19 @@ import type {
   ToolExecutionOptions,
   ToolSet,
 } from "ai";
+import sdk from "ai/package.json" with { type: "json" };
 import { ApprovalError, messageForModel } from "./errors.js";
 import type { Gate } from "./gate.js";
 import type { Operation } from "./operation.js";
 import { ApprovalState } from "./proto.js";
+
+const MIN_SDK_VERSION = "7.1.5";
+
+// A range in `peerDependencies` would also bind those who never import this module. Another version
+// may ignore `toolApproval`, and with it the app's own rules.
+if (!sdk.version.startsWith("7.") || sdk.version.localeCompare(MIN_SDK_VERSION, "en", { numeric: true }) < 0) {
+  throw new Error(`approval-client/ai needs ai@^${MIN_SDK_VERSION}, but ${sdk.version} is installed`);
+}
 
 /**
  * For each gated tool, a function that returns the operation for a call. If that has no context,
