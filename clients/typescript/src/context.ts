@@ -39,8 +39,14 @@ function write(value: unknown, level: number): string {
 
 function isPlain(value: unknown): value is Record<string, unknown> {
   if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === null || prototype === Object.prototype;
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === null) return true;
+  // Each realm has its own Object.prototype, and Jest runs tests in a separate realm.
+  return (
+    Object.getPrototypeOf(prototype) === null &&
+    prototype.constructor?.prototype === prototype &&
+    prototype.constructor.name === "Object"
+  );
 }
 
 function kind(value: unknown): string {

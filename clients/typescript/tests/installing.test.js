@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, writeFileSync } from "node:fs";
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
@@ -36,3 +36,27 @@ for (const [version, isSupported] of Object.entries({
     else assert.throws(() => load("approval-client/ai"), new RegExp(`but ${version} is installed`));
   });
 }
+
+test("Jest runs FakeGate with the settings of the README", () => {
+  const modules = process.env.TEST_MODULES;
+  const [, settings] = readFileSync("node_modules/approval-client/README.md", "utf8").match(/```json\n(.*?)```/s);
+  const run = appWith({
+    "package.json": "{}",
+    "jest.config.json": settings,
+    "gate.test.js": `
+      const { Pending } = require("approval-client");
+      const { FakeGate } = require("approval-client/testing");
+
+      test("an approved operation runs", async () => {
+        const gate = new FakeGate();
+        // Node.js creates this object outside Jest's sandbox.
+        const context = await new Response('{"force": true}').json();
+        const operation = { workspaceId: "w1", action: "delete_workspace", onBehalfOf: "sam", context };
+        await expect(gate.require(operation)).rejects.toBeInstanceOf(Pending);
+        gate.approve(gate.approvals[0].id);
+        const permit = await gate.require(operation);
+        expect(await permit.run(() => "deleted")).toBe("deleted");
+      });`,
+  });
+  run("env", `NODE_PATH=${modules}`, join(modules, ".bin/jest"), "--cacheDirectory=cache");
+});
