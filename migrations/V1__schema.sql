@@ -778,7 +778,6 @@ CREATE TABLE approval_authority.stops (
     stop_time    timestamptz NOT NULL,
     resume_time  timestamptz,
     is_swept     boolean     NOT NULL DEFAULT false,
-    is_over      boolean     NOT NULL GENERATED ALWAYS AS (resume_time IS NOT NULL AND is_swept) STORED,
     CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT stops_permanent_check CHECK (id <> 'ffffffff-ffff-ffff-ffff-ffffffffffff'
         OR workspace_id = '*' AND requester IS NULL AND resume_time IS NULL),
@@ -794,13 +793,12 @@ COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stoppe
 COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
 COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When it began. It ends older approvals even if it is resumed first';
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
-COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended';
-COMMENT ON COLUMN approval_authority.stops.is_over IS 'Whether it has no effect any more';
+COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended. A stop that is resumed and swept is over';
 CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time);
 COMMENT ON INDEX approval_authority.stops_recent_idx IS 'Finds the stops that may have ended an idempotency key';
-CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE NOT is_over;
+CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
-CREATE INDEX stops_aliases_idx ON approval_authority.stops USING gin (aliases) WHERE NOT is_over;
+CREATE INDEX stops_aliases_idx ON approval_authority.stops USING gin (aliases) WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX approval_authority.stops_aliases_idx IS 'Finds the stops that a new alias extends';
 
 CREATE TABLE approval_authority.stop_changes (
@@ -1479,7 +1477,7 @@ BEGIN
     ELSE
         INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
         SELECT newest + row_number() OVER (), s.namespace, s.id FROM approval_authority.stops AS s
-        WHERE NOT s.is_over AND s.aliases @> ARRAY[coalesce(NEW.name, OLD.name)];
+        WHERE (s.resume_time IS NULL OR NOT s.is_swept) AND s.aliases @> ARRAY[coalesce(NEW.name, OLD.name)];
     END IF;
     RETURN NULL;
 END

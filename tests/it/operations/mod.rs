@@ -2,6 +2,7 @@
 
 pub mod compatibility;
 pub mod documents;
+mod managed_postgres;
 pub mod notify;
 pub mod performance;
 pub mod production;

@@ -396,6 +396,15 @@ pub fn program() -> Command {
     command
 }
 
+/// Runs one of the owner's commands, which must succeed. Returns its output.
+pub async fn run_as_owner(owner_url: &str, arguments: &[&str]) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    write_deployment(dir.path(), owner_url, "");
+    let output = program().current_dir(dir.path()).args(arguments).output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 /// Starts a server and waits until it says where it listens.
 pub async fn start(mut command: Command) -> (Child, SocketAddr) {
     let mut child = command.stdout(Stdio::piped()).spawn().expect("the program");

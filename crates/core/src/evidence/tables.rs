@@ -51,7 +51,6 @@ pub struct StopRow {
     pub stop_time: Timestamp,
     pub resume_time: Option<Timestamp>,
     pub is_swept: bool,
-    pub is_over: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -202,7 +201,6 @@ impl ReplayedTables {
                 stop_time: event.event_time,
                 resume_time: resumes.then_some(event.event_time),
                 is_swept: false,
-                is_over: false,
             };
             if resumes {
                 self.resumed.insert(id, row);
@@ -293,9 +291,6 @@ impl ReplayedTables {
         replayed.resume_time = resumed.and_then(|event| event.resume_time).or(replayed.resume_time);
         // No event says when the sweep is done, but it cannot be done while it has work left.
         replayed.is_swept = row.is_swept;
-        // `is_over` is derived, so the columns that it comes from are reported first.
-        compare(&StopRow { is_over: replayed.is_over, ..row.clone() }, &replayed)?;
-        replayed.is_over = row.is_swept && replayed.resume_time.is_some();
         compare(row, &replayed)?;
         match self.open.iter().find(|open| row.is_swept && open.is_ended_by(row, revision)) {
             Some(OpenApproval { id, .. }) => {

@@ -34,7 +34,7 @@ pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     format!(
         "-- look_up(): the approvals that bear on each of some calls to the gate
 SELECT q.ordinal, f.part, approval_authority.clock() AS now, current_setting('synchronous_standby_names') <> '' AS has_standby,
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND NOT s.is_over) AS has_stops,
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops,
     f.time, f.is_same_operation, {approval}
 FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
     WITH ORDINALITY AS q (namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, ordinal)

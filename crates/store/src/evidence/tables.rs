@@ -12,7 +12,7 @@ use tokio_postgres::Client;
 use crate::{StoreError, client::rows::Columns};
 
 const STOPS: &str = "-- stops_to_check()
-SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept, s.is_over
+SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
 FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
 const DENIALS: &str = "-- denials_to_check()
@@ -65,7 +65,6 @@ fn stop(columns: Columns<'_>) -> Result<TableRow, StoreError> {
         stop_time: columns.get("stop_time")?,
         resume_time: columns.get("resume_time")?,
         is_swept: columns.get("is_swept")?,
-        is_over: columns.get("is_over")?,
     }))
 }
 

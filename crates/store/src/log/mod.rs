@@ -86,7 +86,7 @@ SELECT l.namespace, l.epoch, coalesce((
         SELECT t.revision FROM approval_authority.events AS t
         WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
     ), l.floor_revision) AS head, approval_authority.clock() AS now,
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND NOT s.is_over) AS has_stops, ",
+    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops, ",
     missing_event!(),
     "
 FROM unnest($4::text[]) AS q (namespace)

@@ -31,7 +31,7 @@ LEFT JOIN (SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDE
 LEFT JOIN LATERAL (
     SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c WHERE k.is_known AND c.number > $4
     UNION
-    SELECT s.namespace, s.id FROM approval_authority.stops AS s WHERE NOT k.is_known AND NOT s.is_over
+    SELECT s.namespace, s.id FROM approval_authority.stops AS s WHERE NOT k.is_known AND (s.resume_time IS NULL OR NOT s.is_swept)
 ) AS c ON true
 LEFT JOIN LATERAL (
     SELECT s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept

@@ -54,7 +54,10 @@ WHERE s.namespace = ANY ($1::text[]) AND m.ordinals IS NOT NULL AND ",
 }
 
 /// A stop is over once it was resumed and all older approvals are closed.
-const OF_CALLS: &str = of_workspaces!("-- stops_of_calls(): those with an effect", "NOT s.is_over");
+const OF_CALLS: &str = of_workspaces!(
+    "-- stops_of_calls(): those with an effect",
+    "(s.resume_time IS NULL OR NOT s.is_swept)"
+);
 
 const SINCE: &str =
     of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");

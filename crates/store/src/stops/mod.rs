@@ -46,7 +46,7 @@ const ACTIVE: &str = concat!(
     "-- active_stops(): of a namespace
 SELECT ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL ORDER BY s.stop_time"
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
 );
 
 const PAGE: &str = concat!(
@@ -62,10 +62,10 @@ const EFFECTIVE_OR_RECENT: &str = concat!(
     "-- effective_or_recent_stops(): of a namespace
 SELECT ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND NOT s.is_over
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND (s.resume_time IS NULL OR NOT s.is_swept)
 UNION ALL SELECT ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.is_over AND s.stop_time >= $2
+    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.resume_time IS NOT NULL AND s.is_swept AND s.stop_time >= $2
 ORDER BY stop_time"
 );
 
@@ -74,7 +74,7 @@ const SAME: &str = concat!(
 SELECT ",
     stop!(),
     " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND NOT s.is_over AND s.resume_time IS NULL AND (s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
     OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4 AND s.stopped_by = $5) LIMIT 1"
 );
 

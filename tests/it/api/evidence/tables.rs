@@ -87,8 +87,7 @@ async fn reported(site: &Site, tree: &Tree, table: &str, alter: &str) -> Option<
 
 async fn disable_protections(site: &Site) {
     let owner = site.database.connect().await;
-    let generated = "ALTER TABLE approval_authority.stops ALTER COLUMN is_over DROP EXPRESSION";
-    owner.batch_execute(&format!("{DISABLE_PROTECTIONS}; {generated}")).await.expect("unprotected");
+    owner.batch_execute(DISABLE_PROTECTIONS).await.expect("unprotected");
 }
 
 #[tokio::test]
@@ -132,8 +131,7 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
                     (_, "namespace") => "is missing".to_owned(),
                     ("stops", "id") | (_, "approval_id" | "revision") => "was added".to_owned(),
                     // Repeating a sweep changes nothing. The next test skips one.
-                    (_, "is_swept") if row == 0 => continue,
-                    (_, "is_swept") => "its is_over is true".to_owned(),
+                    (_, "is_swept") => continue,
                     _ => format!("its {column} is"),
                 };
                 let value = another(&column, &kind);
@@ -147,11 +145,7 @@ async fn audit_reports_each_altered_column_and_each_added_or_deleted_row() {
         }
     }
     for (table, alter, expected) in [
-        (
-            "stops",
-            "UPDATE TABLE SET resume_time = NULL, is_over = false",
-            "its resume_time is null",
-        ),
+        ("stops", "UPDATE TABLE SET resume_time = NULL", "its resume_time is null"),
         ("stops", "UPDATE TABLE SET aliases = '{}'", "its aliases is []"),
         ("stops", "UPDATE TABLE SET stop_time = 'infinity'", "a row of stops"),
         ("budget_uses", "UPDATE TABLE SET total_amount = 'NaN'", "not a total"),
@@ -262,7 +256,11 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
         ("stops", format!("DELETE FROM TABLE WHERE stop_time > {recent}")),
         ("stops", "DELETE FROM TABLE WHERE workspace_id = 'old'".to_owned()),
         ("stops", "UPDATE TABLE SET workspace_id = 'new' WHERE workspace_id = 'old'".to_owned()),
-        ("stops", "UPDATE TABLE SET resume_time = approval_authority.clock(), is_over = true WHERE requester LIKE 'w1@%'".to_owned()),
+        (
+            "stops",
+            "UPDATE TABLE SET resume_time = approval_authority.clock() WHERE requester LIKE 'w1@%'"
+                .to_owned(),
+        ),
         ("denials", "DELETE FROM TABLE WHERE namespace = 'default'".to_owned()),
         ("budget_uses", format!("DELETE FROM TABLE WHERE use_time > {recent}")),
         ("budget_uses", "UPDATE TABLE SET amount = 0 WHERE revision = 2".to_owned()),

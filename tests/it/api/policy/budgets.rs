@@ -161,9 +161,9 @@ async fn a_key_counts_once_and_asking_counts_nothing() {
     let other = server.caller("backend-2").await.ask(refund("w1", 1.0)).await;
     assert_eq!(refusal(&other.expect_err("it has room, and is stopped")).1, "STOPPED");
     alice.resume(ResumeRequest { stop_id, reason, ..Default::default() }).await.expect("lifted");
-    while database.count("SELECT count(*) FROM approval_authority.stops WHERE NOT is_over").await
-        > 0
-    {}
+    let in_effect =
+        "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
+    while database.count(in_effect).await > 0 {}
     assert_eq!(refused(keyed(5.0)).await, "STOPPED_AFTER_USE");
     assert_eq!(database.count(USES).await, 1);
 }

@@ -109,7 +109,9 @@ async fn move_keeps_keys_valid_unless_a_stop_has_ended_them() {
     }
 
     resume(alice, &stop(alice, "other", "").await.unwrap()).await.unwrap();
-    while database.count("SELECT count(*) FROM approval_authority.stops WHERE is_over").await == 0 {
+    let over =
+        "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NOT NULL AND is_swept";
+    while database.count(over).await == 0 {
         crate::poll::pause().await;
     }
     for moved in ["tree", "w1"] {

@@ -144,7 +144,8 @@ async fn a_stop_holds_on_every_server_and_through_a_crash() {
     assert_eq!(asked.outcome(), Outcome::Pending, "what has ended stays ended");
     // The attempt stays refused, even after the stop has no effect any more.
     is_stopped_after_use(backend.ask(attempt.clone()).await);
-    let in_effect = "SELECT count(*) FROM approval_authority.stops WHERE NOT is_over";
+    let in_effect =
+        "SELECT count(*) FROM approval_authority.stops WHERE resume_time IS NULL OR NOT is_swept";
     while database.count(in_effect).await > 0 {
         crate::poll::pause().await;
     }

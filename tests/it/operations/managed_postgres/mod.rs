@@ -1,0 +1,3 @@
+//! A PostgreSQL that somebody else runs, as in `docs/guides/managed-postgresql.md`.
+
+mod publications;
