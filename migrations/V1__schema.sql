@@ -1444,6 +1444,10 @@ BEGIN
         AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
         RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently' USING ERRCODE = 'insufficient_privilege';
     END IF;
+    IF TG_OP = 'UPDATE' AND NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
+        AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
+        RAISE EXCEPTION 'only the schema''s owner can end the stop of a restore' USING ERRCODE = 'insufficient_privilege';
+    END IF;
     SELECT e.type, e.xmin = pg_current_xact_id()::xid AS is_new INTO event FROM approval_authority.events AS e
     WHERE e.namespace = NEW.namespace AND e.stop_id = NEW.id ORDER BY e.revision DESC LIMIT 1;
     IF (event.is_new AND event.type = CASE WHEN NEW.resume_time IS NULL THEN 'STOPPED' ELSE 'RESUMED' END) IS NOT TRUE THEN

@@ -30,10 +30,10 @@ evidence:
   secret: ""                          # evidence.key: the key from `approval-authority key new`; "" for no proofs
   claim: ""                           # a PersistentVolumeClaim that all servers can write to; required with a secret
 
-# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals. docs/guides/runbook.md has the steps.
+# Set to true for one upgrade after a restore, with no server running. It cancels all open approvals, and stops every namespace. docs/guides/runbook.md has the steps.
 newHistory: false
-# With newHistory: start with every namespace stopped, because the backup lacks the latest stops.
-startStopped: false
+# Set to true for one later upgrade, which ends the restore's stops instead of migrating.
+forceResume: false
 
 # Additional Secrets, each mounted at /run/NAME, such as `inbox: approval-authority-inbox` for `client_secret_file = "/run/inbox/client-secret"`.
 secrets: {}

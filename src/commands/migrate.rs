@@ -13,17 +13,13 @@ use crate::config::Config;
 pub(super) struct MigrateArgs {
     /// List the migrations and change nothing. Exit code 1 if this version cannot use the
     /// database.
-    #[arg(long, conflicts_with_all = ["new_history", "stopped", "release_budgets"])]
+    #[arg(long, conflicts_with_all = ["new_history", "release_budgets"])]
     status: bool,
     /// Start a new history after you have restored the database with PostgreSQL's own tools, before
-    /// any server starts: cancel all open approvals and invalidate old cursors. Also finishes an
-    /// interrupted `restore`.
+    /// any server starts: cancel all open approvals, invalidate old cursors, and stop every
+    /// namespace until `force-resume --restore`. Also finishes an interrupted `restore`.
     #[arg(long)]
     new_history: bool,
-    /// Start the new history with every namespace stopped, so that approvers can first recreate the
-    /// stops that are missing from the backup.
-    #[arg(long, requires = "new_history")]
-    stopped: bool,
     /// Re-enable budgets. After a restore, each budget counts as used up for one window.
     #[arg(long)]
     release_budgets: bool,
@@ -45,7 +41,7 @@ pub(super) fn explain_denied(error: Error) -> Error {
 }
 
 async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
-    let MigrateArgs { status, new_history, stopped, release_budgets } = *arguments;
+    let MigrateArgs { status, new_history, release_budgets } = *arguments;
     let owner = open_as_owner(config).await?;
     let store = &owner.store;
     let applied_now = if status { Vec::new() } else { store.migrate().await? };
@@ -70,7 +66,7 @@ async fn migrate(config: &Config, arguments: &MigrateArgs) -> Result<()> {
         is_compatible = false;
     }
     if new_history {
-        begin_histories(config, store, stopped, None).await?;
+        begin_histories(config, store, None).await?;
     } else if is_compatible && store.has_unfinished_history().await? {
         print_line!("refused  a restore was interrupted: run `migrate --new-history`");
         is_compatible = false;

@@ -98,15 +98,15 @@ Examples:
     #[command(after_help = "\
 Examples:
   approval-authority migrate --config approval-authority.toml --status
-  approval-authority migrate --new-history --stopped")]
+  approval-authority migrate --new-history")]
     Migrate(migrate::MigrateArgs),
     /// Save the database, the configuration and the keys in one file. The server may be running or
     /// stopped. The file holds all secrets.
     #[command(after_help = "Examples:\n  approval-authority backup ~/approvals-backup.tar.gz")]
     Backup(backup::BackupArgs),
-    /// Restore a backup into an empty database. Cancels its open approvals, ends its sessions, and
-    /// counts budgets as used up. The archive's files are created next to the configuration file,
-    /// unless they exist.
+    /// Restore a backup into an empty database. Cancels its open approvals, ends its sessions,
+    /// counts budgets as used up, and stops every namespace until `force-resume --restore`. The
+    /// archive's files are created next to the configuration file, unless they exist.
     #[command(after_help = "Examples:\n  approval-authority restore ~/approvals-backup.tar.gz")]
     Restore(backup::restore::RestoreArgs),
     /// Add or remove an approver and their agent.
@@ -117,9 +117,10 @@ Examples:
     Passkeys(passkeys::PasskeysCommand),
     /// Resume from a stop when no approver or admin can. Needs the schema owner's login, and is
     /// recorded in the event log.
-    #[command(
-        after_help = "Examples:\n  approval-authority force-resume 2233aabb --reason \"no approver is left\""
-    )]
+    #[command(after_help = "\
+Examples:
+  approval-authority force-resume --restore --reason \"the restore is complete\"
+  approval-authority force-resume 2233aabb --reason \"no approver is left\"")]
     ForceResume(owner_stops::ForceResume),
     /// Check whether the local server is ready. Exits with 0 if it is, and with 1 otherwise.
     #[command(

@@ -17,13 +17,17 @@ use crate::{commands::open_store::open_as_owner, config::Config, proto::convert}
 /// If a restore has more stops than this, lists only count them.
 const MAX_LISTED_RESTORE_STOPS: usize = 10;
 
+/// Callers read this, and so does an approver who tries to resume.
+const RESTORE_REASON: &str = "the database was restored from a backup; only the operator can \
+    resume, with `approval-authority force-resume --restore`";
+
 /// Arguments of `force-resume`.
 #[derive(clap::Args)]
 pub(super) struct ForceResume {
     /// The stop's id, or the short id that `stops` prints.
     #[arg(required_unless_present = "restore")]
     stop: Option<String>,
-    /// Resume all stops that a restore with `--stopped` created. Other stops stay active.
+    /// Resume all stops that a restore created. Other stops stay active.
     #[arg(long, conflicts_with = "stop")]
     restore: bool,
     /// The reason, for the event log.
@@ -75,15 +79,17 @@ fn find<'a>(stops: &'a [Stop], wanted: &str) -> Result<&'a Stop> {
     Ok(stop)
 }
 
-/// Stops everything in some namespaces after a restore. A second call adds no second stop.
+/// Stops everything in some namespaces after a restore. It skips those that an earlier restore or
+/// an erasure has stopped, but no others.
 pub(super) async fn stop_after_restore(
     store: &Store,
     mut namespaces: BTreeSet<Namespace>,
 ) -> Result<()> {
-    for stop in store.active_stops().await?.iter().filter(|stop| stop.is_from_restore()) {
+    let active = store.active_stops().await?;
+    for stop in active.iter().filter(|stop| stop.is_from_restore() || stop.is_permanent()) {
         namespaces.remove(&stop.namespace);
     }
-    let reason = Text::parse("the database was restored from a backup").map_err(Error::msg)?;
+    let reason = Text::parse(RESTORE_REASON).map_err(Error::msg)?;
     let owner = owner(store).await?;
     Ok(store.stop_namespaces(&Vec::from_iter(namespaces), &owner, &reason).await?)
 }

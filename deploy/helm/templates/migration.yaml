@@ -21,7 +21,13 @@ spec:
       containers:
         - name: migrate
           image: {{ include "image" . }}
-          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ if .Values.startStopped }}, --stopped{{ end }}{{ end }}]
+          {{- if and .Values.newHistory .Values.forceResume }}
+          {{- fail "set newHistory and forceResume in separate upgrades, as docs/guides/runbook.md describes" }}
+          {{- else if .Values.forceResume }}
+          args: [force-resume, --config, /dev/null, --restore, --reason, the restore is complete]
+          {{- else }}
+          args: [migrate, --config, /dev/null{{ if .Values.newHistory }}, --new-history{{ end }}]
+          {{- end }}
           env:
             {{- include "database" . | nindent 12 }}
             # A configuration needs a way to authenticate callers. The migration does not read it.

@@ -20,15 +20,14 @@ use crate::{
     config::{self, Config},
 };
 
+/// The command that finishes an interrupted restore.
+const LAST_STEP: &str = "migrate --new-history";
+
 /// Arguments of `restore`.
 #[derive(clap::Args)]
 pub(in crate::commands) struct RestoreArgs {
     /// An archive from `backup`.
     file: PathBuf,
-    /// Start with every namespace stopped, so that approvers can first recreate the stops that are
-    /// missing from the backup.
-    #[arg(long)]
-    stopped: bool,
     /// Sign with this directory's evidence key, although the backup's log was signed with another.
     #[arg(long)]
     change_evidence_key: bool,
@@ -39,24 +38,23 @@ pub(in crate::commands) async fn run(arguments: RestoreArgs, config_file: &Path)
 }
 
 async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
-    let RestoreArgs { file, stopped, change_evidence_key } = arguments;
+    let RestoreArgs { file, change_evidence_key } = arguments;
     let archive = Archive::read(file, &config::temp_dir())
         .with_context(|| format!("cannot read {} as an archive from `backup`", file.display()))?;
     let dir = directory_of(config_file)?;
-    let last_step = format!("migrate --new-history{}", if *stopped { " --stopped" } else { "" });
     let existing = Config::load(config_file).ok();
     if !change_evidence_key {
         check_evidence_key(&archive, existing.as_ref(), &dir)?;
     }
     // If the configuration is there already, a refused restore creates no files.
     let (config, owner) = if let Some(config) = existing {
-        let owner = open_empty(&config, &last_step).await?;
+        let owner = open_empty(&config).await?;
         create_missing(&archive, &dir)?;
         (config, owner)
     } else {
         create_missing(&archive, &dir)?;
         let config = Config::load(config_file).map_err(|why| anyhow!(why))?;
-        let owner = open_empty(&config, &last_step).await?;
+        let owner = open_empty(&config).await?;
         (config, owner)
     };
     Programs::find(&config.database)?.load(archive.dump()?).context("cannot load the database")?;
@@ -74,16 +72,15 @@ async fn restore(arguments: &RestoreArgs, config_file: &Path) -> Result<()> {
         if let Some(newer) = owner.store.needs_newer_server().await? {
             bail!("the backup needs version {newer} or newer");
         }
-        begin_histories(&config, &owner.store, *stopped, Some(archive.time)).await
+        begin_histories(&config, &owner.store, Some(archive.time)).await
     };
     finish
         .await
-        .with_context(|| format!("the restore is unfinished; fix this error and run `{last_step}`"))
+        .with_context(|| format!("the restore is unfinished; fix this error and run `{LAST_STEP}`"))
 }
 
-/// Opens the database, and refuses one that a dump cannot be loaded into. `last_step` is the
-/// command that finishes an interrupted restore.
-async fn open_empty(config: &Config, last_step: &str) -> Result<OwnerStore> {
+/// Opens the database, and refuses one that a dump cannot be loaded into.
+async fn open_empty(config: &Config) -> Result<OwnerStore> {
     let data_dir = config.database.data_dir.as_deref();
     let database = match data_dir {
         Some(dir) => {
@@ -108,7 +105,7 @@ async fn open_empty(config: &Config, last_step: &str) -> Result<OwnerStore> {
         // A database with other tables has no marker to read.
         if owner.store.has_unfinished_history().await.unwrap_or(false) {
             bail!(
-                "the database is not empty, because a restore is unfinished; run `{last_step}` \
+                "the database is not empty, because a restore is unfinished; run `{LAST_STEP}` \
                  to finish that one, or {remedy}"
             );
         }

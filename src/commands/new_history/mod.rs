@@ -41,16 +41,12 @@ pub(super) async fn refuse_pooler(store: &Store) -> Result<()> {
 pub(super) async fn begin_histories(
     config: &Config,
     store: &Store,
-    stopped: bool,
     backup_time: Option<Timestamp>,
 ) -> Result<()> {
     refuse_pooler(store).await?;
     let signed = signed_namespaces(config)?;
     let removals = removals::read(&config.database.removals_file)?;
-    let mut to_stop = BTreeSet::new();
-    if stopped {
-        to_stop = &known_namespaces(config, store).await? | &signed;
-    }
+    let to_stop = &known_namespaces(config, store).await? | &signed;
     let begun = store.begin_new_history().await?;
     // A server refuses to start if a log that it has signed is missing, and the backup may be
     // older than the namespace.
@@ -60,9 +56,7 @@ pub(super) async fn begin_histories(
     print_line!("Started a new history in every namespace; open approvals cancelled: {cancelled}");
     // Do this while servers still refuse to start, so that no call runs before the stops are
     // active.
-    if stopped {
-        owner_stops::stop_after_restore(&begun.store, to_stop).await?;
-    }
+    owner_stops::stop_after_restore(&begun.store, to_stop).await?;
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
     repeat_removals(config, &begun.store, &removals, backup_time).await?;
     begun.store.end_restored_logins().await?;
@@ -73,16 +67,7 @@ pub(super) async fn begin_histories(
         eprintln!("warning: cannot list who has access: {error:#}");
     }
     print_line!("{}", owner_stops::list(&store.active_stops().await?));
-    if stopped {
-        print_line!(
-            "A namespace that was first used after the backup may not be stopped. To resume all \
-             namespaces, run `force-resume --restore --reason TEXT`."
-        );
-    } else {
-        print_line!(
-            "To start with every namespace stopped, run `migrate --new-history --stopped`."
-        );
-    }
+    print_line!("A namespace that was first used after the backup may not be stopped.");
     print_line!(
         "The tree of workspaces is as old as the backup, so former approvers may decide again. \
          Send the current tree before you resume or let backends ask."
@@ -90,6 +75,8 @@ pub(super) async fn begin_histories(
     print_line!(
         "Each budget counts as used up for one window, or until `migrate --release-budgets`."
     );
+    print_line!("Start the servers, repeat the lost stops, and then end the restore's stops with:");
+    print_line!("  approval-authority force-resume --restore --reason \"the restore is complete\"");
     Ok(())
 }
 

@@ -61,7 +61,7 @@ pub(super) async fn repeat_removals(
         }
     }
     // A job that only migrates need not have the server's files.
-    if let Some(tokens) = config.auth.tokens.as_ref().filter(|tokens| tokens.file.exists()) {
+    if let Some(tokens) = config.auth.tokens.as_ref().filter(|tokens| tokens.file.is_file()) {
         remove_entries(&tokens.file, "tokens", "subject", Removal::of_token, records)?;
     }
     let topics_files = config.notify.iter().filter_map(|endpoint| endpoint.topics_file.as_ref());

@@ -130,6 +130,9 @@ impl ApprovalService {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
+        if stop.is_from_restore() {
+            return Err(Error::stopped(&stop));
+        }
         // Without the alias of its issuer, the caller could be anyone.
         let may_be_theirs =
             !caller.may_approve || stop.may_name(&caller.actor(), caller.policy.people());

@@ -7,6 +7,9 @@ use tokio::process::Command;
 /// The path of `approval-authority`.
 pub const SERVER: &str = env!("CARGO_BIN_EXE_approval-authority");
 
+/// The arguments that end the stops of a restore.
+pub const RESUME_RESTORE: &[&str] = &["force-resume", "--restore", "--reason", "a test"];
+
 /// The path of `approvalctl`.
 ///
 /// Cargo only names the binaries of the package under test, so this one is found next to the

@@ -24,9 +24,13 @@ impl Stop {
         path.contains(&self.workspace_id) || (ignores_case && path.first().is_some_and(is_alike))
     }
 
-    /// Whether a restore created it. The schema's owner creates only these and permanent stops.
+    /// Whether a restore created it. It covers the whole namespace, and only the schema's owner may
+    /// resume it: everybody else's roles may depend on the backup's old tree.
     pub fn is_from_restore(&self) -> bool {
-        self.stopped_by.authenticator() == OWNER_AUTHENTICATOR && !self.is_permanent()
+        self.stopped_by.authenticator() == OWNER_AUTHENTICATOR
+            && self.is_everywhere()
+            && self.requester.is_none()
+            && !self.is_permanent()
     }
 
     /// Whether it applies to a requester: the calling principal, or the person in `on_behalf_of`.

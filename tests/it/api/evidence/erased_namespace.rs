@@ -255,7 +255,7 @@ async fn restore_repeats_the_erasure_and_the_stop() {
     site.database.replace_by(backup).await;
     assert_eq!(site.stored_among(&private).await, private);
 
-    site.run_as_owner(&["migrate", "--new-history", "--stopped"]).await;
+    site.run_as_owner(&["migrate", "--new-history"]).await;
     site.run_as_owner(&["force-resume", "--restore", "--reason", "a test"]).await;
     let server = site.server().await;
     let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;

@@ -17,6 +17,7 @@ use std::{
     time::Duration,
 };
 
+use approval_api::names::Namespace;
 use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
 use approval_core::evidence::{
     VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
@@ -98,12 +99,13 @@ impl Site {
         Process::of(dir).await
     }
 
-    /// Returns the tree once all events of the log are below a checkpoint.
+    /// Returns the tree once all events of the default log are below a checkpoint.
     async fn until_signed(&self) -> Tree {
         let store = self.database.store();
         let signed = async {
             loop {
-                let trees = store.trees(None).await.expect("trees");
+                let trees =
+                    store.trees(Some(&Namespace::default_namespace())).await.expect("trees");
                 match trees.into_iter().next() {
                     Some(tree) if tree.newest > 0 && tree.signed_size() == tree.newest => {
                         return tree;

@@ -43,9 +43,9 @@ impl Site {
         shell.output().await.expect("a shell")
     }
 
-    /// Runs `migrate` with an option from the runbook, and more. Returns its output.
-    async fn migrate(&self, option: &str, more: &str) -> String {
-        let ran = self.run_runbook("Restore", option, |command| format!("{command} {more}")).await;
+    /// Runs `migrate` with an option from the runbook. Returns its output.
+    async fn migrate(&self, option: &str) -> String {
+        let ran = self.run_runbook("Restore", option, str::to_owned).await;
         assert!(ran.status.success(), "{ran:?}");
         String::from_utf8(ran.stdout).expect("UTF-8")
     }
@@ -113,8 +113,6 @@ async fn owner_resumes_a_stop_as_the_runbook_says() {
 #[tokio::test]
 async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     let site = Site::new().await;
-    let printed = site.migrate("--new-history", "").await;
-    assert!(printed.contains("No stops are active."), "{printed}");
     let server = site.server().await;
     let alice = server.caller("alice").await;
     let kept = stop(&alice, "payments", "agent-7").await.expect("stopped");
@@ -122,12 +120,18 @@ async fn new_history_warns_about_lost_stops_and_lists_active_ones() {
     resume(&alice, &lifted).await.expect("lifted");
     server.stop().await;
 
-    let printed = site.migrate("--new-history", "").await;
+    let printed = site.migrate("--new-history").await;
     let line = format!(
         "{kept}  default: everything in payments for agent-7, stopped by tokens:alice: an agent runs wild\n"
     );
     let warning = "UTC. Later stops, denials and runs are lost";
-    for words in [warning, &line, "--stopped", "--release-budgets"] {
+    for words in [
+        warning,
+        &line,
+        "may not be stopped",
+        "  approval-authority force-resume --restore",
+        "--release-budgets",
+    ] {
         assert!(printed.contains(words), "{words}: {printed}");
     }
     assert!(!printed.contains(&lifted), "{printed}");
@@ -140,14 +144,14 @@ async fn call_in(namespace: &str, caller: &Caller, action: &str) -> Result<(), t
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_new_history_can_start_with_every_namespace_stopped() {
+async fn a_new_history_starts_with_every_namespace_stopped() {
     let site = Site::new().await;
     let server = site.server().await;
     // Only the database knows `beta`, only the policy names `acme`, and neither has `default`.
     call_in("beta", &server.caller("backend").await, "delete_workspace").await.expect("held");
     server.stop().await;
-    site.migrate("--new-history", "--stopped").await;
-    let printed = site.migrate("--new-history", "--stopped").await;
+    site.migrate("--new-history").await;
+    let printed = site.migrate("--new-history").await;
 
     let server = site.server().await;
     let backend = server.caller("backend").await;
@@ -160,9 +164,17 @@ async fn a_new_history_can_start_with_every_namespace_stopped() {
             assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
         }
     }
-    resume(&alice, &stops(&alice).await[0].id).await.expect("an approver may lift it");
+    let stop_id = &stops(&alice).await[0].id;
+    for name in ["alice", "admin"] {
+        let refused = resume(&server.caller(name).await, stop_id).await.expect_err(name);
+        assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+        assert!(refused.message().contains("force-resume --restore"), "{refused:?}");
+    }
     let resumed = site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
-    assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 2\n"), "{resumed:?}");
+    assert!(String::from_utf8_lossy(&resumed.stdout).contains("stops: 3\n"), "{resumed:?}");
+    while call_in("default", &backend, "unlisted").await.is_err() {
+        poll::pause().await;
+    }
     one_operation(&server, "w1").await;
     site.assert_verified().await;
 }
@@ -178,7 +190,7 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
     let tenants = (0..508).map(|number| Namespace::parse(format!("t{number}")).unwrap());
     site.database.store().create_logs(&tenants.collect()).await.unwrap();
 
-    let printed = site.migrate("--new-history", "--stopped").await;
+    let printed = site.migrate("--new-history").await;
     for words in ["approvals cancelled: 1\n", "510 namespaces: everything", &kept] {
         assert!(printed.contains(words), "{words}: {printed}");
     }
@@ -203,7 +215,7 @@ async fn stops_of_a_restore_are_created_and_resumed_together() {
 #[ignore = "slow"]
 async fn locked_log_keeps_only_its_own_namespace_stopped_after_a_restore() {
     let site = Site::new().await;
-    site.migrate("--new-history", "--stopped").await;
+    site.migrate("--new-history").await;
     let session = site.database.connect().await;
     let lock =
         "BEGIN; SELECT FROM approval_authority.log_locks WHERE namespace = 'acme' FOR UPDATE";
@@ -246,7 +258,8 @@ async fn released_budgets_allow_operations_and_still_count_known_uses() {
     let server = site.server_with(&policy).await;
     crate::api::policy::budgets::use_190(&server.caller("backend").await).await;
     server.stop().await;
-    site.migrate("--new-history", "").await;
+    site.migrate("--new-history").await;
+    site.run_runbook("Restore", "force-resume --restore", str::to_owned).await;
     let server = site.server_with(&policy).await;
     let backend = server.caller("backend").await;
     let outcome = async |amount| backend.ask(refund("w1", amount)).await.unwrap().outcome();
@@ -256,7 +269,7 @@ async fn released_budgets_allow_operations_and_still_count_known_uses() {
     assert_eq!(as_service.status.code(), Some(1), "{as_service:?}");
     assert_eq!(outcome(2.0).await, Outcome::Pending);
 
-    site.migrate("--release-budgets", "").await;
+    site.migrate("--release-budgets").await;
     assert_eq!(outcome(3.0).await, Outcome::NotRequired);
     assert_eq!(outcome(15.0).await, Outcome::Pending);
     site.assert_verified().await;

@@ -17,6 +17,7 @@ use crate::{
     database::{Database, connect},
     harness::{refusal, request},
     processes::refuses,
+    program::RESUME_RESTORE,
     server::{Process, program, write_deployment},
 };
 
@@ -185,10 +186,10 @@ async fn new_history(site: &Site, database: &Database) {
     {
         std::fs::copy(site.file(name), dir.path().join(name)).expect("copied");
     }
-    let mut migrate = program();
-    migrate.args(["migrate", "--new-history", "--config"]).arg(config);
-    let done = migrate.output().await.expect("the program");
-    assert!(done.status.success(), "{done:?}");
+    for arguments in [&["migrate", "--new-history"], RESUME_RESTORE] {
+        let done = program().args(arguments).arg("--config").arg(&config).output().await.unwrap();
+        assert!(done.status.success(), "{done:?}");
+    }
 }
 
 /// A server's remembered checkpoints survive a restart.
@@ -234,8 +235,8 @@ async fn a_restored_database_is_refused_until_it_has_a_new_history() {
     one_operation(&server, "w3").await;
     let tree = site.until_signed().await;
     assert_ne!(tree.epoch, seen.epoch);
-    assert_eq!(verified(&site).await.verified, 8);
-    // The log is as long as the receipt's again, but has other events.
+    assert_eq!(verified(&site).await.verified, 10);
+    // The log has reached the receipt's length again, but has other events.
     let audit = site.run(&["audit", "--seen", "r.json"]).await;
     let printed = String::from_utf8_lossy(&audit.stdout);
     assert_eq!(audit.status.code(), Some(1), "{audit:?}");

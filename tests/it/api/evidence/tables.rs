@@ -244,7 +244,7 @@ async fn erasure_retention_and_a_restore_raise_no_alarm_and_hide_nothing_newer()
     let config = write_deployment(dir.path(), &restored.database.owner_url, CONFIG);
     std::fs::copy(restored.file("evidence.key"), dir.path().join("evidence.key")).expect("copied");
     let mut migrate = program();
-    migrate.args(["migrate", "--new-history", "--stopped", "--config"]).arg(config);
+    migrate.args(["migrate", "--new-history", "--config"]).arg(config);
     let migrated = migrate.output().await.expect("the program");
     assert!(migrated.status.success(), "{migrated:?}");
     let _server = server(&restored).await;

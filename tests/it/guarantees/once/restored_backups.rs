@@ -1,18 +1,23 @@
 //! A database that was restored from a backup.
 
+use approval_api::names::Principal;
 use approval_client::proto::{
     ApprovalState, DecideRequest, Decision, Outcome, RequireApprovalRequest, WatchApprovalsRequest,
     WatchStart,
 };
+use approval_core::approval::stop::Stop;
 use tokio::process::Command;
 use tonic::Code;
+use uuid::Uuid;
 
 use crate::{
     cli::Person,
     database::Database,
+    guarantees::fail_closed::stops::stop,
     harness::{Caller, TestServer, id, refusal, request},
     processes::refuses,
-    server::{ServerBuilder, program, write_deployment},
+    program::RESUME_RESTORE,
+    server::{ServerBuilder, program, run_as_owner, write_deployment},
 };
 
 async fn end_of_log(caller: &Caller) -> String {
@@ -32,9 +37,11 @@ async fn begin_history(database: &Database) -> std::process::Output {
     migrate(database, dir.path(), "--new-history").output().await.expect("the program")
 }
 
+/// Also ends its stops.
 async fn new_history(database: &Database) -> String {
     let output = begin_history(database).await;
     assert!(output.status.success(), "{output:?}");
+    run_as_owner(&database.owner_url, RESUME_RESTORE).await;
     String::from_utf8(output.stdout).expect("text")
 }
 
@@ -88,6 +95,42 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert!(why.contains("stop the servers first") && why.contains("as service, pid"), "{why}");
     server.drain().await;
     assert!(new_history(&restored).await.contains("cancelled: 1\n"), "only the new request");
+}
+
+/// The attempt may have finished after the backup, so its key must not allow it again.
+#[tokio::test]
+async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
+    let (database, server) = TestServer::new().await;
+    let backend = server.caller("backend").await;
+    let alice = server.caller("alice").await;
+    let attempt = RequireApprovalRequest {
+        idempotency_key: "attempt-1".to_owned(),
+        ..request("w1", "delete_workspace")
+    };
+    alice.approve(&id(&backend.ask(attempt.clone()).await.unwrap())).await;
+    assert_eq!(backend.ask(attempt.clone()).await.unwrap().outcome(), Outcome::Approved);
+    stop(&alice, "w2", "").await.unwrap();
+    stop(&alice, "", "agent-7").await.unwrap();
+    server.drain().await;
+    // A thief of the service's password can create stops in the owner's name.
+    let store = database.store();
+    for narrow in store.active_stops().await.unwrap() {
+        let stopped_by = Principal::parse("database:authority").unwrap();
+        store.stop(Stop { id: Uuid::new_v4(), stopped_by, ..narrow }).await.unwrap();
+    }
+
+    new_history(&database).await;
+    let server = ServerBuilder::new(&database.url).start().await;
+    let refused = server.caller("backend").await.ask(attempt).await.unwrap_err();
+    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED_AFTER_USE".to_owned()));
+
+    server.drain().await;
+    assert!(begin_history(&database).await.status.success());
+    let restore =
+        store.active_stops().await.unwrap().into_iter().find(Stop::is_from_restore).unwrap();
+    let resumed = store.resume(&restore, &restore.stopped_by, &[], restore.reason.clone()).await;
+    resumed.expect_err("the service's login cannot end it");
+    assert!(store.active_stops().await.unwrap().contains(&restore));
 }
 
 /// Regression: if it was killed halfway, some namespaces kept their open approvals, and

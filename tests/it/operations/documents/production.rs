@@ -18,9 +18,11 @@ fn restore(guide: &str) -> String {
     let dump = backup.split('`').find(|code| code.starts_with("pg_dump")).expect("a command");
     let restore = steps.split("```").find_map(|code| code.strip_prefix("sh")).expect("a block");
     let restore = restore.replace("\n   ", "\n");
-    let migrate = steps.lines().find(|line| line.ends_with("--new-history")).expect("a command");
-    let migrate =
-        migrate.replace("OWNER_FILE", "owner_url").replace(" FILE", " approval-authority.toml");
+    let [migrate, resume] =
+        ["FILE --new-history", "approval-authority force-resume"].map(|words| {
+            let command = steps.lines().find(|line| line.contains(words)).expect(words);
+            command.replace("OWNER_FILE", "owner_url").replace(" FILE", " approval-authority.toml")
+        });
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
     let ask = "approvalctl require --server $first --token-file backend.token w2 delete_workspace";
@@ -35,6 +37,8 @@ fn restore(guide: &str) -> String {
         {restore}
         {migrate}
         {start}
+        {ask}; echo before the resume: $?
+        {resume}
         {ask}; echo after the restore: $?"
     )
 }
@@ -83,6 +87,7 @@ async fn two_server_deployment_guide_works() {
         "approval_authority_ready 1",
         "open approvals cancelled: 1",
         "before the restore: 0",
+        "before the resume: 5",
         "after the restore: 3",
         "the end",
     ] {

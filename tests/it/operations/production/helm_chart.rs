@@ -173,8 +173,8 @@ async fn the_chart_migrates_as_the_owner() {
     let database = Database::new().await;
     let drop = "DROP SCHEMA approval_authority CASCADE";
     database.connect().await.batch_execute(drop).await.expect("dropped");
-    let values = |new_history: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "startStopped": true});
-    let objects = rendered(&helm, &values(false)).await;
+    let values = |new_history: bool, force_resume: bool| json!({"image": {"repository": "registry.test/a"}, "policy": "unused", "newHistory": new_history, "forceResume": force_resume});
+    let objects = rendered(&helm, &values(false, false)).await;
     let hook = &find(&objects, "Job")["metadata"]["annotations"]["helm.sh/hook"];
     assert_eq!(hook, "pre-install,pre-upgrade");
     let secrets = [("approval-authority-owner", "url", database.owner_url.as_str())];
@@ -183,10 +183,15 @@ async fn the_chart_migrates_as_the_owner() {
     assert!(migrated.status.success(), "{migrated:?}");
     database.count("SELECT count(*) FROM approval_authority.approvals").await;
 
+    for (step, active_stops) in [(values(true, false), 1), (values(false, true), 0)] {
+        let objects = rendered(&helm, &step).await;
+        let output = Pod::of(&objects, "Job", &secrets).command().output().await.unwrap();
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(database.store().active_stops().await.unwrap().len(), active_stops);
+    }
+
     let _server = ServerBuilder::new(&database.url).spawn().await;
-    let objects = rendered(&helm, &values(true)).await;
-    let job = &find(&objects, "Job")["spec"]["template"]["spec"]["containers"][0];
-    assert!(list(&job["args"]).contains(&json!("--stopped")), "{job}");
+    let objects = rendered(&helm, &values(true, false)).await;
     let refused = Pod::of(&objects, "Job", &secrets).command().output().await.expect("the program");
     let why = String::from_utf8(refused.stderr).expect("text");
     assert!(why.contains("stop the servers first"), "{why}");

@@ -80,7 +80,7 @@ async fn backup_of_a_stopped_server_moves_the_installation() {
     assert_eq!(mode(&old.dir.join(ARCHIVE)), 0o600);
     let new = Installation::empty();
     fs::write(new.dir.join(ARCHIVE), old.archive()).expect("copied");
-    let printed = new.succeeds(&["restore", ARCHIVE, "--stopped"]).await;
+    let printed = new.succeeds(&["restore", ARCHIVE]).await;
     assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
     assert!(printed.contains("Send the current tree before you resume"), "{printed}");
     assert!(printed.contains("Each budget counts as used up"), "{printed}");
@@ -204,8 +204,6 @@ async fn no_server_starts_before_a_restore_has_finished() {
     for command in [&["serve"][..], &restore, &["backup", ARCHIVE]] {
         assert_refused(&site.run(command).await, "migrate --new-history`");
     }
-    let stopped = site.run(&["restore", ARCHIVE, "--stopped"]).await;
-    assert_refused(&stopped, "`migrate --new-history --stopped`");
     site.succeeds(&["migrate", "--new-history"]).await;
     let (_server, address) = site.serve().await;
     let restored = site.caller(address, "backend").await.get(&held).await;

@@ -220,13 +220,15 @@ async fn small_team_guide_works() {
 
     // The backup has that request as pending. No restore lets it be used again.
     let stop = "kill $serve; wait $serve";
-    let [new_server, set_aside, restore] = &blocks("Restore a backup")[..] else {
-        panic!("3 blocks")
+    let [new_server, set_aside, restore, resume] = &blocks("Restore a backup")[..] else {
+        panic!("4 blocks")
     };
     let lose_the_server = "cd; mv approvals lost";
     for before in [set_aside.clone(), format!("{lose_the_server}\n{new_server}")] {
         let restored = server.run(&format!("{stop}\n{before}\n{restore}\n{serve}")).await;
         assert!(restored.contains("open approvals cancelled: 1"), "{restored}");
+        let resumed = server.run(resume).await;
+        assert!(resumed.contains("No stops are active"), "{resumed}");
         phone.sign_in_with_passkey(&link).await;
         phone.see(COMMAND).await;
     }

@@ -27,6 +27,7 @@ use crate::{
     operations::notify::receiver::Receiver,
     poll,
     port::unused_address,
+    program::RESUME_RESTORE,
     server::start,
 };
 
@@ -175,6 +176,7 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
 
     let new = Installation::empty();
     succeeded(new.run(&["restore", &archive]).await);
+    succeeded(new.run(RESUME_RESTORE).await);
     assert_eq!(mode(&new.dir.join("ntfy-topics.toml")), 0o600);
     let printed = succeeded(new.run(&["notify", "test", "phone"]).await);
     for topic in &topics {
@@ -182,6 +184,10 @@ async fn topics_work_after_a_restore_and_each_gets_a_test_message() {
         assert!(!printed.contains(topic), "{printed}");
     }
     let (_server, address) = new.serve().await;
+    // Each topic is notified of the restore's stop and of its end.
+    for _ in 0..2 * topics.len() {
+        ntfy.next().await;
+    }
     let mut own = request_with("bob", "use_tool", json!({ "tool": "Write" }));
     own.on_behalf_of = "bob".to_owned();
     new.caller(address, "bob-agent").await.ask(own).await.expect("held");

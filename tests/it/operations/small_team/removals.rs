@@ -17,6 +17,7 @@ use crate::{
     operations::notify::receiver::Receiver,
     poll,
     port::unused_address,
+    program::RESUME_RESTORE,
     server::start,
 };
 
@@ -119,6 +120,7 @@ async fn restore_repeats_removals_and_erasures_and_warns_of_unrecorded_runs() {
     let (_, access) = printed.split_once("Applied the removals").expect(&printed);
     assert!(access.contains("passkeys:alice: approver") && !access.contains("bob"), "{printed}");
     assert!(!new.read("ntfy-topics.toml").contains("bob"));
+    new.succeeds(RESUME_RESTORE).await;
     let (_server, address) = new.serve().await;
     let keys = new.succeeds(&["passkeys", "list"]).await;
     assert!(keys.contains("alice  passkey Phone") && !keys.contains("bob"), "{keys}");
