@@ -26,9 +26,10 @@ pub enum StoreError {
     Unavailable(String),
     /// The database has no space left. Nothing was changed.
     Full(String),
-    /// The database refused a statement, or holds an unexpected value. Nothing was changed. Trying
-    /// again does not help.
+    /// The database refused a statement. Nothing was changed. Trying again does not help.
     Internal(String),
+    /// The database holds a value that no server writes. Nothing was changed.
+    Corrupt(String),
     /// The login lacks a privilege. Nothing was changed.
     Denied(String),
     /// Another transaction held a lock for too long. Nothing was changed.
@@ -85,6 +86,7 @@ impl StoreError {
             Self::Unavailable(why) => Self::Unavailable(with_host(&why)),
             Self::Full(why) => Self::Full(with_host(&why)),
             Self::Internal(why) => Self::Internal(with_host(&why)),
+            Self::Corrupt(why) => Self::Corrupt(with_host(&why)),
             Self::Denied(why) => Self::Denied(with_host(&why)),
             Self::Busy(why) => Self::Busy(with_host(&why)),
             Self::Unknown
@@ -99,6 +101,7 @@ impl StoreError {
             Self::Unavailable(why)
             | Self::Full(why)
             | Self::Internal(why)
+            | Self::Corrupt(why)
             | Self::Denied(why)
             | Self::Busy(why) => Some(why),
             Self::Unknown
@@ -110,7 +113,7 @@ impl StoreError {
 
     /// The error for a stored value that this server would never write.
     pub(super) fn corrupt(what: impl std::fmt::Display) -> Self {
-        Self::Internal(format!("unexpected value in the database: {what}"))
+        Self::Corrupt(format!("unexpected value in the database: {what}"))
     }
 }
 
@@ -120,7 +123,7 @@ impl std::fmt::Display for StoreError {
             Self::Unavailable(why) => write!(f, "database unavailable: {why}"),
             Self::Full(why) => write!(f, "database full: {why}"),
             Self::Busy(why) => write!(f, "database busy: {why}"),
-            Self::Internal(why) => write!(f, "database error: {why}"),
+            Self::Internal(why) | Self::Corrupt(why) => write!(f, "database error: {why}"),
             Self::Denied(why) => write!(f, "not allowed in the database: {why}"),
             Self::Unknown => f.write_str("the outcome of COMMIT is unknown"),
             Self::NeedsNewHistory => write!(f, "{}", Error::NeedsNewHistory),
@@ -166,6 +169,7 @@ impl From<StoreError> for Error {
             StoreError::NeedsNewHistory => Self::NeedsNewHistory,
             StoreError::Unknown => Self::OutcomeUnknown,
             StoreError::Internal(_)
+            | StoreError::Corrupt(_)
             | StoreError::Denied(_)
             | StoreError::NoLog
             | StoreError::NeedsNewerVersion { .. } => Self::internal(failure),

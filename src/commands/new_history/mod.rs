@@ -58,7 +58,7 @@ pub(super) async fn begin_histories(
     // active.
     owner_stops::stop_after_restore(&begun.store, to_stop).await?;
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
-    repeat_removals(config, &begun.store, &removals, backup_time).await?;
+    let warnings = repeat_removals(config, &begun.store, &removals, backup_time).await?;
     begun.store.end_restored_logins().await?;
     begun.end().await?;
 
@@ -77,6 +77,9 @@ pub(super) async fn begin_histories(
     );
     print_line!("Start the servers, repeat the lost stops, and then end the restore's stops with:");
     print_line!("  approval-authority force-resume --restore --reason \"the restore is complete\"");
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use approval_api::{escape::quoted, names::Principal};
 use approval_command::files::named_by;
-use approval_store::{Store, erase::NotErased, passkeys::PasskeyState};
+use approval_store::{Store, StoreError, erase::NotErased, passkeys::PasskeyState};
 use jiff::Timestamp;
 use toml_edit::Table;
 
@@ -21,12 +21,16 @@ use crate::{
 };
 
 /// Removes the recorded credentials and data again, wherever the backup has brought them back.
+///
+/// Returns a warning for each erasure that damaged data has prevented. Failing instead would let
+/// one tenant keep all others down.
 pub(super) async fn repeat_removals(
     config: &Config,
     store: &Store,
     records: &[RemovalRecord],
     backup_time: Option<Timestamp>,
-) -> Result<()> {
+) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
     for RemovalRecord { removal, time } in records {
         match removal {
             Removal::Passkey { id } => {
@@ -37,18 +41,32 @@ pub(super) async fn repeat_removals(
                     print_line!("Removed the passkey {id} of {} again.", key.principal.subject());
                 }
             }
-            Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await? {
-                Ok(()) => print_line!("Erased {id} again."),
-                Err(NotErased::InForce | NotErased::RecentlyLifted) => print_line!(
+            Removal::Erasure { namespace, id } => match store.erase(namespace, *id).await {
+                Ok(Ok(())) => print_line!("Erased {id} again."),
+                Ok(Err(NotErased::InForce | NotErased::RecentlyLifted)) => print_line!(
                     "{id} is not erased, because its denial is active again. After its cooldown, \
                      run `erase {id} --namespace {namespace}`."
                 ),
-                Err(NotErased::Missing | NotErased::Already) => {}
+                Ok(Err(NotErased::Missing | NotErased::Already)) => {}
+                Err(StoreError::Corrupt(why)) => warnings.push(format!(
+                    "the names, reasons and context of {id} remain readable: {why}. Repair the \
+                     data, and then run `approval-authority erase {id} --namespace {namespace}`."
+                )),
+                Err(failure) => return Err(failure.into()),
             },
-            Removal::Namespace { namespace } => {
-                stop_and_erase(store, namespace).await?;
-                print_line!("Erased the namespace {namespace} again.");
-            }
+            Removal::Namespace { namespace } => match stop_and_erase(store, namespace).await {
+                Ok(()) => print_line!("Erased the namespace {namespace} again."),
+                Err(error) => {
+                    let Some(StoreError::Corrupt(why)) = error.downcast_ref() else {
+                        return Err(error);
+                    };
+                    warnings.push(format!(
+                        "the namespace {namespace} is stopped permanently, but some or all of its \
+                         names, reasons and contexts remain readable: {why}. Repair the data, and \
+                         then run `approval-authority erase --namespace {namespace} --all`."
+                    ));
+                }
+            },
             // Unlike a credential, a login can have been given its roles back before the backup.
             Removal::Login { principal } if Some(*time) >= backup_time => {
                 remove_login(config, principal)?
@@ -69,7 +87,7 @@ pub(super) async fn repeat_removals(
         remove_entries(file, "topics", "person", Removal::of_topic, records)?;
         replace_lost_topics(file, records)?;
     }
-    Ok(())
+    Ok(warnings)
 }
 
 /// Removes the recorded `[[key]]` tables from a file. `owner_key` names the owner of each.

@@ -79,7 +79,9 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, is_shared: bool)
                 changed.iter().for_each(|namespace| announcer.announce(namespace));
                 return Vec::new();
             }
-            Err(failure @ (StoreError::Internal(_) | StoreError::Busy(_))) if jobs.len() > 1 => {
+            Err(
+                failure @ (StoreError::Internal(_) | StoreError::Corrupt(_) | StoreError::Busy(_)),
+            ) if jobs.len() > 1 => {
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return jobs;
             }

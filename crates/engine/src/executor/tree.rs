@@ -130,7 +130,11 @@ async fn run_batch(
             if lock_mode == LockMode::SkipLocked && matches!(failure, StoreError::Busy(_)) {
                 return jobs;
             }
-            if jobs.len() > 1 && matches!(failure, StoreError::Internal(_) | StoreError::Denied(_))
+            if jobs.len() > 1
+                && matches!(
+                    failure,
+                    StoreError::Internal(_) | StoreError::Corrupt(_) | StoreError::Denied(_)
+                )
             {
                 tracing::warn!(%failure, "changes of a tree failed; running them one by one");
                 jobs.iter_mut().for_each(|job| job.runs_alone = true);

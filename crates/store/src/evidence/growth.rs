@@ -123,7 +123,9 @@ impl Store {
                     grown.push(tree);
                 }
                 // If a statement failed, so will the next one, and nothing is committed.
-                Err(why @ StoreError::Internal(_)) => results[one.index] = Growth::Damaged(why),
+                Err(why @ (StoreError::Internal(_) | StoreError::Corrupt(_))) => {
+                    results[one.index] = Growth::Damaged(why)
+                }
                 Err(failure) => return Err(failure),
             }
         }

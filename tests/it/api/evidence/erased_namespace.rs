@@ -13,6 +13,7 @@ use crate::{
     database::connect,
     guarantees::fail_closed::stops::{resume, stop, stops},
     harness::{id, refusal, request},
+    program::RESUME_RESTORE,
     server::{Process, policy_text, program},
 };
 
@@ -261,6 +262,59 @@ async fn restore_repeats_the_erasure_and_the_stop() {
     let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
     assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
     site.assert_erased(&private).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn restore_skips_an_erasure_only_if_its_data_is_damaged() {
+    let site = Site::new().await;
+    let server = site.server().await;
+    let damaged = one_operation(&server, "w1").await;
+    let intact = RequireApprovalRequest {
+        namespace: "acme".to_owned(),
+        ..request("w1", "delete_workspace")
+    };
+    server.caller("backend").await.ask(intact).await.unwrap();
+    server.stop().await;
+    let backup = site.database.copy().await;
+    site.run_as_owner(&["erase", &damaged]).await;
+    site.run_as_owner(&ERASE).await;
+    site.run_as_owner(&["erase", "--namespace", "acme", "--all", "--yes"]).await;
+    site.database.replace_by(backup).await;
+    let owner = site.database.connect().await;
+    let alter = async |statement: &str| owner.batch_execute(statement).await.expect(statement);
+    let restore =
+        async || site.owner_command(&["migrate", "--new-history"]).output().await.unwrap();
+    let set_person = |name: &str| {
+        format!(
+            "UPDATE approval_authority.approvals SET on_behalf_of = '{name}' WHERE id = '{damaged}'"
+        )
+    };
+    alter("SET session_replication_role = replica").await;
+    alter(&set_person("mallory")).await;
+
+    let table = "ALTER TABLE approval_authority.approvals";
+    alter(&format!("{table} ADD CONSTRAINT other_error CHECK (erase_time IS NULL)")).await;
+    assert_fails(&restore().await, "other_error");
+    alter(&format!("{table} DROP CONSTRAINT other_error")).await;
+
+    let restored = restore().await;
+    assert!(restored.status.success(), "{restored:?}");
+    let warnings = String::from_utf8_lossy(&restored.stderr);
+    assert_eq!(warnings.matches("remain readable").count(), 2, "{warnings}");
+    for command in [&format!("erase {damaged} --namespace default"), &ERASE[..4].join(" ")] {
+        assert!(warnings.contains(command), "{command}: {warnings}");
+    }
+    let readable = "SELECT count(*) FROM approval_authority.approvals WHERE erase_time IS NULL";
+    assert_eq!(site.database.count(readable).await, 1);
+    site.run_as_owner(RESUME_RESTORE).await;
+    let server = site.server().await;
+    let refused = server.caller("backend").await.ask(request("w1", "delete_workspace")).await;
+    assert_eq!(refusal(&refused.unwrap_err()).1, "STOPPED");
+
+    alter(&set_person("sam@example.com")).await;
+    site.run_as_owner(&ERASE).await;
+    assert_eq!(site.database.count(readable).await, 0);
 }
 
 #[tokio::test]
