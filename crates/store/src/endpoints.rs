@@ -27,15 +27,18 @@ pub const MAX_RETRY_WAIT: Duration = Duration::from_hours(1);
 /// Used instead of a namespace if the endpoint subscribes to all of them.
 const ALL_NAMESPACES: &str = "*";
 
+/// A lease that ends much later than [`LEASE`] allows was written while the clock was ahead, so it
+/// is over.
 const HAS_SERVER: &str = "-- endpoint_has_server(): so that those who wait only read
 SELECT e.name FROM approval_authority.endpoints AS e
-WHERE e.name = $1 AND e.lease_end > approval_authority.clock()";
+WHERE e.name = $1 AND e.lease_end > approval_authority.clock() AND e.lease_end <= approval_authority.clock() + interval '1 minute'";
 
 const TAKE: &str = "-- take_endpoint(): if its server is gone, or in any case
 INSERT INTO approval_authority.endpoints AS e (name, holder, lease_end, create_time)
 SELECT $1, $2, c.now + $3 * interval '1 millisecond', c.now FROM (SELECT approval_authority.clock() AS now) AS c
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, lease_end = excluded.lease_end
-WHERE $4 OR e.lease_end <= excluded.lease_end - $3 * interval '1 millisecond'";
+WHERE $4 OR e.lease_end <= excluded.lease_end - $3 * interval '1 millisecond'
+    OR e.lease_end > approval_authority.clock() + interval '1 minute'";
 
 const EXTEND: &str = "-- extend_lease(): or end it, with no time left
 UPDATE approval_authority.endpoints SET lease_end = approval_authority.clock() + $3 * interval '1 millisecond'

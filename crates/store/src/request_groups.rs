@@ -17,6 +17,7 @@ use super::{
         rows::{Columns, column, milliseconds, sql_limit},
         transaction::Transaction,
     },
+    log::retention::end_pruning,
 };
 
 /// Servers take turns, so that they cannot deadlock or exceed the limit together.
@@ -90,7 +91,9 @@ impl Store {
 
     /// Deletes the groups whose last request is older than `age`.
     pub async fn delete_old_request_groups(&self, age: SignedDuration) -> Result<(), StoreError> {
-        self.write(DELETE_OLD, &[&milliseconds(age)]).await.map(drop)
+        let tx = self.begin_pruning().await?;
+        let deleted = tx.with_timeout(tx.execute(DELETE_OLD, &[&milliseconds(age)])).await?;
+        end_pruning(tx, deleted.cast_signed()).await.map(drop)
     }
 }
 

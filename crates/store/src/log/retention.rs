@@ -6,8 +6,11 @@ use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
 use crate::{
-    Store, StoreError,
-    client::rows::{Columns, milliseconds},
+    Lease, Store, StoreError,
+    client::{
+        rows::{Columns, milliseconds},
+        transaction::Transaction,
+    },
 };
 
 /// The maximum number of events that one transaction deletes.
@@ -15,6 +18,14 @@ const CHUNK_SIZE: i32 = 1000;
 
 const CLOCK: &str = "-- clock()
 SELECT approval_authority.clock() AS now";
+
+/// If the clocks differ by more, nothing is deleted: the database's may have jumped ahead, which
+/// makes everything look old.
+const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_hours(1);
+
+/// Bypasses `approval_authority.clock()`, which tests replace to let time pass.
+const SYSTEM_CLOCK: &str = "-- system_clock()
+SELECT clock_timestamp() AS system_time";
 
 const WITH_OLD_EVENTS: &str =
     "-- logs_with_old_events(): namespaces whose oldest event is from before a time, or that are due for another visit
@@ -55,15 +66,9 @@ impl Store {
     /// Removes a chunk of the tombstones that no event, child or stop refers to, and returns their
     /// number. That may free their parents for the next call.
     pub async fn prune_workspaces(&self) -> Result<u64, StoreError> {
-        let tx = self.begin().await?;
+        let tx = self.begin_pruning().await?;
         let row = tx.with_timeout(tx.query_one(PRUNE_WORKSPACES, &[&CHUNK_SIZE])).await?;
-        let deleted: i64 = Columns::of(&row).get("deleted")?;
-        if deleted > 0 {
-            tx.commit().await?;
-        } else {
-            tx.rollback().await?;
-        }
-        u64::try_from(deleted).map_err(StoreError::corrupt)
+        end_pruning(tx, Columns::of(&row).get("deleted")?).await
     }
 
     /// Namespaces whose logs hold events older than `age`, or whose deleted events have left rows
@@ -72,6 +77,7 @@ impl Store {
         let now = self.clock().await?;
         let before = now.checked_sub(age).unwrap_or(Timestamp::MIN);
         let lease = self.reading_connection().await?;
+        check_clock(&lease).await?;
         let rows = lease.rows(WITH_OLD_EVENTS, &[&before, &now]).await?;
         rows.iter().map(|row| Columns::of(row).parse("namespace", Namespace::parse)).collect()
     }
@@ -85,10 +91,12 @@ impl Store {
         namespace: &Namespace,
         age: SignedDuration,
     ) -> Result<u64, StoreError> {
-        let tx = self.begin().await?;
+        let tx = self.begin_pruning().await?;
         let name = namespace.as_str();
         let age = milliseconds(age);
         let row = tx.with_timeout(tx.query_one(PRUNE_LOG, &[&name, &age, &CHUNK_SIZE])).await?;
+        // It may have removed leftovers without deleting an event, so it always commits.
+        check_clock(&tx).await?;
         tx.commit().await?;
         u64::try_from(Columns::of(&row).get::<i64>("deleted")?).map_err(StoreError::corrupt)
     }
@@ -108,10 +116,41 @@ impl Store {
         }))
     }
 
+    /// Begins a transaction that deletes by age. Finish it with [`end_pruning`]. Both check the
+    /// clock, because it can jump in either direction while the transaction runs.
+    pub(crate) async fn begin_pruning(&self) -> Result<Transaction, StoreError> {
+        let tx = self.begin().await?;
+        check_clock(&tx).await?;
+        Ok(tx)
+    }
+
     /// The database's time.
     pub async fn clock(&self) -> Result<Timestamp, StoreError> {
         let lease = self.reading_connection().await?;
         let row = lease.with_timeout(lease.query_one(CLOCK, &[])).await?;
         Columns::of(&row).get("now")
     }
+}
+
+/// Commits if any row was deleted.
+pub(crate) async fn end_pruning(tx: Transaction, deleted: i64) -> Result<u64, StoreError> {
+    if deleted > 0 {
+        check_clock(&tx).await?;
+        tx.commit().await?;
+    } else {
+        tx.rollback().await?;
+    }
+    u64::try_from(deleted).map_err(StoreError::corrupt)
+}
+
+async fn check_clock(on: &Lease) -> Result<(), StoreError> {
+    let row = on.with_timeout(on.query_one(SYSTEM_CLOCK, &[])).await?;
+    let database_time: Timestamp = Columns::of(&row).get("system_time")?;
+    if database_time.duration_since(Timestamp::now()).abs() > MAX_CLOCK_SKEW {
+        return Err(StoreError::Internal(format!(
+            "its clock reads {database_time:.0}, which is more than an hour from this server's; \
+             check NTP on both"
+        )));
+    }
+    Ok(())
 }

@@ -1,3 +1,4 @@
 //! A PostgreSQL that somebody else runs, as in `docs/guides/managed-postgresql.md`.
 
+mod clock;
 mod publications;
