@@ -146,7 +146,7 @@ fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, Build
     Pool::builder(connector.clone())
         .max_size(size)
         .wait_timeout(Some(client::connection::CONNECT_TIMEOUT))
-        .create_timeout(Some(client::connection::CONNECT_TIMEOUT * 2))
+        .create_timeout(Some(connector.connect_timeout() * 2))
         .recycle_timeout(Some(client::connection::CONNECT_TIMEOUT))
         .runtime(Runtime::Tokio1)
         .build()

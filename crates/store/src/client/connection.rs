@@ -36,7 +36,7 @@ use super::{
 };
 use crate::{StoreError, schema};
 
-/// The timeout for one host, from the first packet to its first response.
+/// The default timeout for one host, from the first packet to its first response.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the host that answered last is tried alone; also the delay before a host is tried
@@ -283,6 +283,12 @@ impl Connector {
         .await
     }
 
+    /// The URL's `connect_timeout`, which applies to each host.
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        let timeout = self.hosts.first().and_then(|host| host.config.get_connect_timeout());
+        timeout.copied().unwrap_or(CONNECT_TIMEOUT)
+    }
+
     /// Returns the first session that any host establishes.
     ///
     /// The host that answered last is tried first, and the others follow after
@@ -296,7 +302,7 @@ impl Connector {
             let attempt = attempt(self.hosts[index].clone());
             async move {
                 tokio::time::sleep(delay).await;
-                let attempted = tokio::time::timeout(CONNECT_TIMEOUT, attempt).await;
+                let attempted = tokio::time::timeout(self.connect_timeout(), attempt).await;
                 (index, attempted.unwrap_or_else(|_| Err(timeout_error())))
             }
         };
@@ -430,7 +436,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         one.keepalives_idle(config.get_keepalives_idle());
         config.get_keepalives_interval().map(|interval| one.keepalives_interval(interval));
         config.get_keepalives_retries().map(|retries| one.keepalives_retries(retries));
-        one.connect_timeout(CONNECT_TIMEOUT);
+        one.connect_timeout(config.get_connect_timeout().copied().unwrap_or(CONNECT_TIMEOUT));
         // The host is gone if it does not acknowledge data within this time.
         let unacknowledged = config.get_tcp_user_timeout().copied();
         one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));

@@ -36,7 +36,7 @@ impl LibpqSettings {
             addresses.map(|ip| ip.map(|ip| ip.to_string()).unwrap_or_default()).collect();
         // The last value of a key counts.
         command.arg("--no-password").arg(format!(
-            "--dbname={} hostaddr='{}' sslmode={} gssencmode=disable connect_timeout=10 \
+            "--dbname=connect_timeout=10 {} hostaddr='{}' sslmode={} gssencmode=disable \
              target_session_attrs=read-write",
             self.url.for_login(config.get_user().unwrap_or_default(), ""),
             addresses.join(","),

@@ -3,6 +3,7 @@
 pub(super) mod connection;
 pub(crate) mod generation;
 pub mod libpq;
+mod libpq_options;
 pub mod pooler;
 pub(super) mod rows;
 mod standby;

@@ -15,11 +15,16 @@ use tokio_postgres::{
     config::{ChannelBinding, Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
 };
 
+use super::libpq_options;
+
+/// The value of `sslrootcert` that stands for the system's CAs.
+const SYSTEM_ROOTS: &str = "system";
+
 #[derive(Debug)]
 pub(crate) struct Url {
     pub(crate) config: Config,
-    /// `database.ca`: a PEM file of CAs for the database's certificate. Defaults to the system's
-    /// trusted CAs.
+    /// `database.ca` or `sslrootcert`: a PEM file of CAs for the database's certificate. Defaults
+    /// to the system's trusted CAs.
     pub(crate) ca: Option<PathBuf>,
 }
 
@@ -27,13 +32,18 @@ impl Url {
     /// Reads a `postgres://` URL or a `key=value` list. Errors never include it, since it may hold
     /// a password.
     pub(crate) fn parse(key: &str, url: &str, ca: Option<PathBuf>) -> Result<Self, Error> {
-        let config: Config =
-            url.parse().map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
+        let (mut config, root_certificate) = libpq_options::parse(url)
+            .map_err(|error| Error::invalid(key, describe_parse_error(&error)))?;
+        let root_certificate = root_certificate.map(PathBuf::from);
         let refusals = [
             (config.get_hosts().is_empty(), "has no host"),
             (
-                config.get_connect_timeout().is_some(),
-                "has connect_timeout, which is not supported: each host has 3 seconds",
+                root_certificate.is_some() && ca.is_some() && root_certificate != ca,
+                "has an sslrootcert that differs from database.ca: remove one of them",
+            ),
+            (
+                config.get_ssl_mode() == SslMode::Disable && root_certificate.is_some(),
+                "has sslmode=disable, which ignores sslrootcert",
             ),
             (
                 config.get_load_balance_hosts() != LoadBalanceHosts::Disable,
@@ -48,10 +58,14 @@ impl Url {
                 "has sslmode=disable, which ignores database.ca",
             ),
         ];
-        match refusals.into_iter().find(|(applies, _)| *applies) {
-            Some((_, why)) => Err(Error::invalid(key, why)),
-            None => Ok(Self { config, ca }),
+        if let Some((_, why)) = refusals.into_iter().find(|(applies, _)| *applies) {
+            return Err(Error::invalid(key, why));
         }
+        if root_certificate.is_some() {
+            config.ssl_mode(SslMode::Require);
+        }
+        let ca = ca.or(root_certificate.filter(|file| file.as_os_str() != SYSTEM_ROOTS));
+        Ok(Self { config, ca })
     }
 
     /// The same database for another login, as a `key=value` list that `psql` also reads.
@@ -74,6 +88,7 @@ impl Url {
         };
         let is_bound = config.get_channel_binding() == ChannelBinding::Require;
         let is_read_write = config.get_target_session_attrs() == TargetSessionAttrs::ReadWrite;
+        let timeout = config.get_connect_timeout().map(|timeout| timeout.as_secs().to_string());
         let pairs = [
             ("host", hosts.as_str()),
             ("hostaddr", addresses.as_str()),
@@ -83,6 +98,8 @@ impl Url {
             ("user", user),
             ("password", password),
             ("sslmode", ssl_mode),
+            ("sslrootcert", self.ca.as_ref().and_then(|ca| ca.to_str()).unwrap_or_default()),
+            ("connect_timeout", timeout.as_deref().unwrap_or_default()),
             ("channel_binding", if is_bound { "require" } else { "" }),
             ("target_session_attrs", if is_read_write { "read-write" } else { "" }),
             ("options", config.get_options().unwrap_or_default()),
@@ -122,10 +139,8 @@ impl Url {
 /// options, which can be parts of a password.
 fn describe_parse_error(error: &tokio_postgres::Error) -> String {
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    if cause == "unknown option `sslrootcert`" {
-        "has sslrootcert, which is not supported: set database.ca to the file".to_owned()
-    } else if cause == "invalid value for option `sslmode`" {
-        "must have sslmode=require, prefer or disable; certificates are always verified".to_owned()
+    if cause == "invalid value for option `sslmode`" {
+        "must have sslmode=verify-full, require, prefer or disable; certificates are always verified".to_owned()
     } else if cause.starts_with("invalid value for option") {
         format!("is not a database URL: {cause}")
     } else {
@@ -176,7 +191,12 @@ mod tests {
 
     #[test]
     fn loopback_needs_tls_with_sslmode_require_or_a_ca() {
-        for (mode, ca) in [("sslmode=require", None), ("", Some("ca.pem"))] {
+        for (mode, ca) in [
+            ("sslmode=require", None),
+            ("sslmode=verify-full", None),
+            ("sslrootcert=system", None),
+            ("", Some("ca.pem")),
+        ] {
             assert_eq!(tls(&format!("host=127.0.0.1,db,/run {mode}"), ca), [true, true, false]);
             assert_eq!(tls(&format!("postgres://u@localhost/d?{mode}"), ca), [true]);
         }
@@ -187,6 +207,11 @@ mod tests {
         for (owner, service) in [
             ("postgres://o:s3cret@h", "host='h' port='5432' dbname='o' user='s' password='p'"),
             (
+                "host=h sslrootcert=ca.pem connect_timeout=9",
+                "host='h' user='s' password='p' sslmode='require' sslrootcert='ca.pem' connect_timeout='9'",
+            ),
+            ("host=h sslrootcert=system", "host='h' user='s' password='p' sslmode='require'"),
+            (
                 r"host=a,b password=s3cret dbname='it\'s' sslmode=require channel_binding=require",
                 r"host='a,b' dbname='it\'s' user='s' password='p' sslmode='require' channel_binding='require'",
             ),
@@ -194,6 +219,13 @@ mod tests {
             assert_eq!(parse(owner, None).expect(owner).for_login("s", "p"), service);
             assert!(parse(service, None).is_ok(), "{service}");
         }
+    }
+
+    /// Before 0.7.19, the driver read it as seconds.
+    #[test]
+    fn tcp_user_timeout_is_in_milliseconds_as_in_libpq() {
+        let config = parse("host=h tcp_user_timeout=1500", None).unwrap().config;
+        assert_eq!(config.get_tcp_user_timeout().unwrap().as_millis(), 1500);
     }
 
     #[test]
@@ -208,10 +240,9 @@ mod tests {
     #[test]
     fn options_without_effect_are_refused() {
         for (option, ca, why) in [
-            ("sslrootcert=ca.pem", None, "database.ca"),
-            ("sslmode=verify-full", None, "always verified"),
+            ("sslrootcert=ca.pem", Some("other.pem"), "database.ca"),
+            ("sslmode=verify-ca", None, "always verified"),
             ("sslmode=disable", Some("ca.pem"), "database.ca"),
-            ("connect_timeout=7", None, "connect_timeout"),
             ("load_balance_hosts=random", None, "load_balance_hosts"),
             ("target_session_attrs=read-only", None, "read-only"),
             ("nonsense=1", None, "unknown option"),

@@ -136,9 +136,14 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
         secured.store(NAME, options).schema_status().await.expect("reached");
     }
 
+    let options =
+        format!("sslmode=verify-full sslrootcert={} connect_timeout=10", secured.ca().display());
+    let from_provider = opens(&secured.url(NAME, &options), None).unwrap();
+    from_provider.schema_status().await.unwrap();
+
     let others = secured.dir.path().join("others.pem");
     fs::write(&others, Authority::new("databases").pem()).unwrap();
-    for options in ["", "sslmode=require", "sslmode=prefer"] {
+    for options in ["", "sslmode=require", "sslmode=prefer", "sslmode=verify-full"] {
         let other_name = refused(secured.store("other.test", options)).await;
         assert!(other_name.contains("not valid for name"), "{other_name}");
         let other_authority = opens(&secured.url(NAME, options), Some(others.clone()));
