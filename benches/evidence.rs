@@ -48,7 +48,7 @@ async fn main() {
     let delay = percentile(&mut delays, 99);
     println!("p99 from the event to its checkpoint: {delay:.2?}");
 
-    let config = StoreConfig { url: bench.url.clone(), notify_url: None, ca: None, pool_size: 2 };
+    let config = StoreConfig::new(bench.url.clone(), 2);
     let store = Store::new(&config).expect("a store");
     let mut events = 0;
     let began = Instant::now();

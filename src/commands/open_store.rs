@@ -1,5 +1,7 @@
 //! Opens the database that a configuration names.
 
+use std::path::PathBuf;
+
 use anyhow::Result;
 use approval_core::error::Error;
 use approval_store::{
@@ -18,7 +20,7 @@ pub(super) struct OwnerStore {
 
 /// Connects lazily, so an error means that the settings are invalid.
 pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
-    open(config, config.database.url.clone())
+    open(config, config.database.url.clone(), config.database.url_file.clone())
 }
 
 /// Starts the private PostgreSQL, if there is one and no server is running it. It stops when the
@@ -45,15 +47,17 @@ pub(super) async fn open_as_owner(config: &Config) -> Result<OwnerStore> {
 impl OwnerStore {
     pub(super) fn new(config: &Config, database: Option<PrivateDatabase>) -> Result<Self> {
         let url = config.database.owner_url().map_err(anyhow::Error::msg)?;
-        Ok(Self { store: open(config, url)?, _database: database })
+        Ok(Self { store: open(config, url, None)?, _database: database })
     }
 }
 
-fn open(config: &Config, url: String) -> Result<Store, Error> {
+fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store, Error> {
     let database = &config.database;
     let store = Store::new(&StoreConfig {
         url,
+        url_file,
         notify_url: (!database.notify_url.is_empty()).then(|| database.notify_url.clone()),
+        notify_url_file: database.notify_url_file.clone(),
         ca: database.ca.clone(),
         pool_size: database.pool_size,
     })?;

@@ -86,12 +86,23 @@ impl<Owner: Clone + Eq + Hash, const PERMITS: usize> Shares<Owner, PERMITS> {
 pub struct StoreConfig {
     /// A `postgres://` URL or a `key=value` list. Of several hosts, the store uses the primary.
     pub url: String,
+    /// The file that `url` came from. Each new connection reads its user and password again.
+    pub url_file: Option<PathBuf>,
     /// The address for LISTEN, if `url` points to a pooler.
     pub notify_url: Option<String>,
+    /// Like `url_file`, for `notify_url`.
+    pub notify_url_file: Option<PathBuf>,
     /// A PEM file of CAs for the database's certificate. Defaults to the system's trusted CAs.
     pub ca: Option<PathBuf>,
     /// The maximum number of connections.
     pub pool_size: usize,
+}
+
+impl StoreConfig {
+    /// With one URL that never changes.
+    pub fn new(url: String, pool_size: usize) -> Self {
+        Self { url, url_file: None, notify_url: None, notify_url_file: None, ca: None, pool_size }
+    }
 }
 
 impl std::fmt::Debug for StoreConfig {
@@ -155,12 +166,16 @@ fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, Build
 impl Store {
     /// Creates a pool that connects lazily.
     pub fn new(config: &StoreConfig) -> Result<Self, Error> {
-        let connector = |key, url| Connector::new(key, &Url::parse(key, url, config.ca.clone())?);
+        let connector = |key, url, file| {
+            Connector::new(key, &Url { file, ..Url::parse(key, url, config.ca.clone())? })
+        };
         let listener = match &config.notify_url {
             None => None,
-            Some(url) => Some(connector("database.notify_url", url)?),
+            Some(url) => {
+                Some(connector("database.notify_url", url, config.notify_url_file.clone())?)
+            }
         };
-        let connector = connector("database.url", &config.url)?;
+        let connector = connector("database.url", &config.url, config.url_file.clone())?;
         let listener = listener.unwrap_or_else(|| connector.clone());
         let pool = new_pool(&connector, config.pool_size).map_err(Error::internal)?;
         let readers = config.pool_size.saturating_sub(RESERVED_CONNECTIONS).max(1);

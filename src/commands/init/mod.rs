@@ -135,7 +135,7 @@ fn refuse_existing(files: &[NewFile]) -> Result<()> {
 
 /// Prepares an external database, and returns the files with its two logins.
 async fn database_logins(owner_url: String) -> Result<[NewFile; 2]> {
-    let owner = StoreConfig { url: owner_url, notify_url: None, ca: None, pool_size: 1 };
+    let owner = StoreConfig::new(owner_url, 1);
     let service_url = create_service_login(&owner).await.context(
         "cannot set up --database, whose login must own the database and be able to create roles",
     )?;

@@ -102,12 +102,7 @@ impl Harness {
     fn new() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let _inside = runtime.enter();
-        let store = Store::new(&StoreConfig {
-            url: "host=/nowhere dbname=none".to_owned(),
-            notify_url: None,
-            ca: None,
-            pool_size: 1,
-        });
+        let store = Store::new(&StoreConfig::new("host=/nowhere dbname=none".to_owned(), 1));
         let store = store.unwrap();
         let access = Access {
             tokens: Tokens::parse(&tokens::entry("caller", TOKEN, &[]).unwrap()).unwrap(),

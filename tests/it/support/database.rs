@@ -192,7 +192,7 @@ pub async fn connect(url: &str) -> Client {
 }
 
 pub fn store(url: &str) -> Store {
-    let config = StoreConfig { url: url.to_owned(), notify_url: None, ca: None, pool_size: 8 };
+    let config = StoreConfig::new(url.to_owned(), 8);
     Store::new(&config).expect("a store")
 }
 

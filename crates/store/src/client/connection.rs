@@ -26,12 +26,11 @@ use tokio_postgres::{
     tls::TlsStream,
     types::ToSql,
 };
-use tokio_postgres_rustls_improved::MakeRustlsConnect;
 
 use super::{
+    credentials::Credentials,
     generation::{Generation, Generations},
     standby::ClosedSessions,
-    tls,
     url::Url,
 };
 use crate::{StoreError, schema};
@@ -203,16 +202,18 @@ struct DatabaseHost {
     /// The host and port, as written in the URL.
     name: Arc<str>,
     config: Config,
-    /// None for plaintext.
-    tls: Option<MakeRustlsConnect>,
+    credentials: Arc<Credentials>,
 }
 
 impl DatabaseHost {
     async fn connect(&self) -> Result<RawSession, StoreError> {
-        match &self.tls {
+        let mut config = self.config.clone();
+        self.credentials.add_login(&mut config).await;
+        // The host's `sslmode` decides whether the driver uses the connector.
+        match self.credentials.tls().await {
             // Boxed, because the types are nested too deeply for the compiler.
-            None => self.config.connect(NoTls).boxed().await.map(raw_session),
-            Some(tls) => self.config.connect(tls.clone()).boxed().await.map(raw_session),
+            None => config.connect(NoTls).boxed().await.map(raw_session),
+            Some(tls) => config.connect(tls).boxed().await.map(raw_session),
         }
         .map_err(StoreError::connecting)
     }
@@ -404,9 +405,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
     let config = &url.config;
     let ports = config.get_ports();
     let hosts = config.get_hosts().iter().enumerate();
-    let needs_tls = |(index, host)| url.needs_tls(index, host);
-    let tls =
-        if hosts.clone().any(needs_tls) { Some(tls::connector(url.ca.as_deref())?) } else { None };
+    let credentials = Arc::new(Credentials::new(url)?);
     let endpoints = hosts.map(|(index, host)| {
         let mut one = Config::new();
         let port = ports.get(index).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
@@ -422,10 +421,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         };
         one.port(port);
         url.address(index, host).map(|address| one.hostaddr(address));
-        let tls = tls.clone().filter(|_| needs_tls((index, host)));
-        one.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
-        config.get_user().map(|user| one.user(user));
-        config.get_password().map(|password| one.password(password));
+        one.ssl_mode(if url.needs_tls(index, host) { SslMode::Require } else { SslMode::Disable });
         config.get_dbname().map(|name| one.dbname(name));
         config.get_options().map(|options| one.options(options));
         one.application_name(config.get_application_name().unwrap_or("approval-authority"));
@@ -440,7 +436,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
         // The host is gone if it does not acknowledge data within this time.
         let unacknowledged = config.get_tcp_user_timeout().copied();
         one.tcp_user_timeout(unacknowledged.unwrap_or(STATEMENT_TIMEOUT));
-        DatabaseHost { name: name.into(), config: one, tls }
+        DatabaseHost { name: name.into(), config: one, credentials: credentials.clone() }
     });
     Ok(endpoints.collect())
 }

@@ -23,7 +23,7 @@ impl LibpqSettings {
     /// `ca` is the file of `database.ca`. Errors never include the URL.
     pub fn new(url: &str, ca: Option<PathBuf>) -> Result<Self> {
         let url = Url::parse("database.url", url, ca)?;
-        let needs_roots = needs_tls(&url) && url.ca.is_none();
+        let needs_roots = url.any_host_needs_tls() && url.ca.is_none();
         Ok(Self { system_roots: needs_roots.then(system_roots).transpose()?, url })
     }
 
@@ -40,7 +40,8 @@ impl LibpqSettings {
              target_session_attrs=read-write",
             self.url.for_login(config.get_user().unwrap_or_default(), ""),
             addresses.join(","),
-            if needs_tls(&self.url) { "verify-full" } else { "disable" },
+            // libpq has one setting for all hosts, so the strictest counts.
+            if self.url.any_host_needs_tls() { "verify-full" } else { "disable" },
         ));
         if let Some(password) = config.get_password() {
             command.env("PGPASSWORD", OsStr::from_bytes(password));
@@ -50,11 +51,6 @@ impl LibpqSettings {
             command.env("PGSSLROOTCERT", roots);
         }
     }
-}
-
-/// libpq has one setting for all hosts, so the strictest counts.
-fn needs_tls(url: &Url) -> bool {
-    url.config.get_hosts().iter().enumerate().any(|(index, host)| url.needs_tls(index, host))
 }
 
 fn system_roots() -> Result<NamedTempFile> {

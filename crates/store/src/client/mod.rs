@@ -1,6 +1,7 @@
 //! The PostgreSQL client: connections, TLS, poolers, transactions and rows.
 
 pub(super) mod connection;
+mod credentials;
 pub(crate) mod generation;
 pub mod libpq;
 mod libpq_options;

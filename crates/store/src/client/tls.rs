@@ -11,16 +11,19 @@ const ALPN_PROTOCOL: &[u8] = b"postgresql";
 
 /// Creates a TLS connector. `ca` is the file of `database.ca`, if it is set.
 pub(crate) fn connector(ca: Option<&Path>) -> Result<MakeRustlsConnect, String> {
-    let roots = match ca {
-        None => pem::system_roots().map_err(|why| format!("needs database.ca: {why}"))?,
-        Some(path) => {
-            let pem = fs::read(path).map_err(|error| {
-                format!("needs database.ca, but {} cannot be read: {error}", path.display())
-            })?;
-            pem::roots(&pem)
-                .map_err(|why| format!("needs database.ca, but {} {why}", path.display()))?
-        }
+    let Some(path) = ca else {
+        let roots = pem::system_roots().map_err(|why| format!("needs database.ca: {why}"))?;
+        return Ok(MakeRustlsConnect::new(client(roots)?));
     };
+    fs::read(path)
+        .map_err(|error| format!("cannot be read: {error}"))
+        .and_then(|pem| connector_for(&pem))
+        .map_err(|why| format!("needs its CAs, but {} {why}", path.display()))
+}
+
+/// Creates a TLS connector from the content of a CA file.
+pub(super) fn connector_for(pem: &[u8]) -> Result<MakeRustlsConnect, String> {
+    let roots = pem::roots(pem).map_err(|why| why.to_string())?;
     Ok(MakeRustlsConnect::new(client(roots)?))
 }
 

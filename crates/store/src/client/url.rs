@@ -26,6 +26,8 @@ pub(crate) struct Url {
     /// `database.ca` or `sslrootcert`: a PEM file of CAs for the database's certificate. Defaults
     /// to the system's trusted CAs.
     pub(crate) ca: Option<PathBuf>,
+    /// The file that the URL came from, if new connections take their login from it.
+    pub(crate) file: Option<PathBuf>,
 }
 
 impl Url {
@@ -65,7 +67,7 @@ impl Url {
             config.ssl_mode(SslMode::Require);
         }
         let ca = ca.or(root_certificate.filter(|file| file.as_os_str() != SYSTEM_ROOTS));
-        Ok(Self { config, ca })
+        Ok(Self { config, ca, file: None })
     }
 
     /// The same database for another login, as a `key=value` list that `psql` also reads.
@@ -120,6 +122,10 @@ impl Url {
             Host::Tcp(name) => given.or_else(|| name.parse().ok()),
             Host::Unix(_) => None,
         }
+    }
+
+    pub(super) fn any_host_needs_tls(&self) -> bool {
+        self.config.get_hosts().iter().enumerate().any(|(index, host)| self.needs_tls(index, host))
     }
 
     /// Whether connections to a host use TLS. The certificate is always verified. PostgreSQL has no
@@ -261,7 +267,7 @@ mod tests {
             let read = parse(url, None).expect(url);
             let notify_url = Some(url.to_owned());
             let url = url.to_owned();
-            let config = crate::StoreConfig { url, notify_url, ca: None, pool_size: 8 };
+            let config = crate::StoreConfig { notify_url, ..crate::StoreConfig::new(url, 8) };
             assert!(!format!("{config:?}{read:?}").contains("s3cret"), "{config:?} {read:?}");
         }
     }

@@ -166,7 +166,7 @@ impl PrivateDatabase {
 
     fn owners_store(&self) -> Result<Store> {
         let url = self.cluster.url(PRIVATE_DATABASE);
-        Ok(Store::new(&StoreConfig { url, notify_url: None, ca: None, pool_size: 1 })?)
+        Ok(Store::new(&StoreConfig::new(url, 1))?)
     }
 }
 

@@ -58,8 +58,7 @@ pub async fn create_service_login(owner: &StoreConfig) -> anyhow::Result<String>
     let name = format!("approvals_server_{:08x}", Uuid::new_v4().as_fields().0);
     let password = Uuid::new_v4().simple().to_string();
     let url = Url::parse("database.url", &owner.url, owner.ca.clone())?.for_login(&name, &password);
-    let service =
-        StoreConfig { url: url.clone(), notify_url: None, ca: owner.ca.clone(), pool_size: 1 };
+    let service = StoreConfig { ca: owner.ca.clone(), ..StoreConfig::new(url.clone(), 1) };
     let service = Store::new(&service)?;
     let client = store.unpooled().await?;
     let create = format!("CREATE ROLE {name} LOGIN PASSWORD '{password}' IN ROLE {ROLE}");

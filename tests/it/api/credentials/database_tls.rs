@@ -122,7 +122,7 @@ async fn refused(store: Store) -> String {
 }
 
 fn opens(url: &str, ca: Option<PathBuf>) -> Result<Store, approval_core::error::Error> {
-    Store::new(&StoreConfig { url: url.to_owned(), notify_url: None, ca, pool_size: 8 })
+    Store::new(&StoreConfig { ca, ..StoreConfig::new(url.to_owned(), 8) })
 }
 
 #[tokio::test]
@@ -182,6 +182,43 @@ async fn a_server_works_with_a_database_that_requires_tls() {
     let sessions = secured.admin().await.query_one(sessions, &[]).await.expect("a row");
     assert!(sessions.get::<_, i64>(0) >= 1, "over TLS");
     assert_eq!(sessions.get::<_, i64>(1), 0, "without");
+}
+
+#[tokio::test]
+async fn new_connections_use_the_rotated_password_and_ca_or_the_last_good_ones() {
+    let secured = TlsDatabase::new().await;
+    secured.show(&secured.authority.certify(&[NAME])).await;
+    let url = secured.url(NAME, "");
+    let url_file = secured.dir.path().join("url");
+    fs::write(&url_file, &url).unwrap();
+    let config = StoreConfig {
+        url_file: Some(url_file.clone()),
+        ca: Some(secured.ca()),
+        ..StoreConfig::new(url.clone(), 1)
+    };
+    let store = Store::new(&config).unwrap();
+    let connect_again = async || store.migrations().await.map_err(|failure| failure.to_string());
+    connect_again().await.unwrap();
+
+    secured.admin().await.batch_execute("ALTER ROLE authority PASSWORD 'rotated'").await.unwrap();
+    assert!(connect_again().await.unwrap_err().contains("the login was refused"));
+    fs::write(&url_file, url.replace(PASSWORD, "rotated") + "\n").unwrap();
+    connect_again().await.unwrap();
+
+    let next = Authority::new("the next CA");
+    fs::write(secured.ca(), next.pem()).unwrap();
+    connect_again().await.expect_err("the old CA is no longer trusted");
+    secured.show(&next.certify(&[NAME])).await;
+    connect_again().await.unwrap();
+
+    for file in [url_file, secured.ca()] {
+        for unusable in ["", "password='half", &secured.url("other.test", "")] {
+            fs::write(&file, unusable).unwrap();
+            connect_again().await.expect(unusable);
+        }
+        fs::remove_file(&file).unwrap();
+        connect_again().await.unwrap();
+    }
 }
 
 #[test]

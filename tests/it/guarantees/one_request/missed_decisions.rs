@@ -56,8 +56,7 @@ async fn a_decision_before_the_feed_begins_ends_the_wait() {
     let service = Service::new().await;
     let id = service.pending().await;
     // A feed whose only connection is taken, so that its tailer cannot begin.
-    let config =
-        StoreConfig { url: service.database.url.clone(), notify_url: None, ca: None, pool_size: 1 };
+    let config = StoreConfig::new(service.database.url.clone(), 1);
     let store = Store::new(&config).expect("a store");
     let taken = store.begin_snapshot().await.expect("a connection");
     let feed = Feed::new(store);
