@@ -6,6 +6,8 @@ use approval_core::error::Error;
 use approval_runtime::telemetry::outage::Outage;
 use tokio_postgres::error::SqlState;
 
+use crate::client::tls::explain_rejected_certificate;
+
 /// Logs failures to reach the database.
 pub static CONNECTION_OUTAGE: Outage =
     Outage::with_recovery_time("database", Cow::Borrowed("the database"), Duration::from_secs(2));
@@ -47,7 +49,7 @@ pub enum StoreError {
 impl StoreError {
     /// A connection could not be made.
     pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
-        let why = describe(&error);
+        let why = explain_rejected_certificate(&error).unwrap_or_else(|| describe(&error));
         let is_refused = error.code().is_some_and(|code| code.code().starts_with("28"));
         Self::Unavailable(if is_refused { format!("{LOGIN_REFUSED}: {why}") } else { why })
     }

@@ -11,6 +11,7 @@ use approval_store::{
     Store, StoreConfig, StoreError,
     postgres::{Cluster, Keep},
 };
+use rcgen::{BasicConstraints, IsCa};
 use tempfile::TempDir;
 use tokio_postgres::Client;
 use uuid::Uuid;
@@ -146,19 +147,25 @@ async fn only_a_database_with_a_valid_certificate_is_used() {
     for options in ["", "sslmode=require", "sslmode=prefer", "sslmode=verify-full"] {
         let other_name = refused(secured.store("other.test", options)).await;
         assert!(other_name.contains("not valid for name"), "{other_name}");
+        assert!(other_name.contains("add hostaddr"), "{other_name}");
         let other_authority = opens(&secured.url(NAME, options), Some(others.clone()));
         let other_authority = refused(other_authority.expect("a store")).await;
-        assert!(other_authority.contains("invalid peer certificate"), "{other_authority}");
+        assert!(other_authority.contains("set database.ca"), "{other_authority}");
     }
     // The system's trust store, if there is one, lacks this CA.
     match opens(&secured.url(NAME, "sslmode=require"), None) {
-        Ok(system) => assert!(refused(system).await.contains("UnknownIssuer")),
+        Ok(system) => assert!(refused(system).await.contains("set database.ca")),
         Err(none) => assert!(format!("{none:?}").contains("system"), "{none:?}"),
     }
 
     secured.show(&secured.authority.certify_with(&[NAME], expired)).await;
     let expired = refused(secured.store(NAME, "")).await;
-    assert!(expired.contains("expired"), "{expired}");
+    assert!(expired.contains("expired") && expired.contains("renew"), "{expired}");
+
+    let is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    secured.show(&secured.authority.certify_with(&[NAME], |params| params.is_ca = is_ca)).await;
+    let why = refused(secured.store(NAME, "")).await;
+    assert!(why.contains("basicConstraints=CA:FALSE"), "{why}");
 }
 
 #[tokio::test]
