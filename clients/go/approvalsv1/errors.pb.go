@@ -95,7 +95,7 @@ const (
 	ErrorReason_ERROR_REASON_PARENT_NOT_FOUND ErrorReason = 29
 	// The parent is the workspace itself or one of its descendants.
 	ErrorReason_ERROR_REASON_WORKSPACE_CYCLE ErrorReason = 30
-	// The database cannot be reached, or did not respond in time. This call has
+	// The database is unavailable, or did not respond in time. This call has
 	// decided nothing, and has used no approval.
 	ErrorReason_ERROR_REASON_STORE_UNAVAILABLE ErrorReason = 31
 	// The database is out of disk space. Nothing was changed.

@@ -206,8 +206,8 @@ errors! {
     /// The parent is the workspace itself or one of its descendants.
     #[error("the parent is the workspace itself or one of its descendants")]
     WorkspaceCycle => InvalidArgument, "WORKSPACE_CYCLE";
-    /// The database cannot be reached; nothing was decided.
-    #[error("the database cannot be reached; nothing was decided")]
+    /// The database is unavailable; nothing was decided.
+    #[error("the database is unavailable; nothing was decided")]
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
     /// A used approval may be open again, so every operation is refused.
     #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the runbook's steps under \"Restore\"")]

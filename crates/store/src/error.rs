@@ -189,6 +189,8 @@ fn is_transient(code: &SqlState) -> bool {
         || *code == SqlState::READ_ONLY_SQL_TRANSACTION
         // This server was frozen, and PostgreSQL has rolled back.
         || *code == SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT
+        // The `transaction_timeout` of PostgreSQL 17 and newer.
+        || code.code() == "25P04"
 }
 
 /// The server's message and code, without the statement's parameters.
