@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail};
 use approval_store::{
     client::libpq::LibpqSettings,
     postgres::{Installation, libpq_variables, postgres_search_paths},
-    schema::new_history::MARK_LOADED_DUMP,
+    schema::{CREATE_SCHEMA, new_history::MARK_LOADED_DUMP},
 };
 
 use crate::config::DatabaseConfig;
@@ -60,7 +60,7 @@ impl Programs {
         let mut psql = spawned.with_context(|| cannot_run(&command))?;
         // If the input ends before COMMIT, the transaction is rolled back.
         let sent = psql.stdin.take().context("psql has no stdin").and_then(|mut input| {
-            writeln!(input, "BEGIN;")?;
+            writeln!(input, "BEGIN;\n{CREATE_SCHEMA};")?;
             self.write_script(dump, input.as_fd().try_clone_to_owned()?.into())?;
             Ok(writeln!(input, "{MARK_LOADED_DUMP};\nCOMMIT;")?)
         });
@@ -72,8 +72,9 @@ impl Programs {
     }
 
     fn write_script(&self, dump: File, to: Stdio) -> Result<()> {
-        // The dump may come from other logins. Migrating grants the privileges again.
-        let arguments = ["--no-owner", "--no-acl", "--file=-"];
+        // The dump may come from other logins. Migrating grants the privileges again. With
+        // `--schema`, the script has the contents of the schema, but does not create it.
+        let arguments = ["--no-owner", "--no-acl", "--schema=approval_authority", "--file=-"];
         run(self.command("pg_restore").args(arguments).stdin(dump).stdout(to))
     }
 

@@ -44,9 +44,14 @@ SELECT count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
 JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 
-const IS_EMPTY: &str = "-- is_empty(): neither our schema nor anybody's tables
-SELECT NOT EXISTS (SELECT n.oid FROM pg_catalog.pg_namespace AS n WHERE n.nspname = 'approval_authority')
-    AND NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
+/// Creates the schema, unless an administrator has. `IF NOT EXISTS` would need the privilege to
+/// create schemas even then.
+pub const CREATE_SCHEMA: &str = "DO $$ BEGIN
+    IF pg_catalog.to_regnamespace('approval_authority') IS NULL THEN CREATE SCHEMA approval_authority; END IF;
+END $$";
+
+const IS_EMPTY: &str = "-- is_empty(): neither our tables nor anybody else's
+SELECT NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
 
 const COMPATIBILITY: &str = "-- compatibility(): what each migration asks of servers
 SELECT c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
@@ -187,7 +192,7 @@ impl Store {
         Ok(applied)
     }
 
-    /// Whether the database has neither the schema nor any other table.
+    /// Whether the database has no table in any schema.
     pub async fn is_empty(&self) -> Result<bool, StoreError> {
         Ok(self.unpooled().await?.query_one(IS_EMPTY, &[]).await?.try_get("is_empty")?)
     }
@@ -210,7 +215,7 @@ impl Store {
         client.batch_execute("SET lock_timeout = '2s'").await?;
         // Create the role before anything else, so that no schema is left without it.
         role::ensure(&client).await?;
-        client.batch_execute("CREATE SCHEMA IF NOT EXISTS approval_authority").await?;
+        client.batch_execute(CREATE_SCHEMA).await?;
         let report = runner().run_async(&mut client).await.map_err(migration_error)?;
         role::grant(&client).await?;
         Ok(report.applied_migrations().iter().map(ToString::to_string).collect())

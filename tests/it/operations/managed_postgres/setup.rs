@@ -5,6 +5,7 @@ use tonic::Code;
 use crate::{
     database::{Database, store},
     harness::{TestServer, refusal, request},
+    server::{ServerBuilder, run_as_owner},
 };
 
 #[tokio::test]
@@ -33,4 +34,37 @@ async fn transaction_timeout_makes_the_database_unavailable() {
     let failed = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(refusal(&failed), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
     assert_eq!(failed.message(), "the database is unavailable; nothing was decided");
+}
+
+/// Creates a login with the database's name, because all tests share the roles. Returns its URL.
+async fn new_login(database: &Database, attributes: &str) -> String {
+    let create = format!("CREATE ROLE {} LOGIN {attributes}", database.name);
+    database.connect().await.batch_execute(&create).await.unwrap();
+    format!("{} user={}", database.url, database.name)
+}
+
+#[tokio::test]
+async fn owner_of_only_the_schema_can_migrate_back_up_and_restore() {
+    let from_administrator = async || {
+        let database = Database::empty().await;
+        let owner_url = new_login(&database, "").await;
+        let create = format!("CREATE SCHEMA approval_authority AUTHORIZATION {}", database.name);
+        database.connect().await.batch_execute(&create).await.unwrap();
+        Database { owner_url, ..database }
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let archive = dir.path().join("backup.tar.gz").display().to_string();
+    let old = from_administrator().await;
+    run_as_owner(&old.owner_url, &["migrate"]).await;
+    let server = ServerBuilder::new(&old.url).start().await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    run_as_owner(&old.owner_url, &["backup", &archive]).await;
+
+    let new = from_administrator().await;
+    let printed = run_as_owner(&new.owner_url, &["restore", &archive]).await;
+    assert!(printed.contains("open approvals cancelled: 1"), "{printed}");
+    for catalog in ["pg_class", "pg_constraint", "pg_description", "pg_proc", "pg_trigger"] {
+        let count = format!("SELECT count(*) FROM {catalog}");
+        assert_eq!(new.count(&count).await, old.count(&count).await, "{catalog}");
+    }
 }
