@@ -314,7 +314,8 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
     }
 }
 
-/// Refuses a pooler that drops session state that the service needs.
+/// Refuses a pooler that drops session state that the service needs, and a login that could not
+/// deliver events.
 ///
 /// Warns if an attacker with the database password could change events. This is not an error,
 /// because `migrate_on_start` needs such a login.
@@ -334,6 +335,14 @@ async fn check_login(store: &Store) -> Result<CheckResult> {
         Ok(SessionMode::WithoutStatements) => bail!(
             "the pooler does not keep prepared statements: use PgBouncer 1.21 or newer, with \
              max_prepared_statements, or pool_mode = session"
+        ),
+        Err(failure) => return retry_if_unavailable(failure),
+    }
+    match store.missing_grant().await {
+        Ok(None) => {}
+        Ok(Some(grant)) => bail!(
+            "the database role may not call a function that streams and notifications need; ask a \
+             database administrator to run: {grant}"
         ),
         Err(failure) => return retry_if_unavailable(failure),
     }

@@ -22,6 +22,13 @@ FROM pg_catalog.pg_namespace AS n
 JOIN pg_catalog.pg_class AS e ON e.relnamespace = n.oid AND e.relname = 'events'
 WHERE n.nspname = 'approval_authority'";
 
+/// The function's signature depends on the version of PostgreSQL.
+const MISSING_GRANT: &str = "-- missing_grant(): for the function that confirm() calls
+SELECT format('GRANT EXECUTE ON FUNCTION %s TO approval_authority_service', p.oid::regprocedure) AS statement
+FROM pg_catalog.pg_proc AS p
+WHERE p.pronamespace = 'pg_catalog'::regnamespace AND p.proname = 'pg_logical_emit_message' AND p.proargtypes[2] = 'text'::regtype
+    AND NOT has_function_privilege(p.oid, 'EXECUTE')";
+
 /// The privileges of a login on the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogPrivileges {
@@ -90,6 +97,14 @@ pub(crate) async fn privileges(lease: &Lease) -> Result<LogPrivileges, StoreErro
 }
 
 impl Store {
+    /// The statement that an administrator must run, if this login may not confirm that its reads
+    /// are durable. PostgreSQL checks that privilege even without a standby.
+    pub async fn missing_grant(&self) -> Result<Option<String>, StoreError> {
+        let lease = self.connection().await?;
+        let row = lease.with_timeout(lease.query_opt(MISSING_GRANT, &[])).await?;
+        Ok(row.map(|row| row.try_get("statement")).transpose()?)
+    }
+
     /// The privileges of this store's login in a schema that exists.
     pub async fn privileges(&self) -> Result<LogPrivileges, StoreError> {
         privileges(&self.connection().await?).await

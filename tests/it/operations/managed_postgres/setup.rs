@@ -1,11 +1,14 @@
 //! The URLs, privileges and limits that providers hand out.
 
+use approval_client::proto::WatchStart;
 use tonic::Code;
 
 use crate::{
     database::{Database, store},
     harness::{TestServer, refusal, request},
-    server::{ServerBuilder, run_as_owner},
+    processes::refuses,
+    server::{Process, ServerBuilder, run_as_owner, write_deployment},
+    watch,
 };
 
 #[tokio::test]
@@ -67,4 +70,21 @@ async fn owner_of_only_the_schema_can_migrate_back_up_and_restore() {
         let count = format!("SELECT count(*) FROM {catalog}");
         assert_eq!(new.count(&count).await, old.count(&count).await, "{catalog}");
     }
+}
+
+#[tokio::test]
+async fn server_that_could_not_deliver_events_names_the_missing_grant() {
+    let database = Database::new().await;
+    let administrator = database.connect().await;
+    let revoke = "UPDATE pg_proc SET proacl = '{authority=X/authority}'
+        WHERE proname = 'pg_logical_emit_message'";
+    administrator.batch_execute(revoke).await.unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_deployment(dir.path(), &database.url, "");
+    let why = refuses(dir.path()).await;
+    administrator.batch_execute(why.split_once("to run: ").expect(&why).1).await.unwrap();
+
+    let server = Process::of(dir).await;
+    server.caller("backend").await.require("w1", "delete_workspace").await;
+    watch::events(&server.caller("alice").await, watch::from(WatchStart::Oldest), 1).await;
 }

@@ -54,6 +54,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "restored_revisions",
     "privileges",
     "role_exists",
+    "missing_grant",
     "share_snapshot",
     "plain_events_to_check",
     "stops_to_check",
