@@ -36,12 +36,13 @@ pub enum SessionMode {
 }
 
 impl Store {
-    /// Probes which session state survives between transactions.
+    /// Probes which session state survives between transactions. Like a running server, it needs
+    /// only one connection besides the pool.
     pub async fn session_mode(&self) -> Result<SessionMode, StoreError> {
-        let client = self.unpooled().await?;
-        if !self.receives_notifications(&client).await? {
+        if !self.receives_notifications().await? {
             return Ok(SessionMode::WithoutNotifications);
         }
+        let client = self.unpooled().await?;
         // Another server may have given its own statement the same name.
         let mark = Uuid::new_v4().to_string();
         let marked = client.prepare(&format!("SELECT '{mark}'::text AS mark")).await;
@@ -61,7 +62,7 @@ impl Store {
     }
 
     /// Whether the listening connection receives a notification from another one.
-    async fn receives_notifications(&self, other: &Client) -> Result<bool, StoreError> {
+    async fn receives_notifications(&self) -> Result<bool, StoreError> {
         let channel = format!("approval_authority_{}", Uuid::new_v4().simple());
         let (listener, mut messages) = self.listener.connect_unchecked().await?;
         let received = tokio::spawn(async move {
@@ -73,23 +74,23 @@ impl Store {
             false
         });
         listener.batch_execute(&format!("LISTEN {channel}")).await?;
-        other.batch_execute(&format!("NOTIFY {channel}")).await?;
+        let other = self.connection().await?;
+        other.with_timeout(other.batch_execute(&format!("NOTIFY {channel}"))).await?;
         Ok(matches!(timeout(PROBE_TIMEOUT, received).await, Ok(Ok(true))))
     }
 }
 
-/// Whether a client's session changes while others are in a transaction.
+/// Whether a client's session changes while another client is in a transaction.
 async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
     const SESSION: &str = "SELECT pg_backend_pid() AS value";
     let session = query_string(client, SESSION).await?;
-    let mut others = Vec::new();
     for _ in 0..COMPETING_TRANSACTIONS {
-        let other = store.unpooled().await?;
-        other.batch_execute("BEGIN").await?;
-        others.push(other);
+        let other = store.begin_snapshot().await?;
         if query_string(client, SESSION).await? != session {
+            // Without a rollback, the pooler closes that session, so the client cannot get it back.
             return Ok(true);
         }
+        other.rollback().await?;
     }
     Ok(false)
 }

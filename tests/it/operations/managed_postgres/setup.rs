@@ -1,10 +1,11 @@
 //! The URLs, privileges and limits that providers hand out.
 
 use approval_client::proto::WatchStart;
+use approval_store::postgres::{Cluster, Keep};
 use tonic::Code;
 
 use crate::{
-    database::{Database, store},
+    database::{Database, cluster_dir, installation, store},
     harness::{TestServer, refusal, request},
     processes::refuses,
     server::{Process, ServerBuilder, run_as_owner, write_deployment},
@@ -14,8 +15,10 @@ use crate::{
 #[tokio::test]
 #[ignore = "slow"]
 async fn connect_timeout_waits_for_a_database_that_wakes_up_slowly() {
-    let database = Database::new().await;
-    let slow = format!("{} options=-cpost_auth_delay=7", database.owner_url);
+    // On the shared cluster, the signal of another test's DROP DATABASE would end the delay.
+    let cluster =
+        Cluster::start(&installation(), &cluster_dir(), &[], Keep::Nothing).await.unwrap();
+    let slow = format!("{} options=-cpost_auth_delay=7", cluster.url("postgres"));
     store(&slow).schema_status().await.unwrap_err();
     store(&format!("{slow} connect_timeout=120")).schema_status().await.unwrap();
 }
@@ -87,4 +90,17 @@ async fn server_that_could_not_deliver_events_names_the_missing_grant() {
     let server = Process::of(dir).await;
     server.caller("backend").await.require("w1", "delete_workspace").await;
     watch::events(&server.caller("alice").await, watch::from(WatchStart::Oldest), 1).await;
+}
+
+#[tokio::test]
+async fn server_needs_only_one_connection_besides_its_pool() {
+    for pool_size in [1, 2] {
+        let database = Database::new().await;
+        let limit =
+            format!("CONNECTION LIMIT {} IN ROLE approval_authority_service", pool_size + 1);
+        let builder = ServerBuilder::new(&new_login(&database, &limit).await);
+        let server =
+            builder.settings(&[("DATABASE__POOL_SIZE", &pool_size.to_string())]).spawn().await;
+        server.caller("backend").await.require("w1", "delete_workspace").await;
+    }
 }
