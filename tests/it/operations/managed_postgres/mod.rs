@@ -1,5 +1,6 @@
 //! A PostgreSQL that somebody else runs, as in `docs/guides/managed-postgresql.md`.
 
 mod clock;
+mod guide;
 mod publications;
 mod setup;
