@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io::{Seek, Write},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use approval_client::proto::{Decision, context::context};
@@ -401,28 +401,36 @@ async fn hook_reports_the_progress_and_names_the_workspaces_of_its_token() {
     let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
     let agent = Person::of("stranger", server.address);
     let alice = server.caller("alice").await;
-    let ask = async |workspace: &str, wait: &str| {
-        let command = agent.command(&["hook", "--workspace", workspace, "--wait", wait]);
-        hook(command, &call("terraform destroy", "t1")).await
+    let ask = async |workspace: &str, line: &str, wait: Duration| {
+        let wait = format!("{}s", wait.as_secs());
+        let command = agent.command(&["hook", "--workspace", workspace, "--wait", &wait]);
+        hook(command, &call(line, "t1")).await
     };
-    let wrong = ask("taem", "0s").await;
+    let wrong = ask("taem", "dropdb shop", Duration::ZERO).await;
     assert!(refusal(&wrong).contains("can request in team"), "{wrong:?}");
 
-    let started = Instant::now();
-    let approve = async {
-        loop {
-            match alice.list(Default::default()).await.expect("a list").approvals.first() {
-                Some(approval) => {
-                    alice.approve(&approval.id).await;
-                    break started.elapsed().as_secs() < 3;
-                }
-                None => crate::poll::pause().await,
+    let approve_new_request = async || loop {
+        let approvals = alice.list(Default::default()).await.expect("a list").approvals;
+        match approvals.iter().find(|approval| approval.verdicts.is_empty()) {
+            Some(approval) => {
+                alice.approve(&approval.id).await;
+                break Instant::now();
             }
+            None => crate::poll::pause().await,
         }
     };
-    let (waited, was_waiting) = tokio::join!(ask("team", "3s"), approve);
-    // On a busy machine, the approval can come after the wait.
-    for held in was_waiting.then_some(waited).into_iter().chain([ask("team", "0s").await]) {
+    // The verdict must arrive during the wait, so a busy machine tries again with a longer one.
+    let mut wait = Duration::from_secs(1);
+    let (line, waited) = loop {
+        let line = format!("dropdb shop{}", wait.as_secs());
+        let earliest_end = Instant::now() + wait;
+        let (waited, verdict_time) = tokio::join!(ask("team", &line, wait), approve_new_request());
+        if verdict_time < earliest_end {
+            break (line, waited);
+        }
+        wait *= 2;
+    };
+    for held in [waited, ask("team", &line, Duration::ZERO).await] {
         assert!(refusal(&held).contains("; 1 of 2 approvals"), "{held:?}");
     }
 }
