@@ -24,6 +24,7 @@ pub(crate) mod agent;
 mod changes;
 pub(crate) mod connect;
 mod gate;
+mod git;
 mod install;
 mod message;
 mod payload;

@@ -14,7 +14,7 @@ use approval_command::shell::quote;
 use approval_shell::{Location, Match, ParseError, Rule, RuleSet};
 use clap::Args;
 
-use super::{payload::ToolCall, reason::git_root};
+use super::{git::git_root, payload::ToolCall};
 use crate::{
     exit::{CommandFailure, Exit},
     output::paged,
