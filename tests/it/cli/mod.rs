@@ -33,6 +33,7 @@ mod exits;
 pub mod export;
 mod helping;
 pub mod hook;
+mod hook_branch;
 mod hook_install;
 mod hook_session;
 mod identifying;

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use super::{
     changes::Changes,
-    message,
+    git, message,
     payload::{self, ToolCall, ToolEvent},
     reason, secrets,
     selection::Selection,
@@ -87,7 +87,7 @@ impl GateArgs {
         self,
         connection: ConnectionArgs,
         event: ToolEvent,
-        call: ToolCall,
+        mut call: ToolCall,
         deadline: Instant,
         parent: u32,
     ) -> Result<Verdict, CommandFailure> {
@@ -96,6 +96,7 @@ impl GateArgs {
         // result to it.
         session.take_running(&call);
 
+        call.starting_branch = git::starting_branch(&call)?;
         let masked = secrets::mask(&call, state_dir().as_deref())?;
         let authority = connection.open().await?;
         let operation = self.operation(&authority, call.action())?;
@@ -123,6 +124,7 @@ impl GateArgs {
                 }
                 if is_decided {
                     check_agent_is_waiting(parent)?;
+                    check_branch(&call, &authority, &approval.id).await?;
                     consume(&authority, operation, &approval.id).await?
                 } else {
                     Answer::Pending(with_new_verdicts(&authority, approval).await)
@@ -232,6 +234,23 @@ fn check_agent_is_waiting(parent: u32) -> Result<(), CommandFailure> {
         return Ok(());
     }
     Err(CommandFailure::new(Exit::Failure, "the agent is no longer waiting for this call"))
+}
+
+/// Fails if another branch was checked out during the wait. A denied request passes, because it
+/// allows nothing and the model must read the denial.
+async fn check_branch(
+    call: &ToolCall,
+    authority: &Authority,
+    id: &str,
+) -> Result<(), CommandFailure> {
+    if git::starting_branch(call)? == call.starting_branch
+        || authority.get(id).await?.state() == ApprovalState::Denied
+    {
+        return Ok(());
+    }
+    let why = "the Git branch changed while this call waited, and the request covers only the \
+        earlier branch; check which branch you need before you repeat the call";
+    Err(CommandFailure::new(Exit::StateChanged, why))
 }
 
 /// Consumes this approval and no other, so that an expired request is not made again.

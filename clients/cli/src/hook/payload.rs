@@ -69,6 +69,9 @@ pub(super) struct ToolCall {
     /// get past the rules or to match a less strict case of the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<String>,
+    /// What `git push --force` acts on. It is read only for a call that is held.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) starting_branch: Option<String>,
     /// The rest of the input. It is omitted if empty, so that a case can allow a plain command
     /// without also allowing options such as another directory.
     #[serde(skip_serializing_if = "Map::is_empty")]
@@ -92,6 +95,7 @@ impl ToolEvent {
             tool: tool.to_owned(),
             cwd: self.cwd.clone(),
             command: None,
+            starting_branch: None,
             input: self.tool_input.clone(),
             description: String::new(),
             id: self.tool_use_id.clone().or_else(|| self.tool_call_id.clone()),
