@@ -168,7 +168,7 @@ impl Verdict {
         let consequence = match approval.state() {
             ApprovalState::Approved if is_denial => {
                 let namespace = describe::after(" --namespace ", display::namespace(approval));
-                let command = format!("approvalctl approval revoke {}{namespace}", approval.id);
+                let command = format!("approvalctl revoke {}{namespace}", approval.id);
                 format!(
                     ", and the operation can still run. To prevent that, run:\n{}",
                     Visible(&command)

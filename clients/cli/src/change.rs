@@ -32,8 +32,8 @@ pub enum ChangeCommand {
 With several approvals, each result is printed, and the first failure sets the exit code.
 
 Examples:
-  approvalctl approval revoke payments-staging
-  approvalctl approval revoke 2233aabb --reason \"approved the wrong one\"")]
+  approvalctl revoke payments-staging
+  approvalctl revoke 2233aabb --reason \"approved the wrong one\"")]
 pub struct Revoke {
     /// An id, a short id, or a workspace with one approved request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
@@ -50,7 +50,7 @@ pub struct Revoke {
 With several approvals, each result is printed, and the first failure sets the exit code.
 
 Examples:
-  approvalctl approval withdraw 0198c0de-0000-7abc-8def-00112233aabb")]
+  approvalctl withdraw 0198c0de-0000-7abc-8def-00112233aabb")]
 pub struct Withdraw {
     /// An id. If your role can list approvals, a short id or a workspace also works
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
@@ -68,7 +68,7 @@ This does not approve anything, and approvals that the denial revoked stay revok
 lift the denial of your own request.
 
 Examples:
-  approvalctl approval lift-denial 2233aabb --reason \"meant another workspace\"")]
+  approvalctl lift-denial 2233aabb --reason \"meant another workspace\"")]
 pub struct LiftDenial {
     /// An id, a short id, or a workspace with one denied request
     #[arg(required = true, value_name = "APPROVAL", value_parser = ApprovalRef::parse)]
@@ -86,7 +86,7 @@ The principal that executed the operation can report any result. If it reported 
 approver can correct that once.
 
 Examples:
-  approvalctl approval report-result 2233aabb --result failed \\
+  approvalctl report-result 2233aabb --result failed \\
     --reason \"the workspace is still there\"")]
 pub struct ReportResult {
     /// An id, a short id, or a workspace with one used approval

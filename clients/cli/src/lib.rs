@@ -88,9 +88,8 @@ enum Command {
     Approve(approve::Approve),
     /// Deny a pending request.
     Deny(approve::Deny),
-    /// Revoke, withdraw, lift a denial, or report a result.
-    #[command(subcommand)]
-    Approval(change::ChangeCommand),
+    #[command(flatten)]
+    Change(change::ChangeCommand),
     /// Stop operations in an emergency. They stay blocked until someone runs `resume`.
     Stop(stop::Stop),
     /// Resume operations after a stop.
@@ -158,7 +157,7 @@ fn run(command: Command) -> ExitCode {
         Command::Show(show) => with_worker(show.run()),
         Command::Approve(approve) => with_worker(approve.run()),
         Command::Deny(deny) => with_worker(deny.run()),
-        Command::Approval(change) => with_worker(change.run()),
+        Command::Change(change) => with_worker(change.run()),
         Command::Stop(stop) => with_worker(stop.run()),
         Command::Resume(resume) => with_worker(resume.run()),
         Command::Stops(stops) => with_worker(stops.run()),

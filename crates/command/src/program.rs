@@ -12,14 +12,10 @@ pub enum Program {
 }
 
 /// Shorter names that people try, with the commands that they mean.
-const ALIASES: [(&[&str], Program, &str); 7] = [
+const ALIASES: [(&[&str], Program, &str); 3] = [
     (&["explain"], Program::Ctl, "policy explain"),
     (&["invite"], Program::Server, "passkeys invite"),
-    (&["lift-denial"], Program::Ctl, "approval lift-denial"),
     (&["receipt", "check"], Program::Ctl, "verify"),
-    (&["report-result"], Program::Ctl, "approval report-result"),
-    (&["revoke"], Program::Ctl, "approval revoke"),
-    (&["withdraw"], Program::Ctl, "approval withdraw"),
 ];
 
 impl Program {
@@ -55,11 +51,32 @@ impl Program {
                 ("Get started", &["connect", "login", "logout", "status", "completions", "man"]),
                 (
                     "Decide",
-                    &["pending", "show", "approve", "deny", "approval", "stop", "resume", "stops"],
+                    &[
+                        "pending",
+                        "show",
+                        "approve",
+                        "deny",
+                        "revoke",
+                        "lift-denial",
+                        "stop",
+                        "resume",
+                        "stops",
+                    ],
                 ),
                 (
                     "Gate",
-                    &["require", "run", "hook", "mcp", "proxy", "observed", "policy", "workspace"],
+                    &[
+                        "require",
+                        "run",
+                        "withdraw",
+                        "report-result",
+                        "hook",
+                        "mcp",
+                        "proxy",
+                        "observed",
+                        "policy",
+                        "workspace",
+                    ],
                 ),
                 ("Audit", &["list", "watch", "stats", "verify"]),
             ],
@@ -110,7 +127,7 @@ mod tests {
             (Server, "invite alice", "approval-authority passkeys invite"),
             (Ctl, "serve", "approval-authority serve"),
             (Ctl, "receipt 2233aabb", "approval-authority receipt"),
-            (Ctl, "revoke w1", "approvalctl approval revoke"),
+            (Ctl, "explain", "approvalctl policy explain"),
         ] {
             assert_eq!(pointer(program, typed), Some(format!("{program}: use `{meant}` instead")));
         }

@@ -108,7 +108,7 @@ async fn a_missing_reason_is_asked_for() {
         denying.shows(PROMPT).await;
         denying.types("y\n");
         denying.shows("Reason (shown to the requester): ").await;
-        let mut revoking = alice.types(&["approval", "revoke", "w2"]);
+        let mut revoking = alice.types(&["revoke", "w2"]);
         revoking.shows("Delete workspace w2\r\nReason to revoke it: ").await;
         for mut terminal in [denying, revoking] {
             terminal.types(reason);
@@ -121,7 +121,7 @@ async fn a_missing_reason_is_asked_for() {
         assert_eq!((closed.state(), closed.close_reason.as_str()), (expected, "still needed"));
     }
 
-    let piped = alice.runs(&["approval", "revoke", "w2"]).await;
+    let piped = alice.runs(&["revoke", "w2"]).await;
     assert_eq!(piped.code, Some(2), "{piped:?}");
     assert!(piped.err.contains("add --reason"), "{piped:?}");
 }
@@ -167,7 +167,7 @@ async fn late_denial_says_that_it_was_not_recorded_and_how_to_revoke() {
     during_prompt.shows(PROMPT).await;
     server.caller("bob").await.approve(&approval.id).await;
     during_prompt.types("y\n");
-    let revoke = format!("approvalctl approval revoke {}", approval.id);
+    let revoke = format!("approvalctl revoke {}", approval.id);
     for terminal in [during_prompt, alice.types(&deny(&approval.id)), alice.types(&deny("w1"))] {
         let (code, screen) = terminal.ends().await;
         let screen = screen.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -226,7 +226,7 @@ async fn several_ids_are_reported_one_by_one_and_the_first_failure_sets_the_exit
     assert_eq!(ran.out.matches("approved: ").count(), 2, "{ran:?}");
     assert!(ran.err.contains(&format!("{nobody}: no such approval")), "{ran:?}");
 
-    let revoked = ["approval", "revoke", &one.id, short(&two), "--reason", "the wrong ones"];
+    let revoked = ["revoke", &one.id, short(&two), "--reason", "the wrong ones"];
     let ran = Person::of("bob", server.address).runs(&revoked).await;
     assert_eq!((ran.code, ran.out.matches("revoked: ").count()), (Some(0), 2), "{ran:?}");
 }
@@ -261,10 +261,10 @@ async fn the_requester_withdraws_a_pending_request() {
     let (_database, server) = TestServer::new().await;
     let approval = pending(&server, "w1").await;
     let backend = Person::of("backend", server.address);
-    let part = backend.runs(&["approval", "withdraw", short(&approval)]).await;
+    let part = backend.runs(&["withdraw", short(&approval)]).await;
     assert_eq!(part.code, Some(5), "{part:?}");
     assert!(part.err.contains("use the full id"), "{part:?}");
-    let ran = backend.runs(&["approval", "withdraw", &approval.id, "--reason", "not needed"]).await;
+    let ran = backend.runs(&["withdraw", &approval.id, "--reason", "not needed"]).await;
     assert_eq!(ran.code, Some(0), "{ran:?}");
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
     let viewer = server.caller("viewer").await;

@@ -62,7 +62,7 @@ async fn each_outcome_has_its_exit_code() {
         (5, "viewer", &approve, "someone else has to decide"),
         (5, "alice", &["approve", &own, "--request-hash", &own_hash], "someone else"),
         (6, "alice", &too_late, "already denied"),
-        (6, "alice", &["approval", "revoke", &open.id, "--reason", "x"], "it is pending"),
+        (6, "alice", &["revoke", &open.id, "--reason", "x"], "it is pending"),
     ];
     for (code, subject, arguments, words) in table {
         let ran = Person::of(subject, server.address).runs(arguments).await;
@@ -174,7 +174,7 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
     }
     // As when the answer to the first is lost, and the command asks again.
     for message in ["revoked: ", "revoked already: "] {
-        let revoked = alice.runs(&["approval", "revoke", &one.id, "--reason", "x"]).await;
+        let revoked = alice.runs(&["revoke", &one.id, "--reason", "x"]).await;
         assert_eq!(revoked.code, Some(0), "{revoked:?}");
         assert!(revoked.out.starts_with(message), "{revoked:?}");
     }
@@ -184,17 +184,17 @@ async fn repeating_a_decision_succeeds_unless_it_has_been_undone() {
 
     let backend = Person::of("backend", server.address);
     let backend_2 = Person::of("backend-2", server.address);
-    let others = backend_2.runs(&["approval", "withdraw", &two.id]).await;
+    let others = backend_2.runs(&["withdraw", &two.id]).await;
     assert_eq!(others.code, Some(1), "it is not there for those that did not ask: {others:?}");
-    let unasked = alice.runs(&["approval", "withdraw", &two.id]).await;
+    let unasked = alice.runs(&["withdraw", &two.id]).await;
     assert_eq!(unasked.code, Some(5), "{unasked:?}");
     assert!(unasked.err.contains("only the requester can withdraw it"), "{unasked:?}");
     for message in ["withdrawn: ", "withdrawn already: "] {
-        let withdrawn = backend.runs(&["approval", "withdraw", &two.id]).await;
+        let withdrawn = backend.runs(&["withdraw", &two.id]).await;
         assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
         assert!(withdrawn.out.starts_with(message), "{withdrawn:?}");
     }
-    let other = backend.runs(&["approval", "withdraw", &one.id]).await;
+    let other = backend.runs(&["withdraw", &one.id]).await;
     assert_eq!(other.code, Some(6), "{other:?}");
 }
 

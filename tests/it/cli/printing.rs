@@ -39,7 +39,7 @@ async fn json_output_follows_the_proto_schema() {
     let reason = ["--reason", "agreed", "--request-hash", &approval.request_hash, "-o", "json"];
     let decided = alice.runs(&[&["approve", &approval.id], &reason[..]].concat()).await;
     assert_snapshot!("approve_json", decided.out);
-    let revoke = ["approval", "revoke", &approval.id, "--reason", "the wrong one", "-o", "json"];
+    let revoke = ["revoke", &approval.id, "--reason", "the wrong one", "-o", "json"];
     let revoked = alice.runs(&revoke).await;
     assert!(revoked.out.contains(r#""state": "APPROVAL_STATE_REVOKED""#), "{revoked:?}");
     let ask = ["require", "w1", "list_secrets", "-o", "json"];
@@ -96,7 +96,7 @@ async fn show_prints_the_operation_before_the_ids() {
 
     // The end of a closed approval matters most.
     server.caller("bob").await.approve(&approval.id).await;
-    alice.runs(&["approval", "revoke", &approval.id, "--reason", "the wrong one"]).await;
+    alice.runs(&["revoke", &approval.id, "--reason", "the wrong one"]).await;
     let shown = alice.runs(&["show", &approval.id]).await.out;
     assert_snapshot!("show_revoked", shown);
     let listed = alice.runs(&["list"]).await.out;
@@ -146,9 +146,9 @@ async fn all_pages_of_a_list_are_read() {
     let listed = alice.runs(&["list", "--output", "json"]).await.out;
     let listed: serde_json::Value = serde_json::from_str(&listed).expect("JSON");
     let id = |at: usize| listed["approvals"][at]["id"].as_str().expect("an id")[28..].to_owned();
-    let found = alice.runs(&["approval", "revoke", &id(0), "--reason", "x"]).await;
+    let found = alice.runs(&["revoke", &id(0), "--reason", "x"]).await;
     assert!(found.err.contains("it is pending"), "{found:?}");
-    let too_old = alice.runs(&["approval", "revoke", &id(509), "--reason", "x"]).await;
+    let too_old = alice.runs(&["revoke", &id(509), "--reason", "x"]).await;
     assert!(too_old.err.contains("any of the newest 500"), "{too_old:?}");
 }
 

@@ -91,12 +91,11 @@ async fn each_error_reason_has_its_exit_code() {
     let another = ["approve", &one.id, "--request-hash", &own.request_hash];
     let approve_own = ["approve", &own.id, "--request-hash", &own.request_hash];
     let confirm = ["approve", &confirmed.id, "--request-hash", &confirmed.request_hash];
-    let revoke = ["approval", "revoke", &one.id, "--reason", "a slip"];
-    let lift = ["approval", "lift-denial", &one.id, "--reason", "a slip"];
+    let revoke = ["revoke", &one.id, "--reason", "a slip"];
+    let lift = ["lift-denial", &one.id, "--reason", "a slip"];
     let second = ["require", "w1", "delete_workspace", "--context", r#"{"another":1}"#];
     let in_prod = ["require", "prod", "delete_workspace"];
-    let settle =
-        ["approval", "report-result", &one.id, "--result", "failed", "--reason", "it is there"];
+    let settle = ["report-result", &one.id, "--result", "failed", "--reason", "it is there"];
     runs.run_cases(&[
         (Reason::FieldInvalid, 2, "alice", &["pending", "--action", "No"], "request is invalid"),
         (Reason::Unauthenticated, 4, "nobody", &["pending"], "a valid credential is required"),

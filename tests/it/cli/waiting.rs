@@ -27,7 +27,7 @@ async fn long_wait_ends_with_its_own_request() {
     let mut job = backend.types(&ASK);
     job.shows("waiting: ").await;
     let id = newest_id(&alice).await;
-    let withdrawn = backend.runs(&["approval", "withdraw", &id, "--reason", "cancelled"]).await;
+    let withdrawn = backend.runs(&["withdraw", &id, "--reason", "cancelled"]).await;
     assert_eq!(withdrawn.code, Some(0), "{withdrawn:?}");
     let (code, screen) = job.ends().await;
     assert!(code == Some(6) && screen.contains("is now withdrawn"), "{code:?}: {screen}");

@@ -124,7 +124,7 @@ async fn a_watch_has_colours_escapes_text_and_resumes_after_a_cursor() {
         next.contains("approved") && next.contains("by tokens:alice: \"as discussed\""),
         "{next}"
     );
-    let revoke = ["approval", "revoke", &one, "--reason", "a slip"];
+    let revoke = ["revoke", &one, "--reason", "a slip"];
     assert_eq!(Person::of("bob", server.address).runs(&revoke).await.code, Some(0));
     let last = after.line().await;
     assert!(last.contains("revoked") && last.contains("by tokens:bob: \"a slip\""), "{last}");

@@ -127,7 +127,7 @@ async fn report(authority: &Authority, approval: &Approval, ending: &Ending) {
     if let Err(error) = authority.gate.report_result(request).await {
         print_stderr(&format!(
             "approvalctl: warning: cannot report the result of {}: {}; report it with \
-             `approvalctl approval report-result`",
+             `approvalctl report-result`",
             Visible(&approval.id),
             CommandFailure::from(error).message()
         ));

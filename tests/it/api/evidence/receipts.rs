@@ -74,7 +74,7 @@ async fn approval_that_was_given_back_has_a_receipt_and_passes_the_audit() {
     let server = site.server().await;
     let approval = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
     server.caller("alice").await.approve(&approval).await;
-    let withdraw = ["approval", "withdraw", &approval, "--reason", "not needed"];
+    let withdraw = ["withdraw", &approval, "--reason", "not needed"];
     let ran = Person::of("backend", server.address).runs(&withdraw).await;
     assert!(ran.out.starts_with("withdrawn: "), "{ran:?}");
     site.until_signed().await;
