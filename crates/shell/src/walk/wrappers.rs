@@ -11,37 +11,26 @@ use crate::{
 /// The options of `ssh` that take a value.
 const SSH_VALUE_OPTIONS: &str = "BbcDEeFIiJLlmOoPpQRSWw";
 
-/// Splits the arguments of `approvalctl` into its own and the command that it runs, if any. The
-/// rules apply to that command, because the agent can choose an action that needs no approval.
-fn split_gated_command<'a, 'w>(
+/// Splits the arguments of `approvalctl` into its own and the commands that it may run: the one
+/// after `--`, and any known command after a word that the shell could expand to `--`. The rules
+/// apply to those commands, because the agent can choose an action that needs no approval.
+fn split_gated_commands<'a, 'w>(
     program: &str,
     arguments: &'a [&'w Word],
-) -> (&'a [&'w Word], &'a [&'w Word]) {
-    if program == "approvalctl"
-        && arguments.first().is_some_and(|first| !matches!(first.as_str(), "require" | "hook"))
-        && let Some(dashes) = arguments.iter().position(|word| word.as_str() == "--")
-    {
-        return (&arguments[..dashes], &arguments[dashes + 1..]);
-    }
-    (arguments, &[])
-}
-
-/// The known commands that `approvalctl` would run if the shell expanded the word before them to
-/// `--`.
-fn commands_after_expansions<'a, 'w>(
-    program: &str,
-    arguments: &'a [&'w Word],
-) -> Vec<&'a [&'w Word]> {
+) -> (&'a [&'w Word], Vec<&'a [&'w Word]>) {
+    let subcommand = match (program, arguments) {
+        ("approvalctl", [first, ..]) if !matches!(first.as_str(), "require" | "hook") => first,
+        _ => return (arguments, Vec::new()),
+    };
+    let dashes = arguments.iter().position(|word| word.as_str() == "--");
+    let own = &arguments[..dashes.unwrap_or(arguments.len())];
     let may_expand = |word: &Word| !word.text.is_literal() || word.as_str().contains('{');
-    let may_run = |first: &&Word| matches!(first.as_str(), "run" | "mcp") || may_expand(first);
-    if program != "approvalctl" || !arguments.first().is_some_and(may_run) {
-        return Vec::new();
-    }
-    let own = arguments.windows(2).take_while(|pair| pair[0].as_str() != "--");
-    let starts_command =
-        |pair: &[&Word]| may_expand(pair[0]) && rules::is_named(&program_name(pair[1].as_str()));
-    let starts = own.enumerate().filter(|(_, pair)| starts_command(pair));
-    starts.map(|(at, _)| &arguments[at + 1..]).collect()
+    let may_run = matches!(subcommand.as_str(), "run" | "mcp") || may_expand(subcommand);
+    let after_expansions = (1..own.len()).filter(|&at| {
+        may_run && may_expand(own[at - 1]) && rules::is_named(&program_name(own[at].as_str()))
+    });
+    let after_dashes = dashes.map(|at| at + 1).filter(|&at| at < arguments.len());
+    (own, after_expansions.chain(after_dashes).map(|at| &arguments[at..]).collect())
 }
 
 impl Walker<'_, '_> {
@@ -82,11 +71,8 @@ impl Walker<'_, '_> {
             _ if interprets => self.search(Wrapper::Interpreter, call, words, context),
             _ if call.matches(&LOCAL) => self.search(Wrapper::Local, call, words, context),
             program if rules::is_known(program) => {
-                for command in commands_after_expansions(program, arguments) {
-                    self.run(command, &context.deeper()?)?;
-                }
-                let (arguments, command) = split_gated_command(program, arguments);
-                if !command.is_empty() {
+                let (arguments, commands) = split_gated_commands(program, arguments);
+                for command in commands {
                     self.run(command, &context.deeper()?)?;
                 }
                 if !context.may_be_other_code {
