@@ -99,7 +99,7 @@ fn draft_without_a_description_has_one_action_for_each_write() {
     assert!(draft.text.lines().count() <= 51, "{}", draft.text);
     let target = "/repos/agent/demo?force=1&token=s3cret";
     let request = HttpRequest { method: "DELETE", target, ..Default::default() };
-    assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo(force: 1, token: …) on shop");
+    assert_eq!(title(&draft, &request), "DELETE /repos/agent/demo?force=1&token=… on shop");
 }
 
 #[test]

@@ -352,15 +352,18 @@ mod tests {
         assert_eq!(
             render("/a", &format!("token=hidden {}&force=yes&abareandlongsecret", "0f".repeat(16))),
             [
-                "DELETE /a(token: …, force: yes, abareandlongsecret: \"\") on w1",
-                "DELETE /a(force: …, token: …, …) on w1",
+                "DELETE /a?token=…&force=yes&abareandlongsecret=\"\" on w1",
+                "DELETE /a?force=…&token=…&… on w1",
                 "… on w1"
             ]
         );
+        for imitation in ["id=7%26dry_run%3D1", "dry_run%3D1%26id=7", "a=%23&b=%2526"] {
+            assert_eq!(render("/a", imitation)[0], format!("DELETE /a?{imitation} on w1"));
+        }
         let path = "/deep".repeat(30);
         let [padded, ..] = render(&path, &"x=1&".repeat(500));
         assert!(
-            padded.starts_with(&format!("DELETE {path}(x: 1")) && padded.len() < 240,
+            padded.starts_with(&format!("DELETE {path}?x=1")) && padded.len() < 240,
             "{padded}"
         );
         assert_eq!(render("/a on dev.\n", "")[0], "DELETE \"/a on dev.↵\" on w1");
@@ -384,7 +387,7 @@ mod tests {
             ),
             (
                 json!({"method": "PUT", "path": "/a", "query": "id=1&file=x"}),
-                ["PUT /a(file: x, id: 1)", "PUT /a(file: …, id: …)"],
+                ["PUT /a?file=x&id=1", "PUT /a?file=…&id=…"],
             ),
             (json!({"method": "PUT", "path": "/a", "body": body}), ["PUT /a"; 2]),
         ] {

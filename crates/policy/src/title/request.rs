@@ -1,5 +1,5 @@
-//! `{request}` in a title. Queries, gRPC calls, GraphQL fields and tools all read as
-//! `name(path.to.field: value, …)`.
+//! `{request}` in a title. An HTTP request reads as `DELETE /path?field=value&…`. gRPC calls,
+//! GraphQL fields and tools read as `name(path.to.field: value, …)`.
 
 use std::collections::BTreeSet;
 
@@ -72,6 +72,10 @@ impl RequestLine {
         };
         let named = Arguments::from_context(named.filter(|_| detail == Detail::All));
         let Arguments { fields, has_more } = self.arguments(&named);
+        let is_query = self.field.is_empty() && self.tool.is_empty() && !self.is_grpc();
+        let escape = if is_query { escape_separators } else { str::to_owned };
+        let separator = if is_query { "=" } else { ": " };
+        let pair = |path: &str, value: &str| format!("{}{separator}{value}", name(&escape(path)));
         let mut shown: Vec<String> = match detail {
             Detail::All => {
                 let argument = |(path, value): &Field| {
@@ -80,32 +84,37 @@ impl RequestLine {
                     } else if value.is_empty() {
                         "\"\"".to_owned()
                     } else {
-                        abbreviate(value, MAX_VALUE_CHARS, name)
+                        abbreviate(&escape(value), MAX_VALUE_CHARS, name)
                     };
-                    format!("{}: {value}", name(path))
+                    pair(path, &value)
                 };
                 fields.iter().take(MAX_ARGUMENTS).map(argument).collect()
             }
             Detail::Message | Detail::Workspace => {
                 let target = format!("?{}", self.query);
                 let names = field_names(&HttpRequest { target: &target, ..HttpRequest::default() });
-                names
-                    .query
-                    .iter()
-                    .take(MAX_ARGUMENTS)
-                    .map(|field| format!("{}: {OMITTED}", name(field)))
-                    .collect()
+                names.query.iter().take(MAX_ARGUMENTS).map(|field| pair(field, OMITTED)).collect()
             }
         };
         if has_more || shown.len() < fields.len() {
             shown.push(OMITTED.to_owned());
         }
-        if shown.is_empty() { subject } else { format!("{subject}({})", shown.join(", ")) }
+        if shown.is_empty() {
+            subject
+        } else if is_query {
+            format!("{subject}?{}", shown.join("&"))
+        } else {
+            format!("{subject}({})", shown.join(", "))
+        }
+    }
+
+    fn is_grpc(&self) -> bool {
+        self.content_type.starts_with("application/grpc")
     }
 
     /// Arguments that the policy names come first, followed by those that look like a target.
     fn arguments(&self, named: &Arguments) -> Arguments {
-        let is_grpc = self.content_type.starts_with("application/grpc");
+        let is_grpc = self.is_grpc();
         let mut arguments = Arguments::default();
         match json::written(if is_grpc { &self.body } else { &self.arguments }.as_bytes()) {
             Ok(value) if value.get() == "{}" => {}
@@ -132,6 +141,12 @@ impl RequestLine {
         });
         arguments
     }
+}
+
+/// Encodes the separators in a query's decoded name or value, so that it cannot imitate another
+/// field, as `a&dry_run=1` would.
+fn escape_separators(text: &str) -> String {
+    text.replace('%', "%25").replace('&', "%26").replace('=', "%3D").replace('#', "%23")
 }
 
 #[derive(Default)]

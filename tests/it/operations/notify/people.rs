@@ -104,10 +104,10 @@ async fn message_shows_the_path_of_a_request_but_no_values_of_its_query() {
     let held = backend.ask(request_with("w1", "write", context)).await.expect("held");
     let requested = chat.next().await.json().to_string();
     let denied = server.caller("alice").await.deny(&id(&held)).await;
-    assert_eq!(denied.title, "DELETE /a(pin: s3cret) on w1");
+    assert_eq!(denied.title, "DELETE /a?pin=s3cret on w1");
     for message in [requested, chat.next().await.json().to_string()] {
         assert!(
-            message.contains("DELETE /a(pin: …) on w1") && !message.contains("s3cret"),
+            message.contains("DELETE /a?pin=… on w1") && !message.contains("s3cret"),
             "{message}"
         );
     }
