@@ -306,6 +306,15 @@ pub fn requester_with(approval: &Approval, name: fn(&str) -> String) -> String {
     }
 }
 
+/// Whether the title ends with `for bob`, because the request is for Bob in his own workspace. A
+/// row of a list then need not repeat that after the principal.
+pub fn title_names_user(approval: &Approval) -> bool {
+    let user = &approval.on_behalf_of;
+    approval.erase_time.is_none()
+        && approval.workspace_id == *user
+        && approval.title.ends_with(&format!(" for {}", quoted(user)))
+}
+
 /// A warning about recent denials of the same workspace and action. Empty if there were none.
 pub fn denials(approval: &Approval) -> String {
     let times = match approval.recent_denials {

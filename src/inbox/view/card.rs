@@ -19,6 +19,7 @@ use approval_policy::{
     title::{Title, words},
     unshown::Unshown,
 };
+use askama::filters::HtmlSafeOutput;
 use jiff::{SignedDuration, Timestamp};
 use prost_types::Timestamp as ProtoTimestamp;
 
@@ -197,6 +198,15 @@ impl Card {
             title: summary.title.clone(),
             summary,
             buttons,
+        }
+    }
+
+    /// The requester for a row of a list, without a user whom the title has just named.
+    pub(in crate::inbox) fn short_requester(&self) -> Html {
+        if display::title_names_user(&self.summary) {
+            sentence(&text::requester(&self.summary.requested_by, ""))
+        } else {
+            HtmlSafeOutput(self.requester.0.clone())
         }
     }
 

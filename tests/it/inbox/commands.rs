@@ -47,6 +47,25 @@ async fn page_and_terminal_name_and_mark_the_dangerous_commands() {
 }
 
 #[tokio::test]
+async fn row_names_its_user_once() {
+    let site = Site::with_policy(POLICY).await;
+    for (workspace, user) in [("bob", "bob"), ("prod", "sam")] {
+        let mut request = run("dropdb a");
+        request.workspace_id = workspace.to_owned();
+        request.on_behalf_of = user.to_owned();
+        site.ask(request).await;
+    }
+    let page = Reader::new(&site, "alice", &["approvers"]).await.read("/").await;
+    let page = page.replace("<bdi>", "").replace("</bdi>", "");
+    check(&page, &["/srv, for bob", "backend for sam"], &["backend for bob"]);
+    for command in ["pending", "list"] {
+        let listed = Person::of("alice", site.process.address).runs(&[command]).await.out;
+        check(&listed, &["/srv, for bob"], &["backend for bob"]);
+        check(&listed, &["backend for sam"], &[]);
+    }
+}
+
+#[tokio::test]
 async fn insights_count_commands_by_rule() {
     let site = Site::with_policy(POLICY).await;
     let bob = site.process.caller("bob").await;

@@ -13,7 +13,7 @@ use approval_client::proto::{
 use approval_display as display;
 use approval_display::{
     record::{self, HistoryRecord},
-    requester, short_id,
+    short_id,
 };
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
@@ -270,6 +270,14 @@ fn grouped(approvals: &[Approval], is_abridged: bool, listing: &Listing) -> Stri
         groups::marked(&group).into_iter().map(line).collect()
     };
     all.into_iter().map(text).collect()
+}
+
+fn requester(approval: &Approval) -> String {
+    if display::title_names_user(approval) {
+        quoted(&approval.requested_by)
+    } else {
+        display::requester(approval)
+    }
 }
 
 /// The operation, the time left, the requester and the reason.
