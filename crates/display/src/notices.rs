@@ -44,11 +44,11 @@ impl Notice {
         }
     }
 
-    /// The whole message, with a time such as `21:04 UTC on 3 Dec`.
+    /// The whole message, with a time such as `21:04 UTC on 3 Dec 2026`.
     pub fn text(&self, zone: TimeZone) -> String {
         let time = self.time.and_then(|time| jiff::Timestamp::from_second(time.seconds).ok());
         let time = time
-            .map(|time| time.to_zoned_datetime(zone).strftime("%H:%M %Z on %-d %b").to_string());
+            .map(|time| time.to_zoned_datetime(zone).strftime("%H:%M %Z on %-d %b %Y").to_string());
         format!("{}{}{}", self.before, time.unwrap_or_default(), self.after)
     }
 }
@@ -291,5 +291,16 @@ pub fn beyond_budget(excess: &BudgetExcess) -> Notice {
         time,
         after: ".".to_owned(),
         is_warning: true,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_of_a_notice_has_its_year() {
+        let text = erased(Timestamp::default()).text(TimeZone::UTC);
+        assert!(text.ends_with("at 00:00 UTC on 1 Jan 1970."), "{text}");
     }
 }
