@@ -32,6 +32,8 @@ pub enum Flag {
     NeedsBody,
     /// The check has failed, but may have consumed an approval.
     OutcomeUnknown,
+    /// The approved request calls an MCP tool, so its HTTP status does not show a success.
+    ToolCall,
     /// The request may open a WebSocket.
     WebSocket,
 }
@@ -44,6 +46,7 @@ impl Flag {
             Self::MayWait => "may_wait",
             Self::NeedsBody => "needs_body",
             Self::OutcomeUnknown => "outcome_unknown",
+            Self::ToolCall => "tool_call",
             Self::WebSocket => "websocket",
         }
     }

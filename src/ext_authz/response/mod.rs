@@ -189,7 +189,11 @@ impl Pass {
             headers.push(header(APPROVAL_ID_HEADER, &approval.id));
             fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
             fields.extend(self.is_exclusive.then(|| Flag::Exclusive.entry()));
-            fields.extend(matches!(format, ResponseFormat::Graphql).then(|| Flag::Graphql.entry()));
+            fields.extend(match format {
+                ResponseFormat::Graphql => Some(Flag::Graphql.entry()),
+                ResponseFormat::JsonRpc(_) => Some(Flag::ToolCall.entry()),
+                ResponseFormat::Http(..) | ResponseFormat::Grpc(_) => None,
+            });
         }
         if self.may_upgrade {
             removed.retain(|name| name != UPGRADE_HEADER);

@@ -68,13 +68,22 @@ pub(super) enum Checked {
         changes: OkHttpResponse,
         approval: ConsumedApproval,
         is_exclusive: bool,
-        is_graphql: bool,
+        kind: CallKind,
     },
     /// The request may wait for the decision about this approval.
     Pending(Uuid),
     /// The headers of a gRPC call are not enough for a decision.
     NeedsBody,
     Rejected(Rejection),
+}
+
+/// What the authority found in an approved request's body. It decides how the response is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallKind {
+    /// HTTP or gRPC.
+    Plain,
+    Graphql,
+    Tool,
 }
 
 impl Checker {
@@ -187,13 +196,19 @@ impl Checker {
 const INVALID_ANSWER: &str = "the authority gave no valid answer";
 
 fn read(response: CheckResponse) -> Checked {
-    let [may_upgrade, is_exclusive, may_wait, is_graphql] =
-        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait, Flag::Graphql]
-            .map(|flag| flag.is_set(&response));
+    let [may_upgrade, is_exclusive, may_wait] =
+        [Flag::WebSocket, Flag::Exclusive, Flag::MayWait].map(|flag| flag.is_set(&response));
+    let kind = if Flag::Graphql.is_set(&response) {
+        CallKind::Graphql
+    } else if Flag::ToolCall.is_set(&response) {
+        CallKind::Tool
+    } else {
+        CallKind::Plain
+    };
     match Decision::from(response) {
         Decision::Pass(changes, None) => Checked::Allowed { changes, may_upgrade },
         Decision::Pass(changes, Some(approval)) => {
-            Checked::Approved { changes, approval, is_exclusive, is_graphql }
+            Checked::Approved { changes, approval, is_exclusive, kind }
         }
         Decision::Reject(denied) => match approval_id(&denied.headers) {
             Some(approval) if may_wait => Checked::Pending(approval),

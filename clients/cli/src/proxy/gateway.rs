@@ -18,7 +18,7 @@ use tonic::codegen::Bytes;
 use uuid::Uuid;
 
 use super::{
-    check::{Checked, Checker},
+    check::{CallKind, Checked, Checker},
     client::{Busy, Client},
     graphql::Answer,
     grpc,
@@ -173,11 +173,10 @@ impl Gateway {
                 exchange.request.apply(changes, may_upgrade);
                 Step::Forward(exchange)
             }
-            Checked::Approved { changes, approval, is_exclusive, is_graphql } => {
+            Checked::Approved { changes, approval, is_exclusive, kind } => {
                 exchange.request.apply(changes, false);
                 // Boxed, so that other requests need no memory for it.
-                return Box::pin(self.execute(*exchange, approval, is_exclusive, is_graphql, next))
-                    .await;
+                return Box::pin(self.execute(*exchange, approval, is_exclusive, kind, next)).await;
             }
             Checked::Pending(approval) => {
                 exchange.record.outcome = RejectionKind::Pending.label().into();
@@ -230,12 +229,13 @@ impl Gateway {
         Exchange { mut request, mut record, client, .. }: Exchange,
         approval: ConsumedApproval,
         is_exclusive: bool,
-        is_graphql: bool,
+        kind: CallKind,
         next: oneshot::Sender<Step>,
     ) {
         (record.outcome, record.approval) = (record::APPROVED.into(), Some(approval.id));
         let has_left = next.is_closed() || request.body.is_complete() && client.has_disconnected();
         let is_grpc = record.grpc_type.is_some();
+        let is_graphql = kind == CallKind::Graphql;
         let mut sent = if self.closing.is_cancelled() {
             Err(Failure::NotSent("the proxy is shutting down"))
         } else if has_left {
@@ -276,6 +276,7 @@ impl Gateway {
                 let ending = self.closing.run_until_cancelled(watcher.ending()).await;
                 BackendOutcome::Grpc(status, ending.unwrap_or_default())
             }
+            (Ok(status), None) if kind == CallKind::Tool => BackendOutcome::Tool(status),
             (Ok(status), None) => BackendOutcome::Http(status),
             (Err(failure), _) => BackendOutcome::Failure(failure),
         };

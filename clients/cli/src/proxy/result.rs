@@ -13,6 +13,8 @@ pub(super) enum BackendOutcome {
     /// A gRPC response has the status 200, whatever its result is.
     Grpc(StatusCode, Ending),
     Graphql(StatusCode, Answer),
+    /// An MCP server also returns its errors with the status 200.
+    Tool(StatusCode),
     Failure(Failure),
 }
 
@@ -23,7 +25,10 @@ impl BackendOutcome {
         // replace only an unknown result.
         let refused = if is_exclusive { OperationResult::Failed } else { OperationResult::Unknown };
         Some(match self {
-            Self::Http(status) => {
+            Self::Tool(status) if status.is_success() => {
+                (OperationResult::Unknown, format!("HTTP {status}, the tool's result was not read"))
+            }
+            Self::Http(status) | Self::Tool(status) => {
                 let result = match status.as_u16() {
                     200..300 => OperationResult::Succeeded,
                     400..500 => refused,

@@ -209,3 +209,40 @@ async fn success_reads_as_the_backends_answer_and_a_location_around_the_proxy_is
     let shown = crate::cli::Person::of("alice", scene.server.address).runs(&["show", &id]).await;
     assert!(shown.out.contains("result: the backend answered OK"), "{shown:?}");
 }
+
+#[tokio::test]
+async fn tool_call_never_succeeds_by_its_http_status() {
+    let tools = r#"
+        [backends.api.mcp]
+        path = "/mcp"
+
+        [[backends.api.tools]]
+        tool = "wipe"
+        action = "delete_workspace"
+        workspace_id = "w1""#;
+    let scene = Scene::with(&(policy_text() + tools + "\n"), "").await;
+    let backend = RawBackend::start().await;
+    let proxy = scene.proxy_to(backend.address(), &["--user", "agent"]).await;
+    let call = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"wipe"}}"#;
+    let send = || proxy.send("POST /mcp", &[("content-type", "application/json")], call);
+    let tool_error = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[],"isError":true}}"#;
+    let rpc_error = r#"{"jsonrpc":"2.0","id":1,"error":{"code":-32603,"message":"no"}}"#;
+    for (status, body, expected) in [
+        ("200 OK", tool_error, proto::OperationResult::Unknown),
+        ("200 OK", rpc_error, proto::OperationResult::Unknown),
+        ("202 Accepted", "", proto::OperationResult::Unknown),
+        ("404 Not Found", "", proto::OperationResult::Failed),
+    ] {
+        send().await;
+        let id = scene.alice.list(Default::default()).await.unwrap().approvals.remove(0).id;
+        scene.alice.approve(&id).await;
+        let respond = async {
+            let (mut running, _) = backend.accept(call).await;
+            let length = body.len();
+            let response = format!("HTTP/1.1 {status}\r\ncontent-length: {length}\r\n\r\n{body}");
+            running.write_all(response.as_bytes()).await.unwrap();
+        };
+        let (answer, ()) = tokio::join!(send(), respond);
+        assert_eq!((answer.body.as_str(), scene.result(&id).await), (body, expected), "{status}");
+    }
+}
