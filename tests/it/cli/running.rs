@@ -98,6 +98,7 @@ async fn exit_code_and_result_say_how_the_command_ended() {
     for (argv, expected, result, message) in [
         (vec!["sh", "-c", "exit 3"], 8, OperationResult::Failed, "exit code 3"),
         (vec!["sh", "-c", "kill -KILL $$"], 9, OperationResult::Unknown, "SIGKILL"),
+        (vec!["sh", "-c", "exit 137"], 9, OperationResult::Unknown, "as after a signal"),
         (vec![broken.to_str().unwrap()], 1, OperationResult::Failed, "did not run"),
     ] {
         let mut job = Terminal::start(job(server.address, WAITING, &argv));

@@ -29,9 +29,9 @@ files that matter in --context.
 The command gets the standard streams, signals and the environment, except \
 APPROVAL_AUTHORITY_TOKEN and APPROVAL_AUTHORITY_TOKEN_FILE. approvalctl prints only to stderr.
 
-The exit code is 0 if the command succeeded, 8 if it failed with any code, and 9 if a signal \
-ended it. Codes 1 to 7 mean that it did not run, such as 3 while the request is pending, and 5 if \
-it was denied.
+The exit code is 0 if the command succeeded, and 8 if it failed with any code. It is 9 if a \
+signal ended it or it failed after one, so that its result is unknown. Codes 1 to 7 mean that it \
+did not run, such as 3 while the request is pending, and 5 if it was denied.
 
 Examples:
   approvalctl run --wait 30m w1 delete_workspace -- ./delete w1

@@ -6,6 +6,7 @@
 //! which only the foreground group can read. In that case, we don't forward the keyboard's signals.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     future::poll_fn,
     io,
@@ -64,7 +65,10 @@ impl Ending {
     }
 }
 
-pub(super) struct Signals(Vec<(Signal, unix::Signal)>);
+pub(super) struct Signals {
+    listeners: Vec<(Signal, unix::Signal)>,
+    received: BTreeSet<Signal>,
+}
 
 impl Signals {
     /// From now on, the forwarded signals no longer end this process.
@@ -74,19 +78,28 @@ impl Signals {
         for signal in FORWARDED_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)) {
             listeners.push((signal, unix::signal(SignalKind::from_raw(signal as i32))?));
         }
-        Ok(Self(listeners))
+        Ok(Self { listeners, received: BTreeSet::new() })
     }
 
     pub(super) async fn recv(&mut self) -> Signal {
         poll_fn(|context| {
-            for (signal, listener) in &mut self.0 {
+            for (signal, listener) in &mut self.listeners {
                 if listener.poll_recv(context).is_ready() {
+                    self.received.insert(*signal);
                     return Poll::Ready(*signal);
                 }
             }
             Poll::Pending
         })
         .await
+    }
+
+    /// All signals so far, including those that [`Self::recv`] has not returned yet.
+    async fn received(&mut self) -> &BTreeSet<Signal> {
+        // The runtime notices signals only while this task is suspended.
+        yield_now().await;
+        while timeout(Duration::ZERO, self.recv()).await.is_ok() {}
+        &self.received
     }
 }
 
@@ -124,9 +137,7 @@ pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
     if terminal.is_none() {
         command.process_group(0);
     }
-    // The runtime notices signals only while this task is suspended.
-    yield_now().await;
-    if let Ok(signal) = timeout(Duration::ZERO, signals.recv()).await {
+    if let Some(&signal) = signals.received().await.first() {
         return Ending::interrupted(signal);
     }
     let mut child = match command.spawn() {
@@ -142,7 +153,13 @@ pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
     match status {
         Ok(status) => match status.code() {
             Some(0) => Ending::Succeeded,
-            Some(code) => Ending::Failed(format!("the command failed with exit code {code}")),
+            Some(code) => match signals.received().await.first() {
+                // OpenTofu catches the signal, and exits with 1 from a half-finished apply.
+                Some(signal) => Ending::Unknown(format!(
+                    "the command exited with code {code} after {signal}, so its result is unknown"
+                )),
+                None => Ending::Failed(format!("the command failed with exit code {code}")),
+            },
             None => Ending::Unknown(format!("the command was ended by {status}")),
         },
         Err(error) => Ending::Unknown(format!("cannot wait for the command: {error}")),
@@ -171,7 +188,8 @@ mod tests {
     async fn signal_just_after_the_permission_prevents_the_start() {
         // Only this signal, so that Ctrl-C still ends the other tests.
         let listener = unix::signal(SignalKind::user_defined1()).unwrap();
-        let mut signals = Signals(vec![(Signal::SIGUSR1, listener)]);
+        let mut signals =
+            Signals { listeners: vec![(Signal::SIGUSR1, listener)], received: BTreeSet::new() };
         raise(Signal::SIGUSR1).unwrap();
         let ending = run(Command::new("true"), &mut signals).await;
         assert!(matches!(ending, Ending::NotStarted(why) if why.contains("SIGUSR1")));

@@ -151,6 +151,21 @@ async fn signal_to_the_jobs_shell_ends_the_wait() {
 
 #[tokio::test]
 #[ignore = "needs OpenTofu"]
+async fn terminated_apply_has_an_unknown_result() {
+    let endless = "echo half way | tr a-z A-Z; while test -e main.tf; do sleep 0.05; done";
+    let pipeline = Pipeline::new(&CONFIGURATION.replace("echo applied >>runs", endless)).await;
+    let mut job = Terminal::start(pipeline.job());
+    job.shows("waiting: ").await;
+    pipeline.alice.approve(&pipeline.newest().await.id).await;
+    job.shows("HALF WAY").await;
+    job.signal(Signal::SIGTERM);
+    let (code, screen) = job.ends().await;
+    assert!(code == Some(9) && screen.contains("code 1 after SIGTERM"), "{code:?}: {screen}");
+    assert_eq!(pipeline.newest().await.result(), OperationResult::Unknown);
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
 async fn newer_deployment_makes_an_older_request_stale() {
     let pipeline = Pipeline::new(CONFIGURATION).await;
     pipeline.exits_with(3).await;
