@@ -34,6 +34,9 @@ const UNGATED: &[&str] = &["w1", "list_secrets"];
 /// The end of a script that waits for signals. It doesn't outlive a failed test.
 const IDLE: &str = "ulimit -c 0; echo ready; while kill -0 $PPID; do sleep 0.05; done";
 
+/// A launcher for a script on a terminal, which has another step after the job.
+const SCRIPT: &[&str] = &["setsid", "--ctty", "bash", "-c", r#""$@"; echo next step"#, "script"];
+
 fn job(server: SocketAddr, options: &[&str], argv: &[&str]) -> Command {
     job_under(&["setsid"], server, options, argv)
 }
@@ -242,7 +245,7 @@ async fn signals_are_forwarded_to_a_separate_process_group() {
     }
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
-    assert_eq!(code, Some(9), "{screen}");
+    assert!(code.is_none() && screen.contains("(SIGTERM)"), "{code:?}: {screen}");
 }
 
 #[tokio::test]
@@ -261,6 +264,37 @@ async fn command_reads_the_terminal_and_gets_ctrl_c_once() {
     job.signal(Signal::SIGTERM);
     let (code, screen) = job.ends().await;
     assert_eq!((code, screen.matches("interrupted").count()), (Some(0), 1), "{screen}");
+}
+
+#[tokio::test]
+async fn ctrl_c_ends_the_calling_script_unless_the_command_succeeds() {
+    let (_database, server) = TestServer::new().await;
+    let alice = server.caller("alice").await;
+    for (trap, result, continues) in [
+        ("-", OperationResult::Unknown, false),
+        ("exit 1", OperationResult::Unknown, false),
+        ("exit 0", OperationResult::Succeeded, true),
+    ] {
+        let argv = ["sh", "-c", &format!("trap '{trap}' INT; {IDLE}")];
+        let mut job = Terminal::start(job_under(SCRIPT, server.address, WAITING, &argv));
+        job.shows("waiting: ").await;
+        alice.approve(&newest(&alice).await.id).await;
+        job.shows("ready\r\n").await;
+        job.types("\x03");
+        let (_, screen) = job.ends().await;
+        assert_eq!(screen.contains("next step"), continues, "{trap}: {screen}");
+        assert_eq!(newest(&alice).await.result(), result, "{trap}: {screen}");
+    }
+}
+
+#[tokio::test]
+async fn ctrl_c_during_the_wait_ends_the_calling_script() {
+    let (_database, server) = TestServer::new().await;
+    let mut job = Terminal::start(job_under(SCRIPT, server.address, WAITING, &["true"]));
+    job.shows("waiting: ").await;
+    job.types("\x03");
+    let (_, screen) = job.ends().await;
+    assert!(screen.contains("did not run") && !screen.contains("next step"), "{screen}");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use approval_client::{
 };
 use clap::Args;
 use serde_json::{Value, json};
+use tokio::process::Command;
 use uuid::Uuid;
 
 use self::process::{Ending, Signals};
@@ -31,7 +32,8 @@ APPROVAL_AUTHORITY_TOKEN and APPROVAL_AUTHORITY_TOKEN_FILE. approvalctl prints o
 
 The exit code is 0 if the command succeeded, and 8 if it failed with any code. It is 9 if a \
 signal ended it or it failed after one, so that its result is unknown. Codes 1 to 7 mean that it \
-did not run, such as 3 while the request is pending, and 5 if it was denied.
+did not run, such as 3 while the request is pending, and 5 if it was denied. After SIGINT, \
+approvalctl ends by that signal instead (130 in a shell), unless the command succeeded.
 
 Examples:
   approvalctl run --wait 30m w1 delete_workspace -- ./delete w1
@@ -54,18 +56,32 @@ impl Run {
         let command = process::prepare(&argv)?;
         let authority = connection.open().await?;
         let mut signals = Signals::listen()?;
-        let approval = tokio::select! {
-            // If both are ready, the approval is consumed and needs a result.
-            biased;
-            permitted = ask(&authority, request) => permitted?,
-            signal = signals.recv() => return Ending::interrupted(signal).into_exit(),
+        let Err(failure) = run_if_allowed(&authority, request, command, &mut signals).await else {
+            return Ok(());
         };
-        let ending = process::run(command, &mut signals).await;
-        if let Some(approval) = approval {
-            report(&authority, &approval, &ending).await;
-        }
-        ending.into_exit()
+        failure.report();
+        signals.end_if_interrupted().await;
+        Err(CommandFailure::already_reported(failure.exit))
     }
+}
+
+async fn run_if_allowed(
+    authority: &Authority,
+    request: RequestArgs,
+    command: Command,
+    signals: &mut Signals,
+) -> Result<(), CommandFailure> {
+    let approval = tokio::select! {
+        // If both are ready, the approval is consumed and needs a result.
+        biased;
+        permitted = ask(authority, request) => permitted?,
+        signal = signals.recv() => return Ending::interrupted(signal).into_exit(),
+    };
+    let ending = process::run(command, signals).await;
+    if let Some(approval) = approval {
+        report(authority, &approval, &ending).await;
+    }
+    ending.into_exit()
 }
 
 fn with_argv(context: Option<Value>, argv: &[String]) -> Result<Value, CommandFailure> {

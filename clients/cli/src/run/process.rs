@@ -11,6 +11,7 @@ use std::{
     future::poll_fn,
     io,
     path::{Path, PathBuf},
+    process,
     task::Poll,
     time::Duration,
 };
@@ -20,6 +21,7 @@ use nix::{
     sys::signal::{Signal, kill, killpg},
     unistd::{AccessFlags, Pid, access, getpgrp, tcgetpgrp},
 };
+use signal_hook::low_level::emulate_default_handler;
 use tokio::{
     process::{Child, Command},
     signal::unix::{self, SignalKind},
@@ -92,6 +94,16 @@ impl Signals {
             Poll::Pending
         })
         .await
+    }
+
+    /// Ends this process by `SIGINT` if it has received one. After an ordinary exit, Bash assumes
+    /// that we have handled Ctrl-C, and continues its script.
+    pub(super) async fn end_if_interrupted(&mut self) {
+        // A container's first process cannot end itself by a signal, and would abort instead.
+        if self.received().await.contains(&Signal::SIGINT) && process::id() != 1 {
+            // It fails only for an unknown signal.
+            let _ = emulate_default_handler(Signal::SIGINT as i32);
+        }
     }
 
     /// All signals so far, including those that [`Self::recv`] has not returned yet.
