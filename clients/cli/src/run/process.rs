@@ -170,6 +170,10 @@ pub(super) async fn run(mut command: Command, signals: &mut Signals) -> Ending {
                 Some(signal) => Ending::Unknown(format!(
                     "the command exited with code {code} after {signal}, so its result is unknown"
                 )),
+                // A shell exits with 128 plus the number of the signal that ended its child.
+                None if Signal::try_from(code - 128).is_ok() => Ending::Unknown(format!(
+                    "the command exited with code {code}, as after a signal, so its result is unknown"
+                )),
                 None => Ending::Failed(format!("the command failed with exit code {code}")),
             },
             None => Ending::Unknown(format!("the command was ended by {status}")),
