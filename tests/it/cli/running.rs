@@ -19,7 +19,7 @@ use super::{Person, Terminal, bare, isolated, run, run_with};
 use crate::{
     clients::rust::{
         Token,
-        fake::{Fake, approved_response},
+        fake::{Fake, LOST, approved_response},
     },
     database::Database,
     harness::{Caller, TestServer},
@@ -205,6 +205,15 @@ async fn command_gets_the_streams_and_the_environment_but_not_the_token() {
     let ran = run_with(command, File::open(&input).unwrap()).await;
     assert_eq!((ran.code, ran.out.as_str()), (Some(0), "input"), "{ran:?}");
     assert_eq!(ran.err, "allowed: no approval is required\nsh kept\n");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn lost_answer_says_that_the_approval_may_be_used() {
+    let fake = Fake::new(|_| Err(tonic::Status::unavailable(LOST))).await;
+    let stderr = assert_exit(fake.address, GATED, 7).await;
+    assert!(stderr.contains("did not run") && stderr.contains("may be used"), "{stderr}");
+    assert!(!stderr.contains("--server"), "{stderr}");
 }
 
 #[tokio::test]

@@ -2,6 +2,7 @@
 
 use approval_api::escape::Visible;
 use approval_client::{
+    Error,
     answer::{self, Answer},
     proto::{Approval, OperationResult, ReportResultRequest},
 };
@@ -19,6 +20,9 @@ use crate::{
 };
 
 mod process;
+
+const NO_ANSWER_ADVICE: &str = "the command did not run. If it was approved, the approval may be \
+    used up, and a rerun then asks again. `approvalctl status` checks the connection";
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -106,6 +110,11 @@ async fn ask(
     let key = Uuid::new_v4().to_string();
     let response = match require(authority, &mut operation, &key, wait).await {
         Ok(response) => response,
+        // Even a refused connection can follow an attempt that consumed the approval.
+        Err(error @ Error::Unavailable(_)) => {
+            let server = Visible(&authority.server).to_string();
+            return Err(CommandFailure::from(error).about(&server).with_advice(NO_ANSWER_ADVICE));
+        }
         Err(error) => return Err(describe_error(authority, error).await),
     };
     let blocked_reason = response.blocked_reason.clone();
