@@ -109,6 +109,7 @@ async fn rerun_uses_a_late_approval_and_then_skips_the_empty_plan() {
         Person::of("alice", pipeline.server.address).runs(&["show", &id, "--full"]).await.out;
     let is_marked = |line: &str| line.contains("!|") && line.contains("must be replaced");
     assert!(shown.lines().any(is_marked) && !shown.contains("hunter2"), "{shown}");
+    assert!(shown.find("argv: ").unwrap() < shown.find("plan:").unwrap(), "{shown}");
 }
 
 #[tokio::test]
