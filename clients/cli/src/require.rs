@@ -2,7 +2,11 @@
 
 use std::{fs, mem, time::Duration};
 
-use approval_api::{escape::Visible, json};
+use approval_api::{
+    digest::{Context, ContextError},
+    escape::Visible,
+    json,
+};
 use approval_client::{
     Error, Operation, User, ValidOperation,
     answer::{self, Answer},
@@ -80,6 +84,7 @@ impl RequestArgs {
         let user = self.on_behalf_of.map_or_else(User::nobody, User::named);
         let mut operation = Operation::new(self.workspace, self.action, user).reason(self.reason);
         if let Some(context) = self.context {
+            check_size(&context)?;
             operation = operation.context(context);
         }
         if !namespace.is_empty() {
@@ -87,6 +92,17 @@ impl RequestArgs {
         }
         Ok(operation.validate()?)
     }
+}
+
+/// The obvious remedy for a large context is unsafe, so this error names a better one.
+fn check_size(context: &Value) -> Result<(), CommandFailure> {
+    let Some(Err(error @ ContextError::TooLarge)) = context.as_object().cloned().map(Context::new)
+    else {
+        return Ok(());
+    };
+    let advice = "do not truncate it, because padding could then hide a change. Send a summary of \
+        every change, a hash and a link, in an action whose title says that details are omitted";
+    Err(CommandFailure::new(Exit::Usage, format!("the context {error}")).with_advice(advice))
 }
 
 fn context(text: &str) -> Result<Value, String> {

@@ -2,8 +2,9 @@
 
 use std::{env, fs, path::Path};
 
-use approval_client::proto::{Approval, OperationResult};
+use approval_client::proto::{Approval, OperationResult, context::context};
 use nix::sys::signal::Signal;
+use serde_json::Value;
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -18,11 +19,17 @@ use crate::{
 };
 
 const HEADING: &str = "Apply a plan";
+const LONG_HEADING: &str = "Long plans";
 const COMMIT: &str = "3f786850e387550fdab836ed7e6dc881de23001b";
 const CONFIGURATION: &str = include_str!("pipeline.tf");
 
+fn script(heading: &str) -> String {
+    section(heading).split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap().to_owned()
+}
+
 struct Pipeline {
     dir: TempDir,
+    script: String,
     search_path: String,
     alice: Caller,
     server: TestServer,
@@ -36,13 +43,19 @@ impl Pipeline {
         let inherited = env::var("PATH").unwrap();
         let search_path = format!("{}:{tofu}:{jq}:{inherited}", program::directory().display());
         let database = Database::new().await;
-        let policy = format!("{}{}", policy_text(), recipe(HEADING));
+        let policy = [policy_text(), recipe(HEADING), recipe(LONG_HEADING)].concat();
         let server = ServerBuilder::new(&database.url).policy(&policy).start().await;
         let alice = server.caller("alice").await;
         let dir = tempfile::tempdir().unwrap();
-        let pipeline = Self { dir, search_path, alice, server, _database: database };
+        let pipeline =
+            Self { dir, script: script(HEADING), search_path, alice, server, _database: database };
         pipeline.configure(configuration);
         pipeline
+    }
+
+    fn use_job_for_long_plans(&mut self) {
+        self.script.truncate(self.script.find("tofu show -no-color").unwrap());
+        self.script += &script(LONG_HEADING);
     }
 
     fn configure(&self, configuration: &str) {
@@ -53,6 +66,7 @@ impl Pipeline {
         let mut bash = Command::new("bash");
         bash.args(["-c", script]).current_dir(self.dir.path()).kill_on_drop(true);
         bash.env_clear().env("PATH", &self.search_path).env("HOME", self.dir.path());
+        bash.env("PLANS_DIR", self.dir.path()).env("PLANS_URL", "https://plans.example.com");
         bash.env("COMMIT", COMMIT).env("AUTHOR", "sam");
         bash.env("APPROVAL_AUTHORITY_SERVER", self.server.address.to_string());
         bash.env("APPROVAL_AUTHORITY_TOKEN", "backend-token-for-tests");
@@ -60,10 +74,8 @@ impl Pipeline {
     }
 
     fn job(&self) -> Command {
-        let text = section(HEADING);
-        let script = text.split("```").find_map(|block| block.strip_prefix("sh\n")).unwrap();
         // From a file, as CI runners do. With `-c`, Bash would `exec` the last command by itself.
-        fs::write(self.dir.path().join("job.sh"), script).unwrap();
+        fs::write(self.dir.path().join("job.sh"), &self.script).unwrap();
         self.shell("exec bash job.sh")
     }
 
@@ -224,4 +236,74 @@ async fn plan_with_only_an_import_or_an_output_needs_approval() {
         pipeline.exits_with(3).await;
     }
     assert_eq!(pipeline.requests().await.len(), 3);
+}
+
+fn field(approval: &Approval, name: &str) -> String {
+    let sent = context(approval.context.as_ref().unwrap()).unwrap();
+    sent.as_str().parse::<Value>().unwrap()[name].as_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn long_plan_fails_with_advice_and_runs_under_its_own_action() {
+    let mut pipeline = Pipeline::new(CONFIGURATION).await;
+    pipeline.exits_with(3).await;
+    let short = pipeline.newest().await;
+    pipeline.configure(
+        r#"resource "terraform_data" "padding" {
+          count = 100
+          input = format("%0700d", count.index)
+        }"#,
+    );
+    let failed = pipeline.exits_with(2).await.err;
+    assert!(failed.contains("64 KiB") && failed.contains("do not truncate"), "{failed}");
+    assert_eq!(pipeline.requests().await.len(), 1);
+
+    pipeline.use_job_for_long_plans();
+    pipeline.exits_with(3).await;
+    let long = pipeline.newest().await;
+    assert!(long.title.contains("details omitted"), "{}", long.title);
+    assert_eq!(field(&long, "changes").matches("]: create").count(), 100);
+    let file = field(&long, "whole_plan").replace("https://plans.example.com/", "");
+    assert!(fs::read_to_string(pipeline.dir.path().join(file)).unwrap().contains("100 to add"));
+
+    pipeline.alice.approve(&long.id).await;
+    pipeline.exits_with(0).await;
+    assert!(pipeline.alice.get(&short.id).await.unwrap().stale_time().is_some());
+}
+
+#[tokio::test]
+#[ignore = "needs OpenTofu"]
+async fn summary_of_a_long_plan_has_deletions_imports_moves_and_outputs() {
+    let mut pipeline = Pipeline::new(CONFIGURATION).await;
+    let applied = run(pipeline.shell("tofu init && tofu apply -auto-approve")).await;
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+    pipeline.configure(
+        r#"resource "terraform_data" "database" {
+          lifecycle { create_before_destroy = true }
+        }
+        resource "terraform_data" "imported" {}
+        import {
+          to = terraform_data.imported
+          id = "imported"
+        }
+        resource "terraform_data" "renamed" {}
+        moved {
+          from = terraform_data.cache
+          to = terraform_data.renamed
+        }
+        output "id" { value = 1 }"#,
+    );
+    pipeline.use_job_for_long_plans();
+    pipeline.exits_with(3).await;
+    let request = pipeline.newest().await;
+    let expected = [
+        "terraform_data.app: delete",
+        "terraform_data.database: create, delete",
+        "terraform_data.imported: import",
+        "terraform_data.renamed: move",
+        "output.id: create",
+    ];
+    assert_eq!(field(&request, "changes"), expected.join("\n"));
+    assert_eq!(approval_display::highlight_count(&request), 2);
 }
