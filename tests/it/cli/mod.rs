@@ -26,6 +26,7 @@ use crate::{
     server::program,
 };
 
+mod comparing;
 mod config_option;
 mod deciding;
 pub mod dev;

@@ -1,9 +1,9 @@
 //! `policy compare`: applies another policy to the recorded requests.
 
-use std::{fmt::Write, path::PathBuf};
+use std::path::PathBuf;
 
 use approval_api::{
-    escape::Sentence,
+    escape::{Sentence, quoted},
     names::{Action, Namespace, OnBehalfOf, Principal, Tag, Text, WorkspaceId},
     proto::{self, BudgetUses, ListApprovalsRequest},
 };
@@ -13,16 +13,22 @@ use approval_core::approval::{
     budget::Usage,
     tree::{Node, Tree},
 };
-use approval_display::{record::HistoryRecord, short_id};
+use approval_display::{
+    record::{HistoryRecord, retention_warning},
+    short_id,
+};
 use approval_policy::{Case, CaseTerms, Policy, Requirement, file, groups_in, parse::duration};
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 
+use self::treatment::{Comparison, Counts, NewTreatment, OldTreatment, approvals};
 use crate::{
     authority::ConnectionArgs,
     exit::{CommandFailure, Exit},
     output::{paged, table::Table, times},
 };
+
+mod treatment;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -56,34 +62,55 @@ impl Compare {
             ..Default::default()
         };
         let mut table = Table::new(["ID", "REQUEST", "RECORDED", "NEW POLICY"]);
-        let mut compared = 0;
-        let mut different = 0;
-        loop {
+        let mut counts = Counts::default();
+        let deleted_until = loop {
             let page = authority.page(&request, PAGE_SIZE).await?;
             for record in HistoryRecord::all(&page) {
                 let recorded = Recorded::of(record);
                 if recorded.is_erased() {
+                    counts.erased += 1;
                     continue;
                 }
-                compared += 1;
-                let now = recorded.under(&policy, &tree);
-                if recorded.treatment != now {
-                    different += 1;
-                    let id = short_id(record.id());
-                    let title = Sentence(recorded.title);
-                    table.row([id.to_owned(), title.to_string(), recorded.treatment, now]);
+                let new = recorded.under(&policy, &tree);
+                match recorded.treatment.compare(&new) {
+                    Comparison::Same => {
+                        counts.same += 1;
+                        continue;
+                    }
+                    Comparison::Different => counts.different += 1,
+                    Comparison::DependsOnBudget => counts.over_budget += 1,
                 }
+                table.row([
+                    short_id(record.id()).to_owned(),
+                    Sentence(recorded.title).to_string(),
+                    recorded.treatment.to_string(),
+                    new.to_string(),
+                ]);
             }
             if page.next_page_token.is_empty() {
-                break;
+                // The last page has the oldest rows, and retention may have run since the first.
+                break page.deleted_until_time;
             }
             request.page_token = page.next_page_token;
+        };
+        let has_rows = counts.different + counts.over_budget > 0;
+        let mut text = if has_rows { format!("{table}\n") } else { String::new() };
+        text += &counts.to_string();
+        let namespace = match authority.namespace.as_str() {
+            "" => "default",
+            namespace => namespace,
+        };
+        text += &format!(
+            "This covers the requests that you can see in the namespace {}, since {}.\n",
+            quoted(namespace),
+            times::date(request.start_time)
+        );
+        if let Some(warning) = deleted_until.map(retention_warning) {
+            text += &format!("{warning}\n");
         }
-        let mut text = if different > 0 { format!("{table}\n") } else { String::new() };
-        // Writing to a string cannot fail.
-        let _ = writeln!(
-            text,
-            "{different} of {compared} recorded requests would be treated differently."
+        text.push_str(
+            "Only refusals, budgets, quorums, required groups and self-approval are compared. \
+             Roles are not.\n",
         );
         text.push_str(
             "Operations that needed no approval and no budget are not recorded, so they are missing here.\n",
@@ -121,19 +148,6 @@ fn node(workspace: &proto::Workspace) -> Option<(WorkspaceId, Node)> {
     Some((WorkspaceId::parse(&workspace.id).ok()?, Node { parent_id, tags, ..Node::default() }))
 }
 
-/// The quorum and the groups of a request, and whether its user can approve it.
-fn approvals(required: u32, from: &[String], self_approval: bool) -> String {
-    let count =
-        if required == 1 { "1 approval".to_owned() } else { format!("{required} approvals") };
-    let own = if self_approval { ", self-approval allowed" } else { "" };
-    match from {
-        [] => format!("{count}{own}"),
-        groups => format!("{count}{own}, one from each of: {}", groups.join(", ")),
-    }
-}
-
-const WITHIN_BUDGET: &str = "within a budget";
-
 /// What an approval and a budget use both record.
 struct Recorded<'a> {
     title: &'a str,
@@ -146,9 +160,7 @@ struct Recorded<'a> {
     requester: &'a str,
     person: &'a str,
     reason: &'a str,
-    /// How the policy treated it at the time.
-    treatment: String,
-    was_over_budget: bool,
+    treatment: OldTreatment,
 }
 
 impl<'a> Recorded<'a> {
@@ -164,12 +176,7 @@ impl<'a> Recorded<'a> {
                 requester: &approval.requested_by,
                 person: &approval.on_behalf_of,
                 reason: &approval.reason,
-                treatment: approvals(
-                    approval.approvals_required.cast_unsigned(),
-                    &approval.approvers_from,
-                    approval.self_approval,
-                ),
-                was_over_budget: approval.budget_excess.is_some(),
+                treatment: OldTreatment::of(approval),
             },
             HistoryRecord::BudgetUse(used) => Self {
                 title: &used.title,
@@ -181,8 +188,7 @@ impl<'a> Recorded<'a> {
                 requester: &used.requested_by,
                 person: &used.on_behalf_of,
                 reason: &used.reason,
-                treatment: WITHIN_BUDGET.to_owned(),
-                was_over_budget: false,
+                treatment: OldTreatment::WithinBudget,
             },
         }
     }
@@ -193,7 +199,7 @@ impl<'a> Recorded<'a> {
     }
 
     /// The treatment of the same request under another policy.
-    fn under(&self, policy: &Policy, tree: &Tree) -> String {
+    fn under(&self, policy: &Policy, tree: &Tree) -> NewTreatment {
         let required = self.operation().and_then(|operation| {
             if let Some(why) = policy.route_refusal(&operation) {
                 return Err(why);
@@ -206,7 +212,7 @@ impl<'a> Recorded<'a> {
         });
         match required {
             Ok(Requirement::Gated(Terms { refusal: Some(why), .. })) | Err(why) => {
-                format!("refused: {why}")
+                NewTreatment::Refused(why)
             }
             Ok(Requirement::Gated(terms)) => {
                 let from = match &self.namespace {
@@ -217,15 +223,13 @@ impl<'a> Recorded<'a> {
                 let approvals = approvals(terms.approvals_required, &from, terms.self_approval);
                 let mut charges = terms.charges.iter();
                 let has_room = charges.any(|charge| charge.excess(&Usage::default()).is_none());
-                if !has_room || self.was_over_budget {
-                    approvals
-                } else if self.treatment == WITHIN_BUDGET {
-                    WITHIN_BUDGET.to_owned()
+                if has_room {
+                    NewTreatment::BudgetThen(approvals)
                 } else {
-                    format!("over budget: {approvals}")
+                    NewTreatment::Held(approvals)
                 }
             }
-            Ok(Requirement::Exempt | Requirement::Unlisted) => "no approval".to_owned(),
+            Ok(Requirement::Exempt | Requirement::Unlisted) => NewTreatment::Allowed,
         }
     }
 
