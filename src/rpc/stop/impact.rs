@@ -23,7 +23,7 @@ const PAGE_SIZE: usize = 1_000;
 /// The time limit for counting. The stop is already active.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The warning for a name that may be wrong.
+const UNKNOWN_WORKSPACE_WARNING: &str = "no such workspace is known; check its spelling and case";
 const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an approval";
 
 #[derive(Debug, Default)]
@@ -69,21 +69,20 @@ impl ApprovalService {
         }
         // Read the closed approvals last, because servers keep closing them while we count.
         cancelled.extend(store.ended_since(&stop).await?);
-        let is_known = !cancelled.is_empty() || self.is_known(&stop, people).await?;
+        let warning =
+            if cancelled.is_empty() { self.typo_warning(&stop, people).await? } else { "" };
         let cancelled = u32::try_from(cancelled.len())
             .map_or(MAX_COUNTED_APPROVALS, |cancelled| cancelled.min(MAX_COUNTED_APPROVALS));
-        Ok(Impact {
-            cancelled: Some(cancelled),
-            warning: if is_known { "" } else { UNKNOWN_NAME_WARNING },
-            open: all_open,
-        })
+        Ok(Impact { cancelled: Some(cancelled), warning, open: all_open })
     }
 
-    /// Whether the workspace and the requester of a stop occur in approvals or budget uses.
-    async fn is_known(&self, stop: &Stop, people: &People) -> Result<bool, StoreError> {
+    /// Says which of a stop's workspace and requester is unknown. Empty if both are known.
+    async fn typo_warning(&self, stop: &Stop, people: &People) -> Result<&'static str, StoreError> {
+        if !self.is_workspace_known(stop).await? {
+            return Ok(UNKNOWN_WORKSPACE_WARNING);
+        }
         let store = self.store.for_reader(&stop.stopped_by);
         let namespace = &stop.namespace;
-        let workspace = &stop.workspace_id;
         if let Some(name) = &stop.requester {
             let named = Target::new(name, people);
             // `users` come from all namespaces, so a user counts only after a request in this one.
@@ -93,9 +92,17 @@ impl ApprovalService {
             if !store.has_budget_use(namespace, |who, name, _| is_target(who, name)).await?
                 && !store.has_asked(namespace, is_target).await?
             {
-                return Ok(false);
+                return Ok(UNKNOWN_NAME_WARNING);
             }
         }
+        Ok("")
+    }
+
+    /// Whether a stop's workspace occurs in the tree, in approvals or in budget uses.
+    async fn is_workspace_known(&self, stop: &Stop) -> Result<bool, StoreError> {
+        let store = self.store.for_reader(&stop.stopped_by);
+        let namespace = &stop.namespace;
+        let workspace = &stop.workspace_id;
         if stop.is_everywhere() || !store.placement(namespace, workspace).await?.path.is_empty() {
             return Ok(true);
         }

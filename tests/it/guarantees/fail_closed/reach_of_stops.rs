@@ -259,11 +259,14 @@ async fn stop_response_lists_the_affected_requesters() {
     for name in ["sam", "Sam <sam@corp.example>", "kim"] {
         ask(&backend, "delete_workspace", name).await.expect("pending");
     }
+    let nowhere = "no such workspace is known; check its spelling and case";
     let nobody = "nobody with this name has requested an approval";
     let mut first = None;
     for (workspace, requester, ended, warning) in [
         ("", "agnet-7", 0, nobody),
-        ("paymnets", "", 0, nobody),
+        ("w1", "agnet-7", 0, nobody),
+        ("W1", "", 0, nowhere),
+        ("paymnets", "kim", 0, nowhere),
         ("w1", "sam", 2, ""),
         // The response was lost, and the servers have ended them meanwhile.
         ("w1", "sam", 2, ""),
@@ -284,7 +287,7 @@ async fn stop_response_lists_the_affected_requesters() {
             crate::poll::pause().await;
         }
     }
-    assert_eq!(stops(&alice).await.len(), 4);
+    assert_eq!(stops(&alice).await.len(), 6);
 }
 
 #[tokio::test]
@@ -423,9 +426,7 @@ async fn lifting_needs_the_same_login_as_a_decision() {
 async fn cli_prints_the_requesters_that_a_stop_affects() {
     let (_database, server) = TestServer::new().await;
     server.caller("backend").await.require("payments", "delete_workspace").await;
-    for (workspace, words) in
-        [("paymnets", "nobody with this name"), ("payments", "1 open request")]
-    {
+    for (workspace, words) in [("paymnets", "no such workspace"), ("payments", "1 open request")] {
         let stop = ["stop", "--workspace", workspace, "--reason", "a test"];
         let ran = crate::cli::Person::of("alice", server.address).runs(&stop).await;
         assert!(ran.out.contains(words) || ran.err.contains(words), "{} {}", ran.out, ran.err);
