@@ -32,7 +32,7 @@ async fn put_keeps_omitted_fields() {
     let admin = Person::of("admin", server.address);
     let viewer = server.caller("viewer").await;
     for put in ["put a", "put b", "put w1 --parent a --name Old"] {
-        assert!(succeeds(&admin, put).await.starts_with("created: "));
+        assert!(succeeds(&admin, put).await.starts_with("added: "));
     }
     let request = pending(&server, "w1").await;
     let state = async || viewer.get(&request.id).await.expect("an approval").state();
@@ -126,11 +126,27 @@ async fn each_namespace_has_its_own_tree() {
 async fn put_replaces_keeps_and_removes_tags() {
     let (_database, server) = TestServer::new().await;
     let admin = Person::of("admin", server.address);
-    assert_eq!(succeeds(&admin, "put w1 --tags sandbox,eu").await, "created: w1 [eu, sandbox]\n");
+    assert_eq!(succeeds(&admin, "put w1 --tags sandbox,eu").await, "added: w1 [eu, sandbox]\n");
     assert_eq!(succeeds(&admin, "put w1 --name A").await, "renamed: w1 [eu, sandbox] (A)\n");
     assert!(succeeds(&admin, "put w1 --tags us").await.starts_with("tags changed: w1 [us] (A);"));
     fails(&admin, "put w1 --tags=", 2, "--tags").await;
     assert_eq!(succeeds(&admin, "list").await, "w1 [us] (A)\n");
     succeeds(&admin, "put w1 --no-tags").await;
     assert_eq!(succeeds(&admin, "list").await, "w1 (A)\n");
+}
+
+#[tokio::test]
+async fn put_names_a_deleted_parent_and_warns_when_old_tags_return() {
+    let (_database, server) = TestServer::new().await;
+    let admin = Person::of("admin", server.address);
+    succeeds(&admin, "put team --tags sandbox").await;
+    succeeds(&admin, "delete team").await;
+    fails(&admin, "put w1 --parent team", 5, "the parent team was deleted").await;
+
+    let revived = workspace(&admin, "put team").await;
+    assert_eq!((revived.code, revived.out.as_str()), (Some(0), "added: team [sandbox]\n"));
+    assert!(revived.err.contains("has its old tags again"), "{revived:?}");
+
+    succeeds(&admin, "delete team").await;
+    assert_eq!(succeeds(&admin, "put team --no-tags").await, "added: team\n");
 }

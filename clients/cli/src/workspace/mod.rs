@@ -105,11 +105,12 @@ impl Put {
         let CommonArgs { output, connection } = self.common;
         let authority = connection.open().await?;
         // `PutWorkspace` replaces the parent and the name. An admin can list every workspace that
-        // they may change, so one that is missing here is new, or the call fails.
+        // they may change, so one that is missing here is new or deleted, or the call fails.
         let old = authority.workspaces().await?.into_iter().find(|old| old.id == self.id);
         let kept = old.clone().unwrap_or_default();
         let parent = if self.no_parent { Some(String::new()) } else { self.parent };
         let tags = if self.no_tags { Some(Vec::new()) } else { self.tags };
+        let keeps_tags = tags.is_none();
         let new = Workspace {
             namespace: authority.namespace.clone(),
             id: self.id,
@@ -117,11 +118,16 @@ impl Put {
             display_name: self.name.unwrap_or(kept.display_name),
             tags: tags.map(|names| WorkspaceTags { names }),
         };
+        let parent = quoted(&new.parent_id);
         let request = PutWorkspaceRequest { workspace: Some(new) };
         let put = authority.gate.call(request, async |channel, it| {
             WorkspaceServiceClient::new(channel).put_workspace(it).await
         });
         let put = put.await.map_err(|error| match error.reason().as_str() {
+            "WORKSPACE_DELETED" => CommandFailure::new(
+                Exit::Refused,
+                format!("the parent {parent} was deleted; `workspace put` brings it back"),
+            ),
             "ROLE_MISSING" => CommandFailure::new(
                 Exit::Refused,
                 "you need the admin role for the workspace and, to move it, for both parents. A \
@@ -131,13 +137,22 @@ impl Put {
         })?;
         // The server may have shortened the name.
         let stored = put.workspace.clone().unwrap_or_default();
-        Ok(output.print(&put, || describe_change(old.as_ref(), &stored))?)
+        output.print(&put, || describe_change(old.as_ref(), &stored))?;
+        if old.is_none() && keeps_tags && stored.tags.is_some_and(|tags| !tags.names.is_empty()) {
+            print_stderr(&format!(
+                "approvalctl: warning: {} was deleted before, and has its old tags again; \
+                 --no-tags removes them",
+                quoted(&stored.id)
+            ));
+        }
+        Ok(())
     }
 }
 
 fn describe_change(old: Option<&Workspace>, new: &Workspace) -> String {
     let (verb, effect) = match old {
-        None => ("created", ""),
+        // The API does not say whether it is new or was deleted before.
+        None => ("added", ""),
         Some(old) if old.parent_id != new.parent_id => {
             ("moved", "; any open approvals in its subtree were cancelled")
         }
