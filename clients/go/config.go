@@ -61,7 +61,7 @@ func (c *Config) check() error {
 func (c *Config) connect(endpoint string) (*grpc.ClientConn, error) {
 	at, err := url.Parse(endpoint)
 	if err != nil || at.Hostname() == "" || strings.Trim(at.Path, "/") != "" || at.Scheme != "https" && at.Scheme != "http" {
-		return nil, fmt.Errorf("%s: must be https://HOST:PORT, or http on this machine", endpoint)
+		return nil, fmt.Errorf("%s: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine", endpoint)
 	}
 	host, port := at.Hostname(), at.Port()
 	transport := insecure.NewCredentials()

@@ -175,7 +175,7 @@ func TestTokenIsReadForEachCall(t *testing.T) {
 
 func TestEndpointWithoutASchemeGetsAdvice(t *testing.T) {
 	_, err := approvals.NewGate(approvals.Config{Endpoints: []string{"127.0.0.1:50051"}})
-	if err == nil || !strings.Contains(err.Error(), "must be https://HOST:PORT") {
+	if err == nil || !strings.Contains(err.Error(), "with a scheme: https://HOST:PORT") {
 		t.Fatalf("got %v", err)
 	}
 }

@@ -145,6 +145,12 @@ def test_invalid_configuration_is_rejected(settings):
         Gate(**settings)
 
 
+@pytest.mark.parametrize("address", ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"])
+def test_address_without_a_scheme_gets_advice(address):
+    with pytest.raises(ValueError, match="with a scheme: https://HOST:PORT"):
+        Gate(address)
+
+
 @pytest.mark.parametrize("kind", [Gate, AsyncGate])
 def test_gate_pauses_when_the_server_ignores_its_wait(kind, run):
     gate = kind(run["endpoints"]["server"], run["tokens"]["backend"], wait=5)

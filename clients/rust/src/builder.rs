@@ -20,6 +20,9 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;
 
+const EXPECTED_URL: &str =
+    "must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine";
+
 /// Longer than any call to the gate needs, and small enough for arithmetic on times.
 pub(super) const MAX_DEADLINE: Duration = Duration::from_secs(3_600);
 
@@ -141,7 +144,7 @@ impl Builder {
 
     fn build_endpoint(&self, url: &str) -> Result<Endpoint, ConfigError> {
         let config_error = |why: &str| ConfigError(format!("{url}: {why}"));
-        let invalid = |_| config_error("is not a server URL");
+        let invalid = |_| config_error(EXPECTED_URL);
         let uri: Uri = url.parse().map_err(invalid)?;
         let endpoint = Endpoint::from(address(&uri).map_err(invalid)?)
             .origin(uri.clone())
@@ -162,7 +165,7 @@ impl Builder {
                     "is a remote address without TLS; use https, or set allow_plaintext",
                 ));
             }
-            _ => return Err(config_error("must be https://HOST:PORT, or http on this machine")),
+            _ => return Err(config_error(EXPECTED_URL)),
         }
         let mut tls = ClientTlsConfig::new().timeout(CONNECT_TIMEOUT);
         tls = match &self.ca_certificates {
@@ -203,6 +206,14 @@ pub fn is_loopback(host: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn address_without_a_scheme_gets_advice() {
+        for address in ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"] {
+            let error = Gate::builder(address).build_endpoint(address).unwrap_err();
+            assert!(error.to_string().contains("with a scheme: https://HOST:PORT"), "{error}");
+        }
+    }
 
     #[test]
     fn localhost_resolves_to_ipv4_loopback_only() {

@@ -243,7 +243,7 @@ async function withTimeout<Response>(milliseconds: number, response: Promise<Res
 function validateUrl(text: string, tls: boolean, allowPlaintext: boolean): string {
   const url = URL.canParse(text) ? new URL(text) : undefined;
   if (!url || !["http:", "https:"].includes(url.protocol) || url.pathname !== "/") {
-    throw new TypeError(`${text}: must be https://HOST:PORT, or http on this machine`);
+    throw new TypeError(`${text}: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine`);
   }
   if (url.protocol === "http:" && tls) throw new TypeError(`${text}: is not an https URL`);
   const { hostname } = url;

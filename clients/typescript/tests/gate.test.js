@@ -82,6 +82,12 @@ test("the token is read for each call", async () => {
   assert.equal(await seen(), "Bearer two");
 });
 
+test("an address without a scheme gets advice", () => {
+  for (const address of ["127.0.0.1:50051", "localhost:50051", "[::1]:50051", "example.com/"]) {
+    assert.throws(() => new Gate(address), /with a scheme: https:/);
+  }
+});
+
 test("an invalid configuration is rejected", () => {
   for (const settings of [
     ["approvals:50051"],

@@ -244,7 +244,7 @@ def _address(url: str, tls: Tls | None, allow_plaintext: bool) -> tuple[bool, st
     parts = urlsplit(url)
     host = parts.hostname or ""
     if parts.scheme not in ("http", "https") or not host or parts.path.strip("/"):
-        raise ValueError(f"{url}: must be https://HOST:PORT, or http on this machine")
+        raise ValueError(f"{url}: must be a URL with a scheme: https://HOST:PORT, or http://HOST:PORT on this machine")
     secure = parts.scheme == "https"
     if not secure and tls:
         raise ValueError(f"{url}: is not an https URL")
