@@ -4,7 +4,7 @@ use std::{collections::HashMap, time::Duration};
 
 use approval_api::names::Namespace;
 use approval_runtime::telemetry::metrics::METRICS;
-use approval_store::{Store, StoreError};
+use approval_store::{Store, StoreError, log::retention::CHUNK_SIZE};
 use jiff::{SignedDuration, Timestamp};
 use uuid::Uuid;
 
@@ -78,12 +78,11 @@ async fn cut(
     let mut events = 0;
     let mut remaining = RemainingWork::More;
     for _ in 0..MAX_CHUNKS_PER_LOG {
-        match store.prune_log(namespace, age).await? {
-            0 => {
-                remaining = RemainingWork::Nothing;
-                break;
-            }
-            cut => events += cut,
+        let deleted = store.prune_log(namespace, age).await?;
+        events += deleted;
+        if deleted < CHUNK_SIZE as u64 {
+            remaining = RemainingWork::Nothing;
+            break;
         }
     }
     if events > 0 {

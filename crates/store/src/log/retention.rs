@@ -14,7 +14,10 @@ use crate::{
 };
 
 /// The maximum number of events that one transaction deletes.
-const CHUNK_SIZE: i32 = 1000;
+pub const CHUNK_SIZE: i32 = 1000;
+
+/// How long a log's oldest event may be overdue, so that an approval's events go together.
+const PRUNE_DELAY: SignedDuration = SignedDuration::from_hours(1);
 
 const CLOCK: &str = "-- clock()
 SELECT approval_authority.clock() AS now";
@@ -71,11 +74,11 @@ impl Store {
         end_pruning(tx, Columns::of(&row).get("deleted")?).await
     }
 
-    /// Namespaces whose logs hold events older than `age`, or whose deleted events have left rows
-    /// behind that are no longer needed.
+    /// Namespaces whose logs hold events that are an hour older than `age`, or whose deleted events
+    /// have left rows behind that are no longer needed.
     pub async fn logs_to_prune(&self, age: SignedDuration) -> Result<Vec<Namespace>, StoreError> {
         let now = self.clock().await?;
-        let before = now.checked_sub(age).unwrap_or(Timestamp::MIN);
+        let before = now.checked_sub(age.saturating_add(PRUNE_DELAY)).unwrap_or(Timestamp::MIN);
         let lease = self.reading_connection().await?;
         check_clock(&lease).await?;
         let rows = lease.rows(WITH_OLD_EVENTS, &[&before, &now]).await?;

@@ -218,3 +218,14 @@ async fn long_log_does_not_keep_others_from_being_pruned() {
         assert!(line.contains(namespace) && line.contains(events), "{cut:#?}");
     }
 }
+
+#[tokio::test]
+async fn log_is_pruned_once_it_is_an_hour_overdue() {
+    let service = Service::new().await;
+    through(&service).await;
+    for (clock, logs) in [("24 hours 30 minutes", 0), ("25 hours 1 minute", 1)] {
+        service.database.move_clock(clock).await;
+        let due = service.store.logs_to_prune(SignedDuration::from_hours(24)).await.unwrap();
+        assert_eq!(due.len(), logs, "{clock}");
+    }
+}
