@@ -3,7 +3,8 @@
 //!
 //! With `BASELINE=path/to/approval-authority`, it compares this build with another one instead.
 //! An argument such as `cycle` or `cycle-256` then selects the work and the number of callers.
-//! `remote` selects the rows with several servers and a database that is 2 ms away.
+//! `remote` selects the rows with several servers and a database that is 2 ms away, and `counts`
+//! those that count round trips, transactions and buffers.
 //!
 //! The server and PostgreSQL are separate processes. The callers share the processor with them.
 
@@ -18,6 +19,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 #[path = "../bench/mod.rs"]
 mod bench;
+mod counts;
 mod remote;
 
 use bench::{
@@ -54,6 +56,9 @@ cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls =
 #[tokio::main]
 async fn main() {
     if let Some(baseline) = std::env::var_os("BASELINE") {
+        if is_selected("counts") {
+            counts::compare(Path::new(&baseline)).await;
+        }
         if is_selected("remote") {
             remote::compare(Path::new(&baseline)).await;
         }

@@ -60,7 +60,7 @@ pub async fn compare(baseline: &Path) {
     }
 }
 
-fn print_row(name: &str, [new, old]: [f64; 2]) {
+pub fn print_row(name: &str, [new, old]: [f64; 2]) {
     println!("{name:<56} {new:>8.2} {old:>8.2} {:>9.2}", new / old);
 }
 
