@@ -123,7 +123,7 @@ impl ApprovalService {
             return Err(Error::RoleMissing);
         }
         // A caller who may not resume any stop must not learn which ones exist.
-        caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let stops = self.store.active_stops_in(namespace).await?;
         let stop = stops.into_iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
         self.check_scope(caller, &stop).await.map_err(|error| match error {
@@ -142,8 +142,14 @@ impl ApprovalService {
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
-        // The caller may give up, or lose their role, during the wait for the lock.
-        let permit = || caller.commit_permissions().begin_commit()?.or_fail();
+        // During the wait for the lock, the caller may give up or lose their role, and the
+        // workspace may leave their subtree.
+        let permit = |path: &[WorkspaceId]| {
+            if !scope.covers(path) {
+                return Err(Error::RoleMissing);
+            }
+            caller.commit_permissions().begin_commit()?.or_fail()
+        };
         let resume = || {
             self.store.resume_if(&stop, &caller.principal, &caller.passkeys, reason.clone(), permit)
         };

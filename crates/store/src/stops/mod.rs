@@ -182,11 +182,11 @@ impl Store {
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
-        self.resume_if(stop, actor, passkeys, reason, || Ok(())).await
+        self.resume_if(stop, actor, passkeys, reason, |_| Ok(())).await
     }
 
     /// Like [`Self::resume`], but calls `permit` once it holds the log's lock, and keeps the result
-    /// until the commit has ended.
+    /// until the commit has ended. `permit` gets the stop's workspace and its ancestors.
     ///
     /// # Errors
     ///
@@ -197,7 +197,7 @@ impl Store {
         actor: &Principal,
         passkeys: &[Uuid],
         reason: Text,
-        permit: impl FnOnce() -> Result<Permit, Error>,
+        permit: impl FnOnce(&[WorkspaceId]) -> Result<Permit, Error>,
     ) -> Result<(), Error> {
         if stop.is_permanent() {
             return Err(Error::stopped(stop));
@@ -209,7 +209,9 @@ impl Store {
             log.tx.rollback().await?;
             return Err(Error::Unauthenticated);
         }
-        let _permit = match permit() {
+        let paths =
+            crate::workspaces::paths_in_order(tx, &[(&stop.namespace, &stop.workspace_id)]).await?;
+        let _permit = match permit(&paths.concat()) {
             Ok(permit) => permit,
             Err(refusal) => {
                 log.tx.rollback().await?;

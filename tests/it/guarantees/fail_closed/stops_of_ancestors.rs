@@ -70,3 +70,32 @@ async fn lead_sees_the_stop_of_an_ancestor_without_its_reason() {
     stop(&alice, "", "").await.unwrap();
     assert_eq!(next_stop(&mut prying).await, "Stopped : an agent runs wild");
 }
+
+#[tokio::test]
+async fn resume_that_waited_behind_a_move_needs_a_role_in_the_new_place() {
+    let (database, server) = TestServer::new().await;
+    let admin = server.caller("admin").await;
+    for (id, parent) in [("tree", ""), ("prod", ""), ("w1", "tree")] {
+        admin.put_workspace(id, parent).await.unwrap();
+    }
+    let lead = server.caller("tree-approver").await;
+    let stop_id = super::stops::stop(&lead, "w1", "").await.unwrap();
+    let holder = database.connect().await;
+    holder
+        .batch_execute("BEGIN; SELECT FROM approval_authority.log_locks FOR UPDATE")
+        .await
+        .unwrap();
+    let resume = async {
+        database.until_a_lock_is_waited_for().await;
+        super::stops::resume(&lead, &stop_id).await
+    };
+    let release = async {
+        while database.waiting_for_locks().await < 2 {
+            crate::poll::pause().await;
+        }
+        drop(holder);
+    };
+    let (moved, resumed, ()) = tokio::join!(admin.put_workspace("w1", "prod"), resume, release);
+    moved.unwrap();
+    assert_eq!(crate::harness::refusal(&resumed.unwrap_err()).1, "ROLE_MISSING");
+}
