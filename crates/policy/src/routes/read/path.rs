@@ -107,13 +107,18 @@ fn has_escape(segment: &str) -> bool {
 
 /// The readings that differ from the first. Each proxy on the way may decode the path once more,
 /// and may treat a decoded `#` as the start of a fragment. `None`: one of them is not plain, or the
-/// path is encoded more times than that.
+/// path is encoded more times than that, or its slashes are encoded to different depths.
 fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     if !first.iter().any(|segment| has_escape(segment)) {
         return Some(Vec::new());
     }
     let decode_all = |reading: &Segments<'a>| -> Option<Segments<'a>> {
-        reading.iter().map(|segment| Some(decode(segment)?.into_owned().into())).collect()
+        let decoded: Segments<'a> = reading
+            .iter()
+            .map(|segment| Some(decode(segment)?.into_owned().into()))
+            .collect::<Option<_>>()?;
+        // A backend that splits the path between these two rounds would find yet other segments.
+        [0, slash_count(&decoded)].contains(&slash_count(reading)).then_some(decoded)
     };
     let mut all = Vec::new();
     let mut round = vec![first.clone()];
@@ -129,6 +134,10 @@ fn other_readings<'a>(first: &Segments<'a>) -> Option<Vec<Segments<'a>>> {
     let is_fully_decoded = round.iter().all(|reading| all.contains(reading));
     all.retain(|reading| reading != first);
     is_fully_decoded.then_some(all)
+}
+
+fn slash_count(reading: &Segments<'_>) -> usize {
+    reading.iter().map(|segment| segment.matches('/').count()).sum()
 }
 
 /// The segments before the first `#`. `None`: the last of them is not plain.
@@ -227,6 +236,8 @@ mod tests {
             "/a%7f",
             "/%252e%252e/b",
             "/a%25253Bb",
+            "/a%2Fb%252Fc",
+            "/a%252Fb/c%25252Fd",
             "/%2500",
             "/%25c0%25af",
             "/%25u0061",
