@@ -120,7 +120,7 @@ func (r *recorder) Flush() {
 	r.FlushError()
 }
 
-// FlushError is what http.ResponseController prefers to Flush.
+// FlushError exists because http.ResponseController prefers it to Flush.
 func (r *recorder) FlushError() error {
 	return http.NewResponseController(r.ResponseWriter).Flush()
 }

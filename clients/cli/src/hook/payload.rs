@@ -69,7 +69,7 @@ pub(super) struct ToolCall {
     /// get past the rules or to match a less strict case of the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) command: Option<String>,
-    /// What `git push --force` acts on. It is read only for a call that is held.
+    /// The Git branch of the starting directory. It is read only for a call that is held.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) starting_branch: Option<String>,
     /// The rest of the input. It is omitted if empty, so that a case can allow a plain command

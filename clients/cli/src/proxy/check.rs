@@ -77,7 +77,7 @@ pub(super) enum Checked {
     Rejected(Rejection),
 }
 
-/// What the authority found in an approved request's body. It decides how the response is read.
+/// The kind of call in an approved request's body. It decides how the response is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum CallKind {
     /// HTTP or gRPC.

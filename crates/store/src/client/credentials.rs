@@ -16,7 +16,7 @@ use super::{libpq_options, tls, url::Url};
 /// A file on a hanging network mount must not use up the connection's timeout.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// What the hosts of one URL share.
+/// All hosts of one URL share these credentials.
 pub(super) struct Credentials {
     login: FromFile<Config>,
     /// `None` if no host uses TLS.

@@ -1,6 +1,6 @@
 //! The events that this server has seen confirmed. Every batch and every poll of the stops checks
-//! that the database still has them, because a pooler can hide a failover. See
-//! [`loss`](super::loss) for what happens if one is missing.
+//! that the database still has them, because a pooler can hide a failover. The module
+//! [`loss`](super::loss) handles a missing one.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -67,7 +67,7 @@ impl ExpectedEvents {
     }
 }
 
-/// What a transaction has found and appended. It counts once the COMMIT is confirmed.
+/// The events that a transaction has found and appended. They count once its COMMIT is confirmed.
 #[derive(Default)]
 pub(crate) struct LogProgress {
     pub(super) found: ExpectedEvents,

@@ -1,4 +1,4 @@
-//! What a server does when its database has lost a confirmed commit, as after the promotion of an
+//! A server fails closed if its database has lost a confirmed commit, as after the promotion of an
 //! asynchronous standby. A used approval may be open again, so it refuses all operations, raises
 //! the alert, and sets the [marker](crate::schema::new_history) that makes the others refuse too.
 //!
@@ -42,7 +42,7 @@ INSERT INTO approval_authority.new_history (id) SELECT true
 WHERE (SELECT max(r.restore_time) FROM approval_authority.restores AS r) IS NOT DISTINCT FROM $1
 ON CONFLICT DO NOTHING";
 
-/// What a server knows about its database's history.
+/// A server's knowledge of its database's history.
 #[derive(Default)]
 pub(crate) struct LossDetector {
     pub(crate) confirmed: Mutex<ConfirmedEvents>,

@@ -136,10 +136,10 @@ async fn a_chat_that_hangs_at_a_decision_gets_the_next_message() {
     assert_eq!(metric(server.admin().await, failed).await, 0, "the first attempt still hangs");
 }
 
-/// 410 ends the attempts, until somebody asks for a replay.
+/// Without the replay, the next attempt would come after an hour.
 #[tokio::test]
 #[ignore = "slow"]
-async fn status_410_disables_an_endpoint_until_a_replay() {
+async fn replay_ends_the_wait_after_status_410() {
     let database = Database::new().await;
     let mut receiver = Receiver::new().await;
     let endpoint = Endpoint::audit(&receiver);

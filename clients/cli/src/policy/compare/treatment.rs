@@ -5,14 +5,14 @@ use std::fmt;
 
 use approval_api::proto::Approval;
 
-/// What happened to a recorded request. Terms are written by [`approvals`].
+/// The recorded treatment of a request. Terms are written by [`approvals`].
 pub(super) enum OldTreatment {
     WithinBudget,
     OverBudget(String),
     Held(String),
 }
 
-/// What the new policy would do with it.
+/// The request's treatment under the new policy.
 pub(super) enum NewTreatment {
     Allowed,
     /// An unused budget has room for it. These terms apply once that is used up.

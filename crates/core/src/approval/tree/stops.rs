@@ -1,4 +1,4 @@
-//! What a moved workspace keeps of the stops that it leaves behind.
+//! A moved workspace gets its own copies of the stops that it would otherwise escape.
 //!
 //! Refusing the move would let the old approvers keep the workspace, just by stopping anybody. So
 //! the move succeeds, and the workspace gets stops of its own.

@@ -1,4 +1,4 @@
-//! What the example's jobs do, and what they tell their users.
+//! The effects of the example's jobs, and the results that their users read.
 
 use serde_json::json;
 
