@@ -184,7 +184,7 @@ impl Store {
         let start_time = now.checked_sub(start.elapsed()).map_err(StoreError::corrupt)?;
         let connection = self.reading_connection().await?;
         let ends = connection.rows(ENDS_AT, &[&names, &start_time]).await?;
-        self.confirm(connection).await?;
+        connection.confirm().await?;
         let mut begin = Vec::new();
         for row in &ends {
             let columns = Columns::of(row);

@@ -169,16 +169,26 @@ pub(crate) async fn placements(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Placement>, StoreError> {
-    let mut found = vec![Placement::default(); workspaces.len()];
     if workspaces.is_empty() {
-        return Ok(found);
+        return Ok(Vec::new());
     }
-    let namespaces = column(workspaces, |(namespace, _)| namespace.as_str());
-    let ids = column(workspaces, |(_, id)| id.as_str());
-    for row in &on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await? {
+    let (namespaces, ids) = key_columns(workspaces);
+    let rows = on.rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
+    decode_placements(&rows, workspaces.len())
+}
+
+fn key_columns<'a>(
+    workspaces: &[(&'a Namespace, &'a WorkspaceId)],
+) -> (Vec<&'a str>, Vec<&'a str>) {
+    workspaces.iter().map(|(namespace, id)| (namespace.as_str(), id.as_str())).unzip()
+}
+
+fn decode_placements(rows: &[Row], count: usize) -> Result<Vec<Placement>, StoreError> {
+    let mut found = vec![Placement::default(); count];
+    for row in rows {
         let columns = Columns::of(row);
         let Placement { path, tags } =
-            &mut found[ordinal_to_index(columns.get("ordinal")?, workspaces.len())?];
+            &mut found[ordinal_to_index(columns.get("ordinal")?, count)?];
         if path.len() == MAX_DEPTH {
             return Err(StoreError::corrupt("a tree of workspaces with too many levels"));
         }
@@ -193,14 +203,28 @@ pub(crate) async fn paths_in_order(
     on: &Lease,
     workspaces: &[(&Namespace, &WorkspaceId)],
 ) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
-    let paths = placements(on, workspaces).await?.into_iter().zip(workspaces);
-    Ok(paths
-        .map(
-            |(Placement { path, .. }, &(_, id))| {
-                if path.is_empty() { vec![id.clone()] } else { path }
-            },
-        )
-        .collect())
+    Ok(into_paths(placements(on, workspaces).await?, workspaces))
+}
+
+/// Like [`paths_in_order`], and [confirms](Lease::confirm) all reads in the same round trip.
+pub(crate) async fn confirmed_paths(
+    lease: Lease,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Result<Vec<Vec<WorkspaceId>>, StoreError> {
+    if workspaces.is_empty() {
+        return lease.confirm().await.map(|()| Vec::new());
+    }
+    let (namespaces, ids) = key_columns(workspaces);
+    let rows = lease.confirmed_rows(PATHS, &[&namespaces, &ids, &sql_limit(MAX_DEPTH)]).await?;
+    Ok(into_paths(decode_placements(&rows, workspaces.len())?, workspaces))
+}
+
+fn into_paths(
+    placements: Vec<Placement>,
+    workspaces: &[(&Namespace, &WorkspaceId)],
+) -> Vec<Vec<WorkspaceId>> {
+    let paths = placements.into_iter().map(|placement| placement.path).zip(workspaces);
+    paths.map(|(path, &(_, id))| if path.is_empty() { vec![id.clone()] } else { path }).collect()
 }
 
 pub(super) async fn paths(

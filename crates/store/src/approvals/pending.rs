@@ -152,7 +152,7 @@ impl Store {
                 break;
             }
         }
-        self.confirm(tx.end().await?).await?;
+        tx.end().await?.confirm().await?;
         Ok((ids, log))
     }
 

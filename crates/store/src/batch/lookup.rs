@@ -154,7 +154,7 @@ impl Store {
             .zip(&found)
             .filter_map(|(call, (inputs, now))| gate::join(call, inputs, (*now)?));
         if has_standby && joins.next().is_some() {
-            self.confirm(lease).await?;
+            lease.confirm().await?;
         }
         Ok(found)
     }

@@ -4,7 +4,7 @@ use std::{mem, ops::Deref, pin::pin, sync::Arc, time::Duration};
 
 use futures_util::future::poll_immediate;
 use parking_lot::Mutex;
-use tokio_postgres::SimpleQueryMessage;
+use tokio_postgres::{Row, SimpleQueryMessage, types::ToSql};
 
 use crate::{
     Lease, Store, StoreError,
@@ -79,32 +79,6 @@ impl Store {
         self.begin_on(self.reading_connection().await?, BEGIN_SNAPSHOT).await
     }
 
-    /// Returns once everything that this connection has read is durable, on the synchronous standby
-    /// too.
-    ///
-    /// A plain read also sees changes that the next failover removes: after a COMMIT whose wait for
-    /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
-    /// standby confirms a COMMIT only together with all that was committed before.
-    pub(crate) async fn confirm(&self, lease: Lease) -> Result<(), StoreError> {
-        lease.check_standby().await?;
-        let tx = self.unopened(lease);
-        // One message, and so one round trip.
-        let statements = format!("{BEGIN}; {CONFIRM}; COMMIT");
-        let warnings = tx.warnings();
-        let answer = tokio::time::timeout(COMMIT_TIMEOUT, tx.simple_query(&statements)).await;
-        let messages = answer.map_err(|_| tx.mark_timed_out())??;
-        if tx.warnings() != warnings {
-            let why = "the standby has not confirmed the data that was read";
-            return Err(StoreError::Unavailable(why.to_owned()));
-        }
-        tx.mark_healthy();
-        let read_only = messages.iter().find_map(|message| match message {
-            SimpleQueryMessage::Row(row) => row.get("read_only"),
-            _ => None,
-        });
-        tx.check_writable(read_only.unwrap_or_default())
-    }
-
     async fn begin_on(&self, lease: Lease, statement: &str) -> Result<Transaction, StoreError> {
         let tx = self.unopened(lease);
         tx.with_timeout(tx.batch_execute(statement)).await?;
@@ -127,6 +101,52 @@ impl Store {
             losses: self.losses.clone(),
             progress: Mutex::default(),
         }
+    }
+}
+
+impl Lease {
+    /// Returns once everything that this connection has read is durable, on the synchronous standby
+    /// too. No transaction may be open.
+    ///
+    /// A plain read also sees changes that the next failover removes: after a COMMIT whose wait for
+    /// the standby was cancelled, and on a primary that was replaced while it was frozen. The
+    /// standby confirms a COMMIT only together with all that was committed before.
+    pub(crate) async fn confirm(self) -> Result<(), StoreError> {
+        self.check_standby().await?;
+        self.send_confirmation().await
+    }
+
+    /// Runs a last read and [confirms](Self::confirm) it, in one round trip.
+    pub(crate) async fn confirmed_rows(
+        self,
+        statement: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, StoreError> {
+        self.check_standby().await?;
+        // Prepared first, or the confirmation would overtake the read.
+        let statement = self.with_timeout(self.prepare_cached(statement)).await?;
+        let read = self.with_timeout(self.query(&statement, parameters));
+        let (rows, ()) = tokio::try_join!(biased; read, self.send_confirmation())?;
+        Ok(rows)
+    }
+
+    async fn send_confirmation(&self) -> Result<(), StoreError> {
+        self.mark_broken();
+        // One message, and so one round trip.
+        let statements = format!("{BEGIN}; {CONFIRM}; COMMIT");
+        let warnings = self.warnings();
+        let answer = tokio::time::timeout(COMMIT_TIMEOUT, self.simple_query(&statements)).await;
+        let messages = answer.map_err(|_| self.mark_timed_out())??;
+        if self.warnings() != warnings {
+            let why = "the standby has not confirmed the data that was read";
+            return Err(StoreError::Unavailable(why.to_owned()));
+        }
+        self.mark_healthy();
+        let read_only = messages.iter().find_map(|message| match message {
+            SimpleQueryMessage::Row(row) => row.get("read_only"),
+            _ => None,
+        });
+        self.check_writable(read_only.unwrap_or_default())
     }
 }
 

@@ -25,7 +25,7 @@ use crate::{
     approvals::{columns, decode},
     client::rows::{Columns, column, ordinal_to_index},
     log,
-    workspaces::paths_in_order,
+    workspaces::confirmed_paths,
 };
 
 /// An event and its revision.
@@ -138,28 +138,27 @@ pub(super) struct PageQuery<'a> {
 pub type Page = Result<Vec<LoggedEvent>, Error>;
 
 /// A reader's turn at the database. It holds a connection.
-pub struct LogReader<'a> {
-    store: &'a Store,
+pub struct LogReader {
     lease: Lease,
 }
 
-impl LogReader<'_> {
+impl LogReader {
     /// Like [`Store::events_after`], with the same errors.
     pub async fn events_after(self, namespace: &Namespace, after: Position, limit: i64) -> Page {
-        let mut pages = read_pages(&self.lease, &[PageQuery { namespace, after, limit }]).await?;
-        let page = pages.pop().unwrap_or(Ok(Vec::new()));
+        let queries = [PageQuery { namespace, after, limit }];
+        let mut pages = read_pages(&self.lease, &queries).await?;
         // A primary that was replaced must not report that a history has ended, either.
-        if !page.as_ref().is_ok_and(Vec::is_empty) {
-            self.store.confirm(self.lease).await?;
+        if !pages.iter().all(|page| page.as_ref().is_ok_and(Vec::is_empty)) {
+            add_paths_and_confirm(self.lease, &queries, &mut pages).await?;
         }
-        page
+        pages.pop().unwrap_or(Ok(Vec::new()))
     }
 }
 
 impl Store {
     /// Waits for a connection. Meanwhile another reader may have read what the caller needs.
-    pub async fn log_reader(&self) -> Result<LogReader<'_>, StoreError> {
-        Ok(LogReader { store: self, lease: self.reading_connection().await? })
+    pub async fn log_reader(&self) -> Result<LogReader, StoreError> {
+        Ok(LogReader { lease: self.reading_connection().await? })
     }
 
     /// At most `limit` events after a position, in order and without a gap. No failover can
@@ -194,14 +193,14 @@ impl Store {
             at.first().map(|row| Columns::of(row).get("batch_id").map(log::tag)).transpose()?;
         let lease = tx.end().await?;
         if let Err(refusal) = validate(&log, tag) {
-            self.confirm(lease).await?;
+            lease.confirm().await?;
             return Err(refusal);
         }
         Ok(log)
     }
 }
 
-/// One page for each query, in the same order. The caller must confirm them.
+/// One page for each query, in the same order. Call [`add_paths_and_confirm`] before using them.
 pub(super) async fn read_pages(
     lease: &Lease,
     queries: &[PageQuery<'_>],
@@ -231,7 +230,6 @@ pub(super) async fn read_pages(
             decode_page(query.after, rows)
         });
     }
-    add_paths(lease, queries, &mut pages).await?;
     Ok(pages)
 }
 
@@ -255,8 +253,8 @@ fn decode_page(after: Position, rows_by_revision: BTreeMap<i64, Columns<'_>>) ->
     Ok(events)
 }
 
-async fn add_paths(
-    lease: &Lease,
+pub(super) async fn add_paths_and_confirm(
+    lease: Lease,
     queries: &[PageQuery<'_>],
     pages: &mut [Page],
 ) -> Result<(), StoreError> {
@@ -269,7 +267,7 @@ async fn add_paths(
     }
     let workspaces: BTreeSet<_> = places.iter().map(|(workspace, _)| *workspace).collect();
     let workspaces = Vec::from_iter(workspaces);
-    let paths = paths_in_order(lease, &workspaces).await?.into_iter().map(Arc::from);
+    let paths = confirmed_paths(lease, &workspaces).await?.into_iter().map(Arc::from);
     let paths: BTreeMap<_, Arc<[WorkspaceId]>> = workspaces.into_iter().zip(paths).collect();
     for (workspace, path) in places {
         *path = paths[&workspace].clone();

@@ -144,7 +144,7 @@ impl Store {
         let columns = Columns::of(rows.first().ok_or_else(|| StoreError::corrupt("no row"))?);
         let HistoryStatus { has_marker, last_restore } = HistoryStatus::from_columns(&columns)?;
         // A deposed primary can look writable, but its synchronous standby no longer answers.
-        self.confirm(lease).await?;
+        lease.confirm().await?;
         if has_marker {
             self.losses.has_marker.store(true, Ordering::Release);
             return Ok(());

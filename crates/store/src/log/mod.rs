@@ -327,7 +327,7 @@ impl Store {
     pub async fn confirmed_log(&self, namespace: &Namespace) -> Result<Log, StoreError> {
         let lease = self.reading_connection().await?;
         let log = read(&lease, namespace).await?;
-        self.confirm(lease).await?;
+        lease.confirm().await?;
         Ok(log)
     }
 

@@ -4,7 +4,7 @@ use approval_api::names::Namespace;
 
 use super::{
     Log, Position,
-    events::{Page, PageQuery, read_pages},
+    events::{Page, PageQuery, add_paths_and_confirm, read_pages},
 };
 use crate::{Store, StoreError, client::rows::column};
 
@@ -40,12 +40,13 @@ impl Store {
         }
         share_fairly(queries.iter_mut().map(|query| &mut query.limit).collect(), max_events);
 
-        let mut pages = column(&logs, |log| TailPage { log: *log, events: Ok(Vec::new()) });
-        for (index, events) in changed.into_iter().zip(read_pages(&lease, &queries).await?) {
-            pages[index].events = events;
-        }
+        let mut new_events = read_pages(&lease, &queries).await?;
         if !queries.is_empty() || tails.iter().any(|(_, position)| position.is_none()) {
-            self.confirm(lease).await?;
+            add_paths_and_confirm(lease, &queries, &mut new_events).await?;
+        }
+        let mut pages = column(&logs, |log| TailPage { log: *log, events: Ok(Vec::new()) });
+        for (index, events) in changed.into_iter().zip(new_events) {
+            pages[index].events = events;
         }
         Ok(pages)
     }
