@@ -10,12 +10,12 @@ use super::{Store, StoreError, client::rows::Columns};
 /// The size of the cache. Beyond it, the aliases of callers are stored again.
 const MAX_CACHED_CALLERS: usize = 1 << 16;
 
-const INSERT: &str = "-- use_aliases()
-INSERT INTO approval_authority.used_aliases (name, principal)
+const INSERT: &str = "\
+INSERT /* insert_aliases() */ INTO approval_authority.used_aliases (name, principal)
 SELECT n.name, $2 FROM unnest($1::text[]) AS n (name) ON CONFLICT DO NOTHING";
 
-const USERS: &str = "-- users_of_aliases()
-SELECT DISTINCT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY ($1::text[])";
+const USERS: &str = "\
+SELECT /* users_of_aliases() */ DISTINCT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY ($1::text[])";
 
 impl Store {
     /// Stores the aliases of a caller in a separate task, if this server has not yet done so.

@@ -11,13 +11,14 @@ use uuid::Uuid;
 
 use super::{Lease, Store, StoreError, client::rows::Columns, lock_mode::LockMode};
 
-const REMOVED: &str = "-- removed_passkeys(): an unknown one counts as removed
-SELECT q.id FROM unnest($1::uuid[]) AS q (id) WHERE NOT EXISTS (
+/// An unknown passkey counts as removed.
+const REMOVED: &str = "\
+SELECT /* removed_passkeys() */ q.id FROM unnest($1::uuid[]) AS q (id) WHERE NOT EXISTS (
     SELECT p.id FROM approval_authority.passkeys AS p WHERE p.id = q.id AND p.remove_time IS NULL)";
 
 /// It reads all events. An index would slow down every call, for a command that is rarely run.
-const EFFECTS: &str = "-- passkey_effects(): newest first
-SELECT e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id, e.workspace_id, e.requester, e.event_time
+const EFFECTS: &str = "\
+SELECT /* passkey_effects() */ e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id, e.workspace_id, e.requester, e.event_time
 FROM approval_authority.events AS e
 WHERE e.passkeys ?| $1::text[] OR e.type IN ('APPROVED', 'CONSUMED') AND e.verdicts @> ANY ($2::jsonb[])
     AND (e.type = 'CONSUMED' OR EXISTS (

@@ -40,8 +40,9 @@ pub struct Session {
     pub expire_time: Timestamp,
 }
 
-const FIND: &str = "-- find_session(): and whether its last use was a minute ago
-SELECT s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for, s.passkey,
+/// Also returns whether the last use was over a minute ago.
+const FIND: &str = "\
+SELECT /* find_session() */ s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for, s.passkey,
     s.create_time + $3 * interval '1 millisecond' AS expire_time, s.use_time < c.now - interval '1 minute' AS is_stale, c.now
 FROM (SELECT approval_authority.clock() AS now) AS c
 JOIN approval_authority.sessions AS s ON s.key_hash = $1
@@ -50,19 +51,19 @@ WHERE s.use_time > c.now - $2 * interval '1 millisecond' AND s.create_time > c.n
         SELECT p.id FROM approval_authority.passkeys AS p
         WHERE p.id = s.passkey AND p.principal = s.principal AND p.register_time IS NOT NULL AND p.remove_time IS NULL))";
 
-const USE: &str = "-- use_session()
-UPDATE approval_authority.sessions SET use_time = approval_authority.clock() WHERE key_hash = $1";
+const USE: &str = "\
+UPDATE /* use_session() */ approval_authority.sessions SET use_time = approval_authority.clock() WHERE key_hash = $1";
 
-const INSERT: &str = "-- insert_session()
-INSERT INTO approval_authority.sessions (key_hash, principal, groups, alias, may_approve, login_time, login_for,
+const INSERT: &str = "\
+INSERT /* begin_session() */ INTO approval_authority.sessions (key_hash, principal, groups, alias, may_approve, login_time, login_for,
     passkey, use_time)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, approval_authority.clock())";
 
-const DELETE: &str = "-- delete_session()
-DELETE FROM approval_authority.sessions WHERE key_hash = $1";
+const DELETE: &str = "\
+DELETE /* end_session() */ FROM approval_authority.sessions WHERE key_hash = $1";
 
-const DELETE_EXPIRED: &str = "-- delete_expired_sessions()
-DELETE FROM approval_authority.sessions AS s USING (SELECT approval_authority.clock() AS now) AS c
+const DELETE_EXPIRED: &str = "\
+DELETE /* delete_expired_sessions() */ FROM approval_authority.sessions AS s USING (SELECT approval_authority.clock() AS now) AS c
 WHERE s.use_time <= c.now - $1 * interval '1 millisecond' OR s.create_time <= c.now - $2 * interval '1 millisecond'";
 
 impl Store {

@@ -21,9 +21,10 @@ use crate::{
 /// The maximum number of workspaces that a list reads at once.
 const MAX_WINDOW_SIZE: usize = 1_000;
 
-/// Unlike `paths()`, it looks up a parent once for all its children.
-const ANCESTORS: &str = "-- ancestors(): the parents of some workspaces and of all above them
-WITH RECURSIVE above (id, parent_id) AS (
+/// The parents of some workspaces, and of all their ancestors. Unlike `paths()`, it looks up a
+/// parent once for all its children.
+const ANCESTORS: &str = "\
+WITH /* ancestors() */ RECURSIVE above (id, parent_id) AS (
     SELECT NULL::text COLLATE \"C\", q.id COLLATE \"C\" FROM unnest($2::text[]) AS q (id)
     UNION
     SELECT w.id, w.parent_id FROM (SELECT DISTINCT a.parent_id FROM above AS a) AS a
@@ -33,10 +34,10 @@ WITH RECURSIVE above (id, parent_id) AS (
     ) AS w)
 SELECT a.id, a.parent_id FROM above AS a WHERE a.id IS NOT NULL AND a.parent_id IS NOT NULL";
 
-/// All descendants of a tombstone are tombstones, so the walk can skip it.
-const LIVE_SUBTREES: &str =
-    "-- live_subtrees(): some workspaces and all below them, without tombstones
-WITH RECURSIVE below (id) AS (
+/// Some workspaces and their descendants, without tombstones. All descendants of a tombstone are
+/// tombstones, so the walk can skip it.
+const LIVE_SUBTREES: &str = "\
+WITH /* live_ids() */ RECURSIVE below (id) AS (
     SELECT w.id FROM unnest($2::text[]) AS q (id)
     CROSS JOIN LATERAL (
         SELECT w.id FROM approval_authority.workspaces AS w

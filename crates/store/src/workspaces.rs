@@ -33,9 +33,10 @@ pub fn is_below(paths: &Paths, id: &WorkspaceId, roots: &[WorkspaceId]) -> bool 
     paths.get(id).is_some_and(|path| path.iter().any(|above| roots.contains(above)))
 }
 
-/// It reads one level more than a tree may have, so that a longer path or a cycle is noticed.
-const PATHS: &str = "-- paths(): each registered workspace with its ancestors, nearest first
-WITH RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
+/// Each registered workspace with its ancestors, nearest first. It reads one level more than a tree
+/// may have, so that a longer path or a cycle is noticed.
+const PATHS: &str = "\
+WITH /* paths() */ RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
     SELECT q.ordinal, q.namespace, NULL::text COLLATE \"C\", q.id COLLATE \"C\", NULL::jsonb, 0
     FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS q (namespace, id, ordinal)
     UNION ALL
@@ -48,8 +49,8 @@ WITH RECURSIVE path (ordinal, namespace, id, parent_id, tags, length) AS (
 SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
-const SUBTREES: &str = "-- subtrees(): some workspaces and all below them
-WITH RECURSIVE below (id) AS (
+const SUBTREES: &str = "\
+WITH /* subtrees() */ RECURSIVE below (id) AS (
     SELECT n.id COLLATE \"C\" FROM unnest($2::text[]) AS n (id)
     UNION
     SELECT w.id FROM below AS b
@@ -59,20 +60,20 @@ WITH RECURSIVE below (id) AS (
     ) AS w)
 SELECT b.id FROM below AS b LIMIT $3";
 
-const NAMES: &str = "-- display_names(): of some workspaces that are in the tree
-SELECT w.id, w.display_name FROM unnest($2::text[]) AS q (id)
+const NAMES: &str = "\
+SELECT /* registered_names() */ w.id, w.display_name FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT w.id, w.display_name FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w";
 
-const LIST: &str = "-- list_workspaces(): a page in order of id
-SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
+const LIST: &str = "\
+SELECT /* list_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
 WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
-const LIST_THESE: &str = "-- list_these_workspaces(): in order of id
-SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM unnest($2::text[]) AS q (id)
+const LIST_THESE: &str = "\
+SELECT /* list_these_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0

@@ -302,19 +302,20 @@ pub(crate) static INSERT: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", inserted());
     let arrays = unnested(1, inserted());
     format!(
-        "-- insert_approvals()
-INSERT INTO approval_authority.approvals ({columns})
+        "\
+INSERT /* insert_approvals() */ INTO approval_authority.approvals ({columns})
 SELECT {arrays}"
     )
 });
 
+/// Fails with a division by zero unless every approval still has the version that was read.
 pub(crate) static UPDATE: LazyLock<String> = LazyLock::new(|| {
     let columns = names("", updated());
     let values = names("n.", updated());
     let arrays = unnested(4, updated());
     format!(
-        "-- update_approvals(): all of them from the version that was read, or it fails with a division by zero
-WITH updated AS (
+        "\
+WITH /* update_approvals() */ updated AS (
     UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
     FROM (SELECT unnest($1::text[]), unnest($2::uuid[]), unnest($3::integer[]), {arrays})
         AS n (namespace, id, version_read, {columns})

@@ -22,16 +22,16 @@ const MAX_CHUNKS_PER_NAMESPACE: usize = 10;
 /// The maximum number of due approvals per namespace in one read.
 pub const LIMIT_PER_NAMESPACE: i64 = 128;
 
-/// One index lookup. The namespace `*` has only samples for the planner.
-const DUE: &str = "-- due(): open approvals that may have to expire or escalate
-SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
+/// The open approvals that may have to expire or escalate. One index lookup. The namespace `*` has
+/// only samples for the planner.
+const DUE: &str = "\
+SELECT /* due() */ o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
 WHERE o.namespace <> '*' AND o.wake_time <= $2 ORDER BY o.wake_time LIMIT $1";
 
 /// For a backlog: one index lookup for each namespace, in random order, so that busy namespaces do
 /// not delay the others.
-const DUE_BY_NAMESPACE: &str =
-    "-- due_by_namespace(): open approvals that may have to expire or escalate
-SELECT d.namespace, d.approval_id FROM (
+const DUE_BY_NAMESPACE: &str = "\
+SELECT /* due_by_namespace() */ d.namespace, d.approval_id FROM (
     SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()
 ) AS l
 CROSS JOIN LATERAL (
@@ -39,16 +39,18 @@ CROSS JOIN LATERAL (
     WHERE o.namespace = l.namespace AND o.wake_time <= $3 ORDER BY o.namespace, o.wake_time LIMIT $1
 ) AS d LIMIT $2";
 
+/// Sets when the deadlines job looks at some approvals again.
 pub(crate) const RESCHEDULE: &str =
-    "-- put_off(): the deadlines job comes back when these approvals are due next
-UPDATE approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
+    "\
+UPDATE /* reschedule() */ approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
 WHERE o.namespace = q.namespace AND o.approval_id = q.id";
 
-/// Returns the last row of the chunk with the chunk's totals, or nothing if the chunk is empty.
-const COUNT_PENDING: &str = "-- count_pending(): in a chunk of the open approvals of all namespaces
-SELECT o.namespace, o.approval_id, count(*) OVER () AS open_count, count(a.create_time) OVER () AS pending_count,
+/// Counts in one chunk of the open approvals of all namespaces. Returns the last row of the chunk
+/// with the chunk's totals, or nothing if the chunk is empty.
+const COUNT_PENDING: &str = "\
+SELECT /* count_pending() */ o.namespace, o.approval_id, count(*) OVER () AS open_count, count(a.create_time) OVER () AS pending_count,
     min(a.create_time) OVER () AS oldest_time
 FROM (
     SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o

@@ -14,8 +14,8 @@ pub(super) const COLUMN: &str = "CASE WHEN a.self_approval AND a.state = 'PENDIN
     WHERE l.namespace = a.namespace AND l.denial_hash = coalesce(a.denial_hash, a.request_hash) AND l.end_time > a.create_time
 ) END AS lifted_denials";
 
-pub(crate) const INSERT: &str = "-- insert_lifted_denials()
-INSERT INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, alias, end_time)
+pub(crate) const INSERT: &str = "\
+INSERT /* insert_lifted_denials() */ INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, alias, end_time)
 SELECT n.namespace, (
     SELECT coalesce(a.denial_hash, a.request_hash) FROM approval_authority.approvals AS a WHERE a.namespace = n.namespace AND a.id = n.id
 ), n.id, n.lifted_by, n.alias, n.end_time

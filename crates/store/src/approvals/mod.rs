@@ -32,12 +32,13 @@ pub mod uses;
 
 const CHUNK_SIZE: i64 = 1_000;
 
-const LOCK_IDS: &str = "-- lock_approval_ids(): in the order of the parameter
-SELECT a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
+/// Locks in the order of the parameter.
+const LOCK_IDS: &str = "\
+SELECT /* lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
     SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE) AS a";
 
-const TRY_LOCK_IDS: &str = "-- try_lock_approval_ids(): those that nobody else has locked
-SELECT a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
+const TRY_LOCK_IDS: &str = "\
+SELECT /* try_lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
     SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE SKIP LOCKED) AS a";
 
 /// Locks approvals without reading them. Returns whether it has locked all.
@@ -63,35 +64,28 @@ fn lock_statement(label: &str, locking: &str) -> String {
     let approval = columns::all();
     let lifted = lifted_denials::COLUMN;
     format!(
-        "{label}
-SELECT {approval}, {lifted} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+        "\
+SELECT {label} {approval}, {lifted} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
     SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id {locking}
 ) AS a"
     )
 }
 
-pub(super) static LOCK: LazyLock<String> = LazyLock::new(|| {
-    lock_statement(
-        "-- lock_approvals(): in one order everywhere, so that no two wait for each other",
-        "FOR UPDATE",
-    )
-});
+/// Every transaction locks approvals in the same order, so that they cannot deadlock.
+pub(super) static LOCK: LazyLock<String> =
+    LazyLock::new(|| lock_statement("/* lock_approvals() */", "FOR UPDATE"));
 
-pub(super) static TRY_LOCK: LazyLock<String> = LazyLock::new(|| {
-    lock_statement(
-        "-- try_lock_approvals(): those that nobody else has locked",
-        "FOR UPDATE SKIP LOCKED",
-    )
-});
+pub(super) static TRY_LOCK: LazyLock<String> =
+    LazyLock::new(|| lock_statement("/* try_lock_approvals() */", "FOR UPDATE SKIP LOCKED"));
 
 static READ: LazyLock<String> = LazyLock::new(|| {
     let series_status = columns::series_status("a.state", "true");
     let approval = columns::all();
     let lifted = lifted_denials::COLUMN;
     format!(
-        "-- read_approvals()
-SELECT {approval}, {lifted}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+        "\
+SELECT /* read_approvals() */ {approval}, {lifted}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
     SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
         THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
     FROM approval_authority.events AS e WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
@@ -101,9 +95,10 @@ JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q
     )
 });
 
+/// A chunk of the open approvals, and whether each has one of some verdicts.
 const APPROVED_BY: &str =
-    "-- approved_by(): a chunk of the open approvals, and which of them have certain verdicts
-SELECT o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match FROM (
+    "\
+SELECT /* open_with_verdict() */ o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
 ) AS o

@@ -34,16 +34,16 @@ macro_rules! listed {
 }
 
 const OF_ALL: &str = concat!(
-    "-- newest_approvals()
-SELECT ",
+    "\
+SELECT /* newest_approvals() */ ",
     listed!("$4"),
     " FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a.id DESC LIMIT $3"
 );
 
 const OF_OPEN: &str = concat!(
-    "-- newest_open_approvals()
-SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+    "\
+SELECT /* newest_open_approvals() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
 ) AS o
@@ -58,8 +58,8 @@ ORDER BY a.id DESC"
 /// The index is not in the order of ids, so this reads all open approvals of the workspaces.
 /// `max_pending` keeps them few.
 const OPEN_OF_WORKSPACES: &str = concat!(
-    "-- newest_open_approvals_of_workspaces()
-SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+    "\
+SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
         SELECT o.approval_id FROM approval_authority.open_approvals AS o
@@ -78,8 +78,8 @@ ORDER BY a.id DESC"
 /// Begins with the newest approval of each workspace (`heads`). Only the workspaces that lead to
 /// the result are read further.
 const OF_WORKSPACES: &str = concat!(
-    "-- newest_approvals_of_workspaces()
-WITH heads AS MATERIALIZED (
+    "\
+WITH /* newest_approvals_of_workspaces() */ heads AS MATERIALIZED (
     SELECT w.workspace_id, c.id
     FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
@@ -105,8 +105,8 @@ ORDER BY c.id DESC LIMIT $3"
 
 /// This scans the index entry of each run in the period, but reads no other table for them.
 const RAN_IN: &str = concat!(
-    "-- newest_approvals_that_ran(): in a period
-SELECT a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+    "\
+SELECT /* newest_that_ran() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
     SELECT e.approval_id FROM (
         SELECT e.approval_id FROM approval_authority.events AS e
         WHERE e.namespace = $1 AND e.type = 'CONSUMED' AND e.consume_time >= coalesce($5::timestamptz, '-infinity')

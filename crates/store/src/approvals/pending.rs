@@ -24,10 +24,11 @@ use crate::{
 /// sort the whole history.
 const CHUNK_SIZE: i64 = 1_000;
 
+/// A chunk of the open approvals, oldest first, with their workspaces and those they escalated to.
 /// Events record which ancestors an approval was escalated to. The first event is always addressed
 /// to its own workspace.
-const PENDING: &str = "-- pending_approvals(): a chunk of the open ones, oldest first; where they are, and before whom they were brought
-SELECT a.id, a.state = 'PENDING' AS is_pending, a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
+const PENDING: &str = "\
+SELECT /* pending_approvals() */ a.id, a.state = 'PENDING' AS is_pending, a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
     SELECT e.workspace_id FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.approval_id = a.id
     ORDER BY e.namespace, e.approval_id, e.version) ELSE '{}' END AS addressed_to
@@ -42,14 +43,15 @@ CROSS JOIN LATERAL (
 ) AS a
 ORDER BY a.id";
 
-/// An approval's state at a revision is its state after its last event up to that revision.
+/// Some approvals as they were at a revision. An approval's state at a revision is its state after
+/// its last event up to that revision.
 static AS_OF: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let copied = columns::copied_to_event();
     format!(
-        "-- approvals_as_of(): some approvals as they were at a revision
-SELECT {approval_after_event}
+        "\
+SELECT /* approvals_as_of() */ {approval_after_event}
 FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
 CROSS JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
@@ -66,8 +68,8 @@ ORDER BY q.ordinal"
 
 /// The inner ORDER BY matches an index. Without it, the planner may read all approvals for each
 /// namespace.
-const THESE_NAMESPACES: &str = "-- these_namespaces_with_pending()
-SELECT q.namespace FROM unnest($1::text[]) AS q (namespace)
+const THESE_NAMESPACES: &str = "\
+SELECT /* these_namespaces_with_pending() */ q.namespace FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
     SELECT a.state FROM approval_authority.open_approvals AS o
     CROSS JOIN LATERAL (
@@ -80,8 +82,8 @@ LIMIT $2";
 
 /// Skips from each namespace to the next in the index, so idle ones cost nothing. The planner's
 /// samples in `*` sort before all valid names.
-const ALL_NAMESPACES: &str = "-- namespaces_with_pending()
-WITH RECURSIVE found (namespace) AS (
+const ALL_NAMESPACES: &str = "\
+WITH /* namespaces_with_pending() */ RECURSIVE found (namespace) AS (
     SELECT '*'::text COLLATE \"C\"
     UNION ALL
     SELECT n.namespace FROM found AS f

@@ -16,8 +16,9 @@ use crate::{
     client::rows::{Columns, column, ordinal_to_index},
 };
 
-const EARLIER_RUNS: &str = "-- earlier_runs(): of each operation, with an approval or on a budget
-SELECT q.ordinal, r.run_time, r.result, (
+/// The earlier runs of each operation, with an approval or on a budget.
+const EARLIER_RUNS: &str = "\
+SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result, (
         SELECT count(*)::integer FROM (
             SELECT a.id FROM approval_authority.approvals AS a
             WHERE a.request_hash = q.request_hash AND a.namespace = $1
@@ -39,9 +40,10 @@ LEFT JOIN LATERAL (
     ORDER BY run_time DESC LIMIT 1
 ) AS r ON true";
 
-/// `max_pending` keeps the open approvals of a workspace few.
-const LAST_APPROVED: &str = "-- last_approved(): of an action in a workspace, used or not
-(SELECT a.id FROM approval_authority.approvals AS a
+/// The last approval of an action in a workspace, whether or not it was used. `max_pending` keeps
+/// the open approvals of a workspace few.
+const LAST_APPROVED: &str = "\
+(SELECT /* last_approved_before() */ a.id FROM approval_authority.approvals AS a
     WHERE a.workspace_id = $2 AND a.action = $3 AND a.namespace = $1 AND a.id < $4 AND a.consumed_by IS NOT NULL
     ORDER BY a.id DESC LIMIT 1)
 UNION ALL
@@ -56,9 +58,10 @@ UNION ALL
     WHERE o.action = $3 AND o.approval_id < $4)
 ORDER BY id DESC LIMIT 1";
 
-/// It stops at the first match. No index has the requester, because every request would pay for it.
-const PREVIOUS_REQUEST: &str = "-- previous_request(): of a requester, for an action in a workspace
-SELECT a.id FROM (
+/// A requester's previous request for an action in a workspace. It stops at the first match. No
+/// index has the requester, because every request would pay for it.
+const PREVIOUS_REQUEST: &str = "\
+SELECT /* previous_request() */ a.id FROM (
     SELECT a.id, a.action, a.requested_by, a.on_behalf_of FROM approval_authority.approvals AS a
     WHERE a.namespace = $1 AND a.workspace_id = $2 AND a.id < $4
     ORDER BY a.namespace DESC, a.workspace_id DESC, a.id DESC LIMIT 500

@@ -31,9 +31,10 @@ const CHUNK_SIZE: usize = 1_000;
 /// The maximum number of rows that one call reads. This bounds its memory.
 const MAX_ROWS: usize = 1_000_000;
 
-/// A budget use has no state. Its action is in its event, and null once retention has deleted that.
-const CHUNK: &str = "-- records_to_count(): approvals and budget uses, newest first
-SELECT r.id, r.workspace_id, r.time, coalesce(r.action, (
+/// Approvals and budget uses, newest first. A budget use has no state. Its action is in its event,
+/// and null once retention has deleted that.
+const CHUNK: &str = "\
+SELECT /* stats() */ r.id, r.workspace_id, r.time, coalesce(r.action, (
         SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = r.revision
     )) AS action, r.state, r.decide_time, r.result
 FROM ((

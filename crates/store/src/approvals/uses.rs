@@ -22,9 +22,8 @@ use crate::{
 macro_rules! listed_uses {
     ($label:literal, $uses:literal) => {
         concat!(
-            $label,
-            "
-SELECT u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state, e.event_time AS create_time, e.event_time AS consume_time,
+            "SELECT ", $label, "
+    u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state, e.event_time AS create_time, e.event_time AS consume_time,
     octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes, coalesce(e.requester, '') AS on_behalf_of,
     CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names
 FROM (",
@@ -40,13 +39,13 @@ ORDER BY u.id DESC"
 }
 
 const OF_ALL: &str = listed_uses!(
-    "-- newest_uses()",
+    "/* newest_uses() */",
     "SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
     WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3 ORDER BY u.namespace DESC, u.id DESC LIMIT $4"
 );
 
 const OF_WORKSPACES: &str = listed_uses!(
-    "-- newest_uses_of_workspaces()",
+    "/* newest_uses_of_workspaces() */",
     "SELECT u.id, u.revision FROM unnest($6::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
         SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
@@ -56,8 +55,8 @@ const OF_WORKSPACES: &str = listed_uses!(
     ORDER BY u.id DESC LIMIT $4"
 );
 
-const READ: &str = "-- read_uses()
-SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
+const READ: &str = "\
+SELECT /* read_uses() */ e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
 FROM unnest($2::uuid[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = q.id OFFSET 0

@@ -16,10 +16,11 @@ use crate::{
     client::rows::{Columns, column, milliseconds},
 };
 
-/// The difference between the running totals of the first and the last use in the window. Uses from
-/// the future also count, because after a failover, the clock can be behind.
-const USAGES: &str = "-- usages(): of some budgets, within their windows
-SELECT coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
+/// How much of each budget was used within its window. The difference between the running totals of
+/// the first and the last use in the window. Uses from the future also count, because after a
+/// failover, the clock can be behind.
+const USAGES: &str = "\
+SELECT /* usages() */ coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
     coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer AS calls, oldest.use_time,
     (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time AND NOT r.budgets_released) AS restore_time
 FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
@@ -36,12 +37,14 @@ LEFT JOIN LATERAL (
 ) AS newest ON true
 ORDER BY q.ordinal";
 
-pub(super) const END_BLOCKS: &str = "-- end_budget_blocks(): of operations that have consumed an approval
-DELETE FROM approval_authority.budget_blocks AS b USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
+/// Ends the blocks of operations that have consumed an approval.
+pub(super) const END_BLOCKS: &str = "\
+DELETE /* end_budget_blocks() */ FROM approval_authority.budget_blocks AS b USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
 WHERE b.namespace = n.namespace AND b.denial_hash = n.denial_hash";
 
-pub(super) const START_BLOCKS: &str = "-- start_budget_blocks(): a block is never shortened
-INSERT INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start_time)
+/// Never shortens a block.
+pub(super) const START_BLOCKS: &str = "\
+INSERT /* start_budget_blocks() */ INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start_time)
 SELECT n.namespace, n.denial_hash, n.start_time FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
 ON CONFLICT (namespace, denial_hash) DO UPDATE SET start_time = greatest(b.start_time, excluded.start_time)";
 

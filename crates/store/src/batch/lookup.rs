@@ -24,16 +24,17 @@ use crate::{
     stops,
 };
 
-/// Up to seven index lookups for each call. Each part names all columns of its index, so that the
-/// plan suits every namespace. The parts from `use` onwards have a time instead of an approval.
+/// The approvals that each call to the gate depends on. Up to seven index lookups for each call.
+/// Each part names all columns of its index, so that the plan suits every namespace. The parts from
+/// `use` onwards have a time instead of an approval.
 ///
 /// The key's use of a budget is looked up even if the operation has no budget, because a reload may
 /// have removed it since.
 pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
-        "-- look_up(): the approvals that bear on each of some calls to the gate
-SELECT q.ordinal, f.part, approval_authority.clock() AS now, current_setting('synchronous_standby_names') <> '' AS has_standby,
+        "\
+SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now, current_setting('synchronous_standby_names') <> '' AS has_standby,
     EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops,
     f.time, f.is_same_operation, {approval}
 FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
@@ -71,13 +72,14 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
     )
 });
 
-/// One row for each workspace and action. Under an old snapshot, a count also reads dead rows, so
-/// calls for the same pair share it. It stops at a thousand denials.
+/// The counts that a new request depends on. One row for each workspace and action. Under an old
+/// snapshot, a count also reads dead rows, so calls for the same pair share it. It stops at a
+/// thousand denials.
 ///
 /// The states are read only if so many approvals are open that the limit may be reached. For an
 /// unlisted action, `listed` has the names of the listed ones, separated by spaces.
-pub(super) const REQUEST_COUNTS: &str = "-- request_counts(): what bears on new requests
-SELECT q.ordinal, (
+pub(super) const REQUEST_COUNTS: &str = "\
+SELECT /* request_counts() */ q.ordinal, (
         SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
     ) AS parent_id, (
         SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
@@ -107,11 +109,12 @@ FROM (SELECT approval_authority.clock() AS now) AS i
 CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[]) WITH ORDINALITY
     AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
 
+/// The denial that cancelled a duplicate.
 static DENIAL: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
-        "-- denial_of_duplicate(): the one that cancelled it
-SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
+        "\
+SELECT /* add_denials_of_named() */ {approval} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
     )
 });
 

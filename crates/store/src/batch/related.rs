@@ -9,10 +9,10 @@ use tokio_postgres::types::ToSql;
 
 use crate::{Lease, StoreError, approvals, client::rows::column};
 
-/// Each row of the parameters has one of the three hashes. A denial hash is stored only if it
-/// differs from the request hash.
-const RELATED: &str = "-- related_approvals(): the open ones for some operations and series
-SELECT q.namespace, o.approval_id
+/// The open approvals of some operations and series. Each row of the parameters has one of the
+/// three hashes. A denial hash is stored only if it differs from the request hash.
+const RELATED: &str = "\
+SELECT /* related_approvals() */ q.namespace, o.approval_id
 FROM unnest($1::text[], $2::text[], $3::bytea[], $4::bytea[], $5::bytea[]) AS q (namespace, workspace_id, request_hash, denial_hash, series_hash)
 CROSS JOIN LATERAL (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o

@@ -17,8 +17,9 @@ use crate::{
     client::rows::{Columns, column},
 };
 
-const READ: &str = "-- read_series(): a row for each operation
-SELECT (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash) AS last_run,
+/// Returns a row for each operation.
+const READ: &str = "\
+SELECT /* read_series() */ (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash) AS last_run,
     f.request_time, f.request_hash, f.preceding_run, f.update_time
 FROM unnest($1::text[], $2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
 LEFT JOIN LATERAL (
@@ -27,9 +28,10 @@ LEFT JOIN LATERAL (
 ) AS f ON true
 ORDER BY q.ordinal";
 
-/// An entry without a time is deleted. No entry occurs twice, so the parts do not conflict.
-pub(super) const WRITE: &str = "-- write_series(): last runs and first requests
-WITH runs AS (
+/// Records last runs and first requests. An entry without a time is deleted. No entry occurs twice,
+/// so the parts do not conflict.
+pub(super) const WRITE: &str = "\
+WITH /* write_series() */ runs AS (
     INSERT INTO approval_authority.series (namespace, series_hash, last_run, run_time)
     SELECT n.namespace, n.series_hash, n.last_run, (n.last_run ->> 'time')::timestamptz
     FROM unnest($1::text[], $2::bytea[], $3::jsonb[]) AS n (namespace, series_hash, last_run)

@@ -45,7 +45,8 @@ impl Store {
         let client = self.unpooled().await?;
         // Another server may have given its own statement the same name.
         let mark = Uuid::new_v4().to_string();
-        let marked = client.prepare(&format!("SELECT '{mark}'::text AS mark")).await;
+        let marked =
+            client.prepare(&format!("SELECT /* session_mode() */ '{mark}'::text AS mark")).await;
         if !is_pooled(self, &client).await? {
             return Ok(SessionMode::Dedicated);
         }
@@ -82,7 +83,7 @@ impl Store {
 
 /// Whether a client's session changes while another client is in a transaction.
 async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
-    const SESSION: &str = "SELECT pg_backend_pid() AS value";
+    const SESSION: &str = "SELECT /* is_pooled() */ pg_backend_pid() AS value";
     let session = query_string(client, SESSION).await?;
     for _ in 0..COMPETING_TRANSACTIONS {
         let other = store.begin_snapshot().await?;
@@ -99,7 +100,7 @@ async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
 fn missing_settings() -> String {
     let needed = SETTINGS.map(|(name, value)| format!("('{name}', '{value}')")).join(", ");
     format!(
-        "SELECT string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ') AS value
+        "SELECT /* missing_settings() */ string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ') AS value
         FROM (VALUES {needed}) AS n (name, value)
         JOIN pg_catalog.pg_settings AS s ON s.name = n.name AND s.reset_val <> n.value"
     )

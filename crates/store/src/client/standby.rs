@@ -13,9 +13,9 @@ use crate::{Lease, Store, StoreError};
 /// Healthy commits wait, too, but not for as long as `lock_timeout`. Without `track_activities`,
 /// there are no start times, and any wait counts. A login that has switched to another role
 /// cannot see its own sessions' waits, so this switches back.
-const STUCK_COMMITS: &str = "-- check_standby(): our sessions that have waited for it for seconds
+const STUCK_COMMITS: &str = "\
 SET LOCAL ROLE NONE;
-SELECT a.pid FROM pg_catalog.pg_stat_activity AS a
+SELECT /* check_standby() */ a.pid FROM pg_catalog.pg_stat_activity AS a
 JOIN pg_catalog.pg_stat_activity AS own ON own.pid = pg_backend_pid()
 WHERE a.datid = own.datid AND a.usesysid = own.usesysid AND a.wait_event = 'SyncRep'
     AND coalesce(a.query_start < own.query_start - interval '2.5 seconds', true)";

@@ -32,17 +32,19 @@ pub enum NotErased {
     Already,
 }
 
-const COUNT_ERASURE: &str = "-- count_erasure(): so that servers drop their cached events
-UPDATE approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1";
+/// Makes the servers drop their cached events.
+const COUNT_ERASURE: &str = "\
+UPDATE /* begin_erasure() */ approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1";
 
-const LOCK: &str = "-- lock_to_erase(): whether the approval still decides something, and whether it was erased
-SELECT a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force, a.erase_time IS NOT NULL AS is_erased
+/// Also returns whether the approval still affects a decision, and whether it was erased.
+const LOCK: &str = "\
+SELECT /* lock_to_erase() */ a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force, a.erase_time IS NOT NULL AS is_erased
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
-/// Not a part of `LOCK`, whose snapshot would miss a lift that commits while it waits.
-const RECENTLY_LIFTED: &str =
-    "-- recently_lifted(): a lifted denial whose cooldown would not have ended yet
-SELECT l.approval_id FROM approval_authority.lifted_denials AS l
+/// Finds a lifted denial whose cooldown would not have ended yet. Not a part of `LOCK`, whose
+/// snapshot would miss a lift that commits while it waits.
+const RECENTLY_LIFTED: &str = "\
+SELECT /* recently_lifted() */ l.approval_id FROM approval_authority.lifted_denials AS l
 WHERE l.namespace = $1 AND l.approval_id = $2 AND l.end_time > approval_authority.clock()";
 
 /// The names, reasons and signatures of some verdicts are erased. Decisions and times stay.
@@ -59,9 +61,10 @@ macro_rules! erased_verdicts {
     };
 }
 
+/// Keeps the hashes of the private parts.
 const ERASE_EVENTS: &str = concat!(
-    "-- erase_events(): the hashes of the private parts stay
-UPDATE approval_authority.events AS e
+    "\
+UPDATE /* erase_events() */ approval_authority.events AS e
 SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL,
     actor = CASE WHEN e.actor IS NOT NULL THEN 'erased:erased' END,
     consumed_by = CASE WHEN e.consumed_by IS NOT NULL THEN 'erased:erased' END,
@@ -72,9 +75,10 @@ FROM unnest($2::bigint[], $3::bytea[]) AS n (revision, private_hash)
 WHERE e.namespace = $1 AND e.revision = n.revision"
 );
 
+/// Keeps the workspace, the action, the state and the times.
 const ERASE_APPROVAL: &str = concat!(
-    "-- erase_approval(): workspace, action, state and times stay
-WITH lifted AS (DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = $1 AND l.approval_id = ANY ($2))
+    "\
+WITH /* erase_approval() */ lifted AS (DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = $1 AND l.approval_id = ANY ($2))
 UPDATE approval_authority.approvals AS a
 SET erase_time = approval_authority.clock(), ",
     columns::erased!(),
@@ -84,18 +88,19 @@ SET erase_time = approval_authority.clock(), ",
 WHERE a.namespace = $1 AND a.id = ANY ($2)"
 );
 
-const ERASE_RUN: &str =
-    "-- erase_run(): the title names parts of the context; the time and the result stay
-UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
+/// A run's title quotes the context. Its time and result are kept.
+const ERASE_RUN: &str = "\
+UPDATE /* erase_run() */ approval_authority.series AS s SET last_run = s.last_run - 'title'
 WHERE s.namespace = $1 AND (s.last_run ->> 'approval_id')::uuid = $2";
 
-const LOCK_USE: &str = "-- lock_use_to_erase(): and whether it was erased
-SELECT u.request_hash = decode(repeat('00', 32), 'hex') AS is_erased
+const LOCK_USE: &str = "\
+SELECT /* lock_use_to_erase() */ u.request_hash = decode(repeat('00', 32), 'hex') AS is_erased
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2 FOR UPDATE";
 
-/// A run does not name its use, so it is found by its hash. All parts see the use as it was.
-const ERASE_USE: &str = "-- erase_use(): the principal, the amount and the key stay, so the budget still counts it
-WITH used AS (
+/// Keeps the principal, the amount and the key, so the budget still counts the use. A run does not
+/// name its use, so it is found by its hash. All parts see the use as it was.
+const ERASE_USE: &str = "\
+WITH /* erase_use() */ used AS (
     SELECT u.revision, u.request_hash FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
 ), erased_event AS (
     UPDATE approval_authority.events AS e SET salt = NULL, private_hash = $3, requester = NULL, note = NULL,

@@ -17,8 +17,8 @@ use crate::{
 const CHUNK_SIZE: i64 = 100;
 
 /// A budget use can outlive its event.
-const CONTENTS: &str = "-- contents_to_erase()
-SELECT (SELECT count(*) FROM approval_authority.approvals AS a WHERE a.namespace = $1) AS approvals,
+const CONTENTS: &str = "\
+SELECT /* contents_to_erase() */ (SELECT count(*) FROM approval_authority.approvals AS a WHERE a.namespace = $1) AS approvals,
     (SELECT count(*) FROM approval_authority.open_approvals AS o WHERE o.namespace = $1) AS open_approvals,
     (SELECT count(*) FROM approval_authority.budget_uses AS u WHERE u.namespace = $1) AS budget_uses,
     (SELECT count(*) FROM approval_authority.workspaces AS w WHERE w.namespace = $1) AS workspaces,
@@ -27,21 +27,22 @@ SELECT (SELECT count(*) FROM approval_authority.approvals AS a WHERE a.namespace
     greatest(l.floor_revision, (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = $1)) AS last_revision
 FROM approval_authority.logs AS l WHERE l.namespace = $1";
 
-const LOCK_APPROVALS: &str = "-- lock_chunk_to_erase()
-SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id > $2 ORDER BY a.namespace, a.id LIMIT $3 FOR UPDATE";
+const LOCK_APPROVALS: &str = "\
+SELECT /* erase_approvals_after() */ a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id > $2 ORDER BY a.namespace, a.id LIMIT $3 FOR UPDATE";
 
-/// A stop without a requester would apply to everybody, so it gets a placeholder.
+/// Follows `UPDATE`. A stop without a requester would apply to everybody, so it gets a placeholder.
 macro_rules! erase_stops {
     () => {
-        "UPDATE approval_authority.stops AS s SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
+        "approval_authority.stops AS s SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
     requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
 WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS NOT NULL"
     };
 }
 
+/// Also erases the rows that an audit compares the events with.
 const ERASE_PLAIN_EVENTS: &str = concat!(
-    "-- erase_plain_events(): together with the rows that an audit compares them with
-WITH erased_events AS (
+    "\
+WITH /* erase_plain_events() */ erased_events AS (
     UPDATE approval_authority.events AS e
     SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL, stop_aliases = NULL,
         actor = CASE WHEN e.type = 'BUDGET_USED' THEN e.actor ELSE 'erased:erased' END,
@@ -55,18 +56,15 @@ WITH erased_events AS (
     UPDATE approval_authority.budget_uses AS u SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
     WHERE u.namespace = $1 AND u.revision BETWEEN $2 AND $3
 )
-",
-    erase_stops!(),
-    " AND s.id IN (SELECT e.stop_id FROM erased_events AS e)"
+UPDATE ", erase_stops!(), " AND s.id IN (SELECT e.stop_id FROM erased_events AS e)"
 );
 
 /// Updates or deletes up to 1,000 of a namespace's rows that meet a condition.
 macro_rules! in_chunks {
     ($verb:literal, $table:literal, $assignments:literal, $condition:literal) => {
         concat!(
-            "-- erase_rows()\n",
             $verb,
-            " approval_authority.",
+            " /* erase_rows() */ approval_authority.",
             $table,
             " ",
             $assignments,
@@ -85,7 +83,8 @@ macro_rules! in_chunks {
 /// The names and unsalted hashes that no event covers. Each statement runs until it changes
 /// nothing.
 const ERASE_OTHER_ROWS: [&str; 8] = [
-    concat!("-- erase_rows(): of stops that have outlived their events\n", erase_stops!()),
+    // Stops that have outlived their events.
+    concat!("UPDATE /* erase_rows() */ ", erase_stops!()),
     in_chunks!("UPDATE", "workspaces", "SET display_name = ''", "display_name <> ''"),
     in_chunks!("UPDATE", "denials", "SET denial_hash = ''", "denial_hash <> ''"),
     in_chunks!("DELETE FROM", "lifted_denials"),

@@ -19,12 +19,13 @@ use crate::{
 /// The maximum number of leaves that one statement reads. Its logs get equal shares.
 const CHUNK_SIZE: i64 = 4_000;
 
-const BEGIN: &str = "-- begin_trees(): empty ones
-INSERT INTO approval_authority.trees (namespace, epoch, size, root)
+/// Creates empty trees.
+const BEGIN: &str = "\
+INSERT /* begin_trees() */ INTO approval_authority.trees (namespace, epoch, size, root)
 SELECT n.namespace, n.epoch, 0, $3 FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch) ON CONFLICT DO NOTHING";
 
-const LOCK: &str = "-- lock_trees(): those that no other server has locked
-SELECT n.ordinal, t.size, l.floor_revision
+const LOCK: &str = "\
+SELECT /* lock_trees() */ n.ordinal, t.size, l.floor_revision
 FROM unnest($1::text[], $2::uuid[]) WITH ORDINALITY AS n (namespace, epoch, ordinal)
 CROSS JOIN LATERAL (
     SELECT l.floor_revision FROM approval_authority.logs AS l
@@ -35,8 +36,9 @@ CROSS JOIN LATERAL (
     WHERE t.namespace = n.namespace AND t.epoch = n.epoch FOR UPDATE SKIP LOCKED
 ) AS t";
 
-const LEAVES: &str = "-- leaves_after(): the next ones of each log, in order
-SELECT n.ordinal, e.revision, e.leaf_hash
+/// The next leaves of each log, in order.
+const LEAVES: &str = "\
+SELECT /* read_leaves() */ n.ordinal, e.revision, e.leaf_hash
 FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS n (namespace, revision, ordinal)
 CROSS JOIN LATERAL (
     SELECT e.revision, e.leaf_hash FROM approval_authority.events AS e
@@ -44,19 +46,22 @@ CROSS JOIN LATERAL (
 ) AS e
 ORDER BY e.revision";
 
-const STORE_TILES: &str = "-- store_tiles(): new ones, and longer ones
-INSERT INTO approval_authority.tree_tiles (namespace, epoch, level, position, hashes)
+/// Inserts new tiles, and replaces those that have grown.
+const STORE_TILES: &str = "\
+INSERT /* store_tiles() */ INTO approval_authority.tree_tiles (namespace, epoch, level, position, hashes)
 SELECT n.namespace, n.epoch, n.level, n.position, n.hashes
 FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[], $5::bytea[]) AS n (namespace, epoch, level, position, hashes)
 ON CONFLICT (namespace, epoch, level, position) DO UPDATE SET hashes = excluded.hashes";
 
-const GROW: &str = "-- grow_trees(): only from the sizes that were read
-UPDATE approval_authority.trees AS t SET size = n.size, root = n.root
+/// Changes only the trees that still have the size that was read.
+const GROW: &str = "\
+UPDATE /* store_roots() */ approval_authority.trees AS t SET size = n.size, root = n.root
 FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::bytea[], $5::bigint[]) AS n (namespace, epoch, size, root, old_size)
 WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.size = n.old_size";
 
-const PUBLISH: &str = "-- publish_checkpoints(): unless a later one is there
-UPDATE approval_authority.trees AS t SET signed_size = n.size, checkpoint = n.checkpoint
+/// Never replaces a later checkpoint.
+const PUBLISH: &str = "\
+UPDATE /* publish_checkpoints() */ approval_authority.trees AS t SET signed_size = n.size, checkpoint = n.checkpoint
 FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::text[]) AS n (namespace, epoch, size, checkpoint)
 WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.signed_size <= n.size";
 

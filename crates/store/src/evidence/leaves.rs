@@ -28,8 +28,8 @@ use crate::{
 };
 
 /// The events of the approvals in a range of ids.
-pub(crate) const EVENTS: &str = "-- events_to_check(): by approval
-SELECT e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
+pub(crate) const EVENTS: &str = "\
+SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
     e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
@@ -47,24 +47,24 @@ macro_rules! plain_columns {
 
 /// The events without an approval. The same index finds them.
 pub(super) const PLAIN_EVENTS: &str = concat!(
-    "-- plain_events_to_check()
-SELECT ",
+    "\
+SELECT /* plain_events_to_check() */ ",
     plain_columns!(),
     "
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id IS NULL"
 );
 
 pub(crate) const PLAIN_EVENTS_BETWEEN: &str = concat!(
-    "-- plain_events_to_erase()
-SELECT ",
+    "\
+SELECT /* plain_events_to_erase() */ ",
     plain_columns!(),
     "
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
 );
 
 pub(crate) const USE_EVENT: &str = concat!(
-    "-- event_of_use()
-SELECT ",
+    "\
+SELECT /* event_of_use() */ ",
     plain_columns!(),
     "
 FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
@@ -75,8 +75,8 @@ FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
 pub(crate) static APPROVALS: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
-        "-- approvals_to_check(): by id
-SELECT {approval}
+        "\
+SELECT /* approvals_to_check() */ {approval}
 FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id >= $2 ORDER BY a.namespace, a.id LIMIT $3"
     )

@@ -38,11 +38,13 @@ const AUDIT_CONNECTIONS: usize = 4;
 const SNAPSHOT: &str =
     "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL enable_sort = off";
 
-const SHARE: &str = "-- share_snapshot(): so that other connections see the same state
-SELECT pg_catalog.pg_export_snapshot() AS snapshot";
+/// Lets other connections see the same state.
+const SHARE: &str = "\
+SELECT /* share_snapshot() */ pg_catalog.pg_export_snapshot() AS snapshot";
 
-const ENDS: &str = "-- ends(): the last revision that retention has deleted, the newest one, the time, and that of the oldest event
-SELECT l.floor_revision, coalesce(e.revision, l.floor_revision) AS head, approval_authority.clock() AS now, (
+/// The last deleted revision, the newest revision, the time, and the time of the oldest event.
+const ENDS: &str = "\
+SELECT /* ends() */ l.floor_revision, coalesce(e.revision, l.floor_revision) AS head, approval_authority.clock() AS now, (
         SELECT o.event_time FROM approval_authority.events AS o
         WHERE o.namespace = l.namespace AND o.revision > l.floor_revision ORDER BY o.namespace, o.revision LIMIT 1
     ) AS oldest_time
@@ -53,8 +55,9 @@ LEFT JOIN LATERAL (
 ) AS e ON true
 WHERE l.namespace = $1";
 
-const LEVEL: &str = "-- level_of_tree(): all its tiles, in order
-SELECT t.hashes FROM approval_authority.tree_tiles AS t
+/// All tiles of one level, in order.
+const LEVEL: &str = "\
+SELECT /* level_of_tree() */ t.hashes FROM approval_authority.tree_tiles AS t
 WHERE t.namespace = $1 AND t.epoch = $2 AND t.level = $3 ORDER BY t.position";
 
 impl Store {

@@ -11,22 +11,23 @@ use tokio_postgres::Client;
 
 use crate::{StoreError, client::rows::Columns};
 
-const STOPS: &str = "-- stops_to_check()
-SELECT s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
+const STOPS: &str = "\
+SELECT /* stops_to_check() */ s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
 FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
-const DENIALS: &str = "-- denials_to_check()
-SELECT d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash, d.workspace_id, d.action, d.deny_time, d.cooldown_end
+const DENIALS: &str = "\
+SELECT /* denials_to_check() */ d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash, d.workspace_id, d.action, d.deny_time, d.cooldown_end
 FROM approval_authority.denials AS d WHERE d.namespace = $1";
 
-const USES: &str = "-- uses_to_check(): in the order of their running totals
-SELECT u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, u.use_time, u.end_time, u.key,
+/// In the order of their running totals.
+const USES: &str = "\
+SELECT /* uses_to_check() */ u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, u.use_time, u.end_time, u.key,
     encode(u.request_hash, 'hex') AS request_hash, u.on_behalf_of, u.total_amount::text, u.total_calls
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1
 ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision";
 
-const WORKSPACES: &str = "-- workspaces_to_check()
-SELECT w.id, w.tags, w.revision FROM approval_authority.workspaces AS w WHERE w.namespace = $1";
+const WORKSPACES: &str = "\
+SELECT /* workspaces_to_check() */ w.id, w.tags, w.revision FROM approval_authority.workspaces AS w WHERE w.namespace = $1";
 
 type ReadRow = fn(Columns<'_>) -> Result<TableRow, StoreError>;
 

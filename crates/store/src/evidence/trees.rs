@@ -47,8 +47,9 @@ pub struct TreeRoot {
     pub root: Hash,
 }
 
-const TREES: &str = "-- trees(): how far each log has come, and its tree
-SELECT l.namespace, l.epoch, coalesce(t.size, 0) AS size, t.checkpoint,
+/// The head of each log, and its tree.
+const TREES: &str = "\
+SELECT /* trees_of() */ l.namespace, l.epoch, coalesce(t.size, 0) AS size, t.checkpoint,
     coalesce(e.revision, l.floor_revision) AS head
 FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = n.namespace
@@ -59,8 +60,8 @@ LEFT JOIN LATERAL (
 ) AS e ON true
 ORDER BY l.namespace";
 
-const TILES: &str = "-- tiles(): some tiles of some trees
-SELECT n.ordinal, t.hashes
+const TILES: &str = "\
+SELECT /* read_tiles() */ n.ordinal, t.hashes
 FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[]) WITH ORDINALITY AS n (namespace, epoch, level, position, ordinal)
 CROSS JOIN LATERAL (
     SELECT t.hashes FROM approval_authority.tree_tiles AS t

@@ -26,8 +26,8 @@ use crate::{
 };
 
 /// `unnest` is faster in the select list than in `FROM`, where PostgreSQL first copies each array.
-pub(crate) const APPEND: &str = "-- append_events()
-INSERT INTO approval_authority.events (batch_id,
+pub(crate) const APPEND: &str = "\
+INSERT /* append_events() */ INTO approval_authority.events (batch_id,
     namespace, revision, type, workspace_id,
     actor, note, event_time, salt,
     leaf_hash, approval_id, version, state,

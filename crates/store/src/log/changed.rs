@@ -23,8 +23,8 @@ const LOG_COUNT_TTL: Duration = Duration::from_mins(1);
 /// Beyond this many changed logs, the job sweeps instead.
 const MAX_CHANGED_LOGS: usize = 10_000;
 
-const COUNT_LOGS: &str = "-- count_logs()
-SELECT count(*)::integer AS count FROM approval_authority.logs AS l";
+const COUNT_LOGS: &str = "\
+SELECT /* count_logs() */ count(*)::integer AS count FROM approval_authority.logs AS l";
 
 /// The logs that one job still has to process.
 #[derive(Debug, Default)]

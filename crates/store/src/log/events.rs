@@ -102,15 +102,15 @@ fn origin(entry: &Entry) -> &WorkspaceId {
     }
 }
 
-/// Begins at the position itself, to check that its event is still the same. Events about
-/// workspaces have no approval.
+/// A page of each log. Begins at the position itself, to check that its event is still the same.
+/// Events about workspaces have no approval.
 static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let copied = columns::copied_to_event();
     format!(
-        "-- events_after(): a page of each of some logs
-SELECT q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to, e.parent_id, e.moved_from, e.actor, e.note,
+        "\
+SELECT /* read_pages() */ q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to, e.parent_id, e.moved_from, e.actor, e.note,
     e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, {approval_after_event}
 FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
 CROSS JOIN LATERAL (

@@ -29,16 +29,18 @@ macro_rules! history_status {
 }
 pub(crate) use history_status;
 
-const VERIFY: &str = concat!("-- verify_event()\nSELECT ", missing_event!());
+const VERIFY: &str = concat!("SELECT /* verify_event() */ ", missing_event!());
 
+/// Whether a restore explains the loss.
 const STATUS: &str = concat!(
-    "-- report_loss(): whether a restore explains it
-SELECT (SELECT l.epoch FROM approval_authority.logs AS l WHERE l.namespace = $1) AS epoch, ",
+    "\
+SELECT /* report_loss() */ (SELECT l.epoch FROM approval_authority.logs AS l WHERE l.namespace = $1) AS epoch, ",
     history_status!()
 );
 
-const MARK: &str = "-- mark_loss(): unless the operator has restored meanwhile
-INSERT INTO approval_authority.new_history (id) SELECT true
+/// Changes nothing if the operator has restored meanwhile.
+const MARK: &str = "\
+INSERT /* mark_loss() */ INTO approval_authority.new_history (id) SELECT true
 WHERE (SELECT max(r.restore_time) FROM approval_authority.restores AS r) IS NOT DISTINCT FROM $1
 ON CONFLICT DO NOTHING";
 

@@ -62,8 +62,8 @@ pub struct Position {
 /// Locks some logs until the transaction ends, in the order of the parameter. So only one
 /// transaction at a time appends to a log. Later statements get the usual timeout, even if this one
 /// has had a shorter one.
-pub(super) const LOCK: &str = "-- lock_logs(): each as soon as it is free
-SELECT l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+pub(super) const LOCK: &str = "\
+SELECT /* lock_logs() */ l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
     EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history,
     set_config('statement_timeout', '5s', true)
 FROM unnest($1::text[]) AS q (namespace)
@@ -71,18 +71,19 @@ CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
 ) AS l";
 
-pub(super) const TRY_LOCK: &str = "-- try_lock_logs(): those that nobody else has locked
-SELECT l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+pub(super) const TRY_LOCK: &str = "\
+SELECT /* try_lock_logs() */ l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
     EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
     SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
 ) AS l";
 
-/// The statement begins after the locks were granted, and so sees all that was committed before.
+/// The last revision of each log, the time, and whether anything is stopped. The statement begins
+/// after the locks were granted, and so sees all that was committed before.
 pub(super) const HEADS_AND_TIME: &str = concat!(
-    "-- heads_and_time(): the last revision of each log, the time, and whether anything is stopped
-SELECT l.namespace, l.epoch, coalesce((
+    "\
+SELECT /* heads_and_time() */ l.namespace, l.epoch, coalesce((
         SELECT t.revision FROM approval_authority.events AS t
         WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
     ), l.floor_revision) AS head, approval_authority.clock() AS now,
@@ -120,8 +121,9 @@ impl Log {
     };
 }
 
-const LOGS: &str = "-- logs(): the epoch and the two ends of each
-SELECT q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id, l.erasures
+/// The epoch and the two ends of each log.
+const LOGS: &str = "\
+SELECT /* logs() */ q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id, l.erasures
 FROM unnest($1::text[]) WITH ORDINALITY AS q (namespace, ordinal)
 CROSS JOIN LATERAL (
     SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, l.erasures FROM approval_authority.logs AS l
@@ -132,15 +134,16 @@ LEFT JOIN LATERAL (
     WHERE t.namespace = q.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
 ) AS e ON true";
 
-pub(super) const EVENT_AT: &str = "-- event_at(): which transaction wrote a revision
-SELECT e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
+/// Which transaction wrote a revision.
+pub(super) const EVENT_AT: &str = "\
+SELECT /* event_at() */ e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
 
-const CREATE_LOGS: &str = "-- create_logs(): at the first use of each namespace
-INSERT INTO approval_authority.logs (namespace, epoch)
+const CREATE_LOGS: &str = "\
+INSERT /* create_logs() */ INTO approval_authority.logs (namespace, epoch)
 SELECT n.namespace, n.epoch FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch) ON CONFLICT DO NOTHING";
 
-const CREATE_LOG_LOCKS: &str = "-- create_log_locks(): at the first use of each namespace
-INSERT INTO approval_authority.log_locks (namespace)
+const CREATE_LOG_LOCKS: &str = "\
+INSERT /* create_log_locks() */ INTO approval_authority.log_locks (namespace)
 SELECT n.namespace FROM unnest($1::text[]) AS n (namespace) ON CONFLICT DO NOTHING";
 
 /// Distinguishes events of different histories: the first eight bytes of the id of the event's
@@ -282,14 +285,15 @@ async fn read_all(on: &Lease, namespaces: &[&str]) -> Result<Vec<Log>, StoreErro
     Ok(logs)
 }
 
-const NAMESPACES: &str = "-- namespaces(): all that have a log
-SELECT l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
+const NAMESPACES: &str = "\
+SELECT /* namespaces() */ l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
-const OPEN: &str = "-- open_before_epoch(): pending, or approved and unused
-SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
+const OPEN: &str = "\
+SELECT /* open_before_epoch() */ o.namespace, o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
 
-const NEW_EPOCH: &str = "-- new_epoch(): cursors of the history so far are refused from now on
-UPDATE approval_authority.logs SET epoch = gen_random_uuid() WHERE namespace = ANY ($1::text[])";
+/// Invalidates all existing cursors of some logs.
+const NEW_EPOCH: &str = "\
+UPDATE /* begin_epochs() */ approval_authority.logs SET epoch = gen_random_uuid() WHERE namespace = ANY ($1::text[])";
 
 impl Store {
     /// All namespaces that have a log.

@@ -19,35 +19,39 @@ pub const CHUNK_SIZE: i32 = 1000;
 /// How long a log's oldest event may be overdue, so that an approval's events go together.
 const PRUNE_DELAY: SignedDuration = SignedDuration::from_hours(1);
 
-const CLOCK: &str = "-- clock()
-SELECT approval_authority.clock() AS now";
+const CLOCK: &str = "\
+SELECT /* clock() */ approval_authority.clock() AS now";
 
 /// If the clocks differ by more, nothing is deleted: the database's may have jumped ahead, which
 /// makes everything look old.
 const MAX_CLOCK_SKEW: SignedDuration = SignedDuration::from_hours(1);
 
 /// Bypasses `approval_authority.clock()`, which tests replace to let time pass.
-const SYSTEM_CLOCK: &str = "-- system_clock()
-SELECT clock_timestamp() AS system_time";
+const SYSTEM_CLOCK: &str = "\
+SELECT /* check_clock() */ clock_timestamp() AS system_time";
 
+/// The namespaces whose oldest event is from before a time, or that are due for another visit.
 const WITH_OLD_EVENTS: &str =
-    "-- logs_with_old_events(): namespaces whose oldest event is from before a time, or that are due for another visit
-SELECT l.namespace FROM approval_authority.logs AS l
+    "\
+SELECT /* logs_to_prune() */ l.namespace FROM approval_authority.logs AS l
 LEFT JOIN LATERAL (
     SELECT e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e ON true
 WHERE e.event_time < $1 OR l.revisit_time <= $2";
 
-/// The service can delete events and approvals through this function only.
-const PRUNE_LOG: &str = "-- prune_log(): the oldest events, and the approvals that end there
-SELECT approval_authority.prune_log($1, $2, $3) AS deleted";
+/// Deletes the oldest events, and the approvals that end with them. The service can delete events
+/// and approvals through this function only.
+const PRUNE_LOG: &str = "\
+SELECT /* prune_log() */ approval_authority.prune_log($1, $2, $3) AS deleted";
 
-const PRUNE_WORKSPACES: &str = "-- prune_workspaces(): tombstones that nothing refers to
-SELECT approval_authority.prune_workspaces($1) AS deleted";
+/// Deletes the tombstones that nothing refers to.
+const PRUNE_WORKSPACES: &str = "\
+SELECT /* prune_workspaces() */ approval_authority.prune_workspaces($1) AS deleted";
 
-const BLOCKING_DENIAL: &str = "-- blocking_denial(): that of the oldest event, if only its cooldown keeps the event
-SELECT d.approval_id, d.cooldown_end FROM approval_authority.logs AS l
+/// The denial of the oldest event, if only its cooldown keeps that event.
+const BLOCKING_DENIAL: &str = "\
+SELECT /* blocking_denial() */ d.approval_id, d.cooldown_end FROM approval_authority.logs AS l
 CROSS JOIN LATERAL (
     SELECT e.approval_id, e.event_time FROM approval_authority.events AS e
     WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1

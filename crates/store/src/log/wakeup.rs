@@ -28,11 +28,12 @@ const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of queued hints per receiver. Beyond that, the receiver polls.
 const CHANNEL_CAPACITY: usize = 1024;
 
-const PING: &str = "-- ping()
-SELECT current_setting('transaction_read_only')::boolean AS is_read_only";
+const PING: &str = "\
+SELECT /* ping() */ current_setting('transaction_read_only')::boolean AS is_read_only";
 
-const NOTIFY: &str = "-- notify(): wakes other replicas; one message for each namespace
-SELECT pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
+/// Wakes the other servers, with one message for each namespace.
+const NOTIFY: &str = "\
+SELECT /* notify() */ pg_notify($1, n.namespace) FROM unnest($2::text[]) AS n (namespace)";
 
 /// Passes wake-ups to the tails and jobs of this server, and collects those for other servers.
 #[derive(Clone)]

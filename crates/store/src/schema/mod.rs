@@ -34,13 +34,15 @@ const OWN_VERSION: &str = concat!(
 /// table's primary key.
 const MAX_RETRIES: usize = 5;
 
-const CHECK_SERVER: &str = "-- check_server(): whether the server keeps what it acknowledges
-SELECT current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+/// Whether the server's commits are durable.
+const CHECK_SERVER: &str = "\
+SELECT /* check_server() */ current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
     current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby,
     current_setting('transaction_read_only')::boolean AS is_read_only";
 
-const HAS_SCHEMA: &str = "-- has_schema(): whoever may use it
-SELECT count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
+/// Works without any privilege on the schema.
+const HAS_SCHEMA: &str = "\
+SELECT /* has_schema() */ count(*) > 0 AS has_schema FROM pg_catalog.pg_class AS c
 JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 
@@ -50,14 +52,17 @@ pub const CREATE_SCHEMA: &str = "DO $$ BEGIN
     IF pg_catalog.to_regnamespace('approval_authority') IS NULL THEN CREATE SCHEMA approval_authority; END IF;
 END $$";
 
-const IS_EMPTY: &str = "-- is_empty(): neither our tables nor anybody else's
-SELECT NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
+/// Whether there are neither our tables nor anybody else's.
+const IS_EMPTY: &str = "\
+SELECT /* is_empty() */ NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
 
-const COMPATIBILITY: &str = "-- compatibility(): what each migration asks of servers
-SELECT c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
+/// The server version that each migration requires.
+const COMPATIBILITY: &str = "\
+SELECT /* compatibility() */ c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
 
-const APPLIED: &str = "-- applied(): migrations that the database has, named as their files are
-SELECT h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum FROM approval_authority.schema_history AS h";
+/// The migrations that the database has, named like their files.
+const APPLIED: &str = "\
+SELECT /* migrations() */ h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum FROM approval_authority.schema_history AS h";
 
 /// The oldest PostgreSQL that is supported, in the format of `server_version_num`.
 const MIN_POSTGRES_VERSION: i32 = 150_000;

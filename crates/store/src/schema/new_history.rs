@@ -17,26 +17,25 @@ const SERVER_LOCK_KEY: i64 = 1_634_758_770;
 
 /// The statement that a server runs on its long-lived connection.
 pub(crate) fn hold_server_lock() -> String {
-    format!(
-        "-- hold_server_lock(): until the session ends\nSELECT pg_advisory_lock_shared({SERVER_LOCK_KEY})"
-    )
+    format!("SELECT /* hold_server_lock() */ pg_advisory_lock_shared({SERVER_LOCK_KEY})")
 }
 
 /// A server that has just been stopped needs a moment to release the lock.
 const SET_LOCK_TIMEOUT: &str = "SET lock_timeout = '3s'";
 
-const HOLDERS: &str = "-- holders_of_the_server_lock(): for the operator to stop
-SELECT format('%s as %s, pid %s', a.application_name, a.usename, a.pid) AS holder
+/// The servers that the operator has to stop.
+const HOLDERS: &str = "\
+SELECT /* holders_of_the_server_lock() */ format('%s as %s, pid %s', a.application_name, a.usename, a.pid) AS holder
 FROM pg_catalog.pg_locks AS l
 JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = current_database()
 JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
 WHERE l.locktype = 'advisory' AND l.classid = 0 AND l.objid = $1::bigint::oid AND l.objsubid = 1 AND l.granted
 ORDER BY a.pid";
 
-/// Budgets count as used up from the marker's time, so an older marker keeps its time only if it is
-/// from an interrupted attempt.
-const MARK: &str = "-- mark_new_history(): servers stop writing
-INSERT INTO approval_authority.new_history AS h DEFAULT VALUES
+/// Makes the servers stop writing. Budgets count as used up from the marker's time, so an older
+/// marker keeps its time only if it is from an interrupted attempt.
+const MARK: &str = "\
+INSERT /* mark_new_history() */ INTO approval_authority.new_history AS h DEFAULT VALUES
 ON CONFLICT (id) DO UPDATE SET begin_time = excluded.begin_time
 WHERE NOT EXISTS (SELECT r.restore_time FROM approval_authority.restores AS r WHERE r.restore_time = h.begin_time)";
 
@@ -44,9 +43,10 @@ WHERE NOT EXISTS (SELECT r.restore_time FROM approval_authority.restores AS r WH
 pub const MARK_LOADED_DUMP: &str = "DELETE FROM approval_authority.new_history;
 INSERT INTO approval_authority.new_history (begin_time) VALUES (approval_authority.clock())";
 
-/// An interrupted attempt may have appended events, so the first attempt's revisions are kept.
-const RECORD: &str = "-- record_restore(): where each log of the backup ends
-INSERT INTO approval_authority.restores (restore_time, revisions)
+/// Records where each log of the backup ends. An interrupted attempt may have appended events, so
+/// the first attempt's revisions are kept.
+const RECORD: &str = "\
+INSERT /* record_restore() */ INTO approval_authority.restores (restore_time, revisions)
 SELECT h.begin_time, (
     SELECT coalesce(jsonb_object_agg(l.namespace, coalesce(
         (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = l.namespace), l.floor_revision)), '{}')
@@ -55,21 +55,24 @@ SELECT h.begin_time, (
 FROM approval_authority.new_history AS h
 ON CONFLICT (restore_time) DO UPDATE SET budgets_released = false";
 
-const UNMARK: &str = "-- end_new_history(): servers may write again
-DELETE FROM approval_authority.new_history";
+/// Lets the servers write again.
+const UNMARK: &str = "\
+DELETE /* end_new_history() */ FROM approval_authority.new_history";
 
-const RELEASE_BUDGETS: &str = "-- release_budgets(): they no longer count as used up
-UPDATE approval_authority.restores SET budgets_released = true";
+/// Afterwards, the budgets no longer count as used up.
+const RELEASE_BUDGETS: &str = "\
+UPDATE /* release_budgets() */ approval_authority.restores SET budgets_released = true";
 
-const RESTORED_REVISIONS: &str = "-- restored_revisions(): of one log, the oldest restore first
-SELECT coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision FROM approval_authority.restores AS r ORDER BY r.restore_time";
+/// Returns the oldest restore first.
+const RESTORED_REVISIONS: &str = "\
+SELECT /* restored_revisions() */ coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
-const LAST_RESTORED_EVENT_TIME: &str = "-- last_restored_event_time()
-SELECT max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint)) AS event_time
+const LAST_RESTORED_EVENT_TIME: &str = "\
+SELECT /* last_restored_event_time() */ max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint)) AS event_time
 FROM jsonb_each_text((SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1)) AS l";
 
-pub(super) const UNFINISHED: &str = "-- has_unfinished_history()
-SELECT count(*) > 0 AS is_unfinished FROM approval_authority.new_history AS h";
+pub(super) const UNFINISHED: &str = "\
+SELECT /* has_unfinished_history() */ count(*) > 0 AS is_unfinished FROM approval_authority.new_history AS h";
 
 /// A database that no server uses, while its namespaces are given new histories.
 pub struct NewHistory {
@@ -85,7 +88,7 @@ impl Store {
     pub async fn begin_new_history(&self) -> Result<NewHistory, StoreError> {
         let client = self.unpooled().await?;
         client.batch_execute(SET_LOCK_TIMEOUT).await?;
-        let lock = format!("SELECT pg_advisory_lock({SERVER_LOCK_KEY})");
+        let lock = format!("SELECT /* begin_new_history() */ pg_advisory_lock({SERVER_LOCK_KEY})");
         match client.batch_execute(&lock).await.map_err(StoreError::from) {
             Err(StoreError::Busy(_)) => {
                 let holders = client.query(HOLDERS, &[&SERVER_LOCK_KEY]).await?;

@@ -14,10 +14,11 @@ use crate::{
     },
 };
 
+/// The stops that changed after a version, or all that have an effect if the version is unknown.
 /// One statement, so that the stops belong to exactly the version that it returns.
 const CHANGES: &str = concat!(
-    "-- stops(): those that changed after a version, or all with an effect if the version is unknown
-SELECT v.number, v.tag, k.is_known, current_setting('transaction_read_only') AS read_only, s.is_swept, ",
+    "\
+SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known, current_setting('transaction_read_only') AS read_only, s.is_swept, ",
     stop!(),
     ", ",
     history_status!(),

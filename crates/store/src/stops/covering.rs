@@ -20,11 +20,9 @@ use crate::{
 /// A tree is only read while one of its workspaces is stopped. As in [`Stop::is_on_path`], case
 /// means ASCII: in the collation "C", `lower` changes nothing else.
 macro_rules! of_workspaces {
-    ($name:literal, $which:literal) => {
+    ($label:literal, $which:literal) => {
         concat!(
-            $name,
-            "
-WITH q AS MATERIALIZED (
+            "WITH ", $label, " q AS MATERIALIZED (
     SELECT q.ordinal, q.namespace, q.workspace_id, q.ignores_case, CASE WHEN EXISTS (
         SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND s.workspace_id <> '*' AND ",
             $which,
@@ -54,13 +52,11 @@ WHERE s.namespace = ANY ($1::text[]) AND m.ordinals IS NOT NULL AND ",
 }
 
 /// A stop is over once it was resumed and all older approvals are closed.
-const OF_CALLS: &str = of_workspaces!(
-    "-- stops_of_calls(): those with an effect",
-    "(s.resume_time IS NULL OR NOT s.is_swept)"
-);
+const OF_CALLS: &str =
+    of_workspaces!("/* stops_of_calls() */", "(s.resume_time IS NULL OR NOT s.is_swept)");
 
-const SINCE: &str =
-    of_workspaces!("-- stops_since(): also those that are over", "s.stop_time >= $4");
+/// Includes the stops that are over.
+const SINCE: &str = of_workspaces!("/* stops_since() */", "s.stop_time >= $4");
 
 /// A workspace of the call or approval at `index`.
 struct Subject<'a> {

@@ -37,21 +37,22 @@ pub mod changes;
 mod covering;
 pub mod restore;
 
-/// After a failover, the clock of the new primary can be behind that of the old one. Ids sort by
-/// time.
-const NEWEST: &str = "-- newest_approval(): when it was requested
-SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
+/// When the newest approval was requested. After a failover, the clock of the new primary can be
+/// behind that of the old one. Ids sort by time.
+const NEWEST: &str = "\
+SELECT /* newest_approval() */ a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
 
 const ACTIVE: &str = concat!(
-    "-- active_stops(): of a namespace
-SELECT ",
+    "\
+SELECT /* active_stops_in() */ ",
     stop!(),
     " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
 );
 
+/// The active stops after a position.
 const PAGE: &str = concat!(
-    "-- page_of_stops(): the active ones after a position
-SELECT ",
+    "\
+SELECT /* page_of_stops() */ ",
     stop!(),
     " FROM approval_authority.stops AS s
 WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.stop_time, s.id) > (coalesce($2::timestamptz, '-infinity'), $3::uuid)
@@ -59,8 +60,8 @@ ORDER BY s.stop_time, s.id LIMIT $4"
 );
 
 const EFFECTIVE_OR_RECENT: &str = concat!(
-    "-- effective_or_recent_stops(): of a namespace
-SELECT ",
+    "\
+SELECT /* effective_or_recent_stops() */ ",
     stop!(),
     " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND (s.resume_time IS NULL OR NOT s.is_swept)
 UNION ALL SELECT ",
@@ -69,41 +70,46 @@ UNION ALL SELECT ",
 ORDER BY stop_time"
 );
 
+/// An active stop by the same approver for the same reason, or the permanent one.
 const SAME: &str = concat!(
-    "-- same_stop(): an active one, by the same approver for the same reason; or the permanent one
-SELECT ",
+    "\
+SELECT /* same_stop() */ ",
     stop!(),
     " FROM approval_authority.stops AS s
 WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
     OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4 AND s.stopped_by = $5) LIMIT 1"
 );
 
-const INSERT: &str = "-- insert_stop()
-INSERT INTO approval_authority.stops (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
+const INSERT: &str = "\
+INSERT /* insert_stop() */ INTO approval_authority.stops (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 
-/// Searches the newest events, because servers start closing approvals as soon as a stop is active.
-const ENDED: &str = "-- ended_since(): the approvals that a stop has cancelled
-SELECT e.approval_id FROM (
+/// The approvals that a stop has cancelled. Searches the newest events, because servers start
+/// closing approvals as soon as a stop is active.
+const ENDED: &str = "\
+SELECT /* ended_since() */ e.approval_id FROM (
     SELECT e.approval_id, e.type, e.cancellation FROM approval_authority.events AS e
     WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
 WHERE e.type = 'CANCELLED' AND e.cancellation ->> 'id' = $2::uuid::text";
 
-const REQUESTERS: &str = "-- requesters(): of some approvals, newest first
-SELECT a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
+const REQUESTERS: &str = "\
+SELECT /* has_asked() */ a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT 500";
 
-const BUDGET_USERS: &str = "-- budget_users(): of some uses, newest first, with the workspace until retention deletes the event
-SELECT u.revision, u.principal, u.on_behalf_of,
+/// The users of some budgets, newest first. The workspace is known until retention deletes the
+/// event.
+const BUDGET_USERS: &str = "\
+SELECT /* has_budget_use() */ u.revision, u.principal, u.on_behalf_of,
     (SELECT e.workspace_id FROM approval_authority.events AS e WHERE e.namespace = u.namespace AND e.revision = u.revision) AS workspace_id
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
-const RESUME: &str = "-- resume_stop()
-UPDATE approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
+const RESUME: &str = "\
+UPDATE /* resume_stop() */ approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
 
-const SWEPT: &str = "-- stop_is_swept(): all older approvals have ended
-UPDATE approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2 AND NOT is_swept";
+/// Records that all older approvals are closed.
+const SWEPT: &str = "\
+UPDATE /* mark_stop_swept() */ approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 
 impl Store {
     /// The stops of a namespace that have not been resumed, oldest first.

@@ -41,8 +41,9 @@ const CHUNK_SIZE: usize = 128;
 /// How often a transaction starts again because a batch has locked an approval that is new to it.
 const MAX_ATTEMPTS: usize = 50;
 
-const WRITE_NODES: &str = "-- write_workspace_nodes(): each with the revision of its event, or 0
-INSERT INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
+/// Each node gets the revision of its event, or 0.
+const WRITE_NODES: &str = "\
+INSERT /* write_workspace_nodes() */ INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
 SELECT $1, n.id, n.parent_id, n.display_name, n.is_deleted, n.replay_cutoff, n.revision, n.tags
 FROM unnest($2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[], $8::jsonb[])
     AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)

@@ -19,15 +19,16 @@ use crate::{
 const MAX_SHARED_WORKSPACES: usize = 1_000;
 const MAX_SHARED_APPROVALS: usize = 32;
 
-const NODES: &str = "-- workspace_nodes(): including tombstones
-SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM unnest($2::text[]) AS q (id)
+/// Includes tombstones.
+const NODES: &str = "\
+SELECT /* add_nodes() */ w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w";
 
-const OPEN_APPROVALS: &str = "-- open_approvals_in(): some workspaces
-SELECT q.id AS workspace_id, o.approval_id FROM unnest($2::text[]) AS q (id)
+const OPEN_APPROVALS: &str = "\
+SELECT /* open_approvals_in() */ q.id AS workspace_id, o.approval_id FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.workspace_id = q.id OFFSET 0

@@ -137,7 +137,7 @@ async fn cancelled_call_holds_its_slot_until_its_work_is_done() {
         peer.call(stream, "ListApprovals", "viewer").await;
     }
     let waiting = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
-        AND wait_event_type = 'Lock' AND query LIKE '-- newest%'";
+        AND wait_event_type = 'Lock' AND query LIKE '%/* newest%'";
     // The database serves two lists of one principal at once.
     until("they wait for the database", async || database.count(waiting).await == 2).await;
     for stream in (1..).step_by(2).take(CALLS_PER_PRINCIPAL as usize) {

@@ -27,7 +27,7 @@ const OBSERVATION_TIME: Duration = Duration::from_millis(2_500);
 const MAX_TRANSACTIONS: i64 = 30;
 
 const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
-    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE '-- ping()%')";
+    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE 'SELECT /* ping()%')";
 
 /// Transactions so far. Sessions report theirs with a delay.
 const COUNT_TRANSACTIONS: &str =

@@ -24,7 +24,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Sessions that listen for wake-ups.
 const COUNT_LISTENERS: &str = "SELECT count(*) FROM pg_stat_activity
-    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE '-- ping()%')";
+    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE 'SELECT /* ping()%')";
 
 /// A server that listens through a proxy, and another one that writes.
 struct Scene {

@@ -17,7 +17,7 @@ const INSERT_LOGS: &str = "INSERT INTO approval_authority.logs (namespace, epoch
     SELECT 'idle-' || n, gen_random_uuid() FROM generate_series(1, 5000) AS n";
 
 const DISCONNECT_LISTENERS: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE '-- ping()%')";
+    WHERE datname = current_database() AND (query LIKE 'LISTEN%' OR query LIKE 'SELECT /* ping()%')";
 
 /// Appends an event as a server does that dies before it sends the wake-up.
 async fn append_without_wake_up(database: &Database, namespace: &str) {

@@ -7,6 +7,7 @@ use approval_client::proto::ListApprovalsRequest;
 use futures_util::future::join_all;
 use tokio_postgres::Client;
 
+use super::labels::label;
 use crate::{
     database::Database,
     harness::{Caller, id},
@@ -14,31 +15,30 @@ use crate::{
 };
 
 /// Statements of background jobs and the feed, and those of a new server or connection.
-const BACKGROUND_STATEMENTS: [&str; 15] = [
+const BACKGROUND_STATEMENTS: [&str; 14] = [
     "SET",
-    "-- check_server()",
-    "-- clock()",
-    "-- compatibility()",
-    "-- count_logs()",
-    "-- delete_old_request_groups()",
-    "-- due()",
-    "-- logs()",
-    "-- logs_with_old_events()",
-    "-- notify()",
-    "-- count_pending()",
-    "-- ping()",
-    "-- stops()",
-    "-- privileges()",
-    "-- granted()",
+    "check_server",
+    "clock",
+    "compatibility",
+    "count_logs",
+    "delete_old_request_groups",
+    "due",
+    "logs",
+    "logs_to_prune",
+    "notify",
+    "count_pending",
+    "ping",
+    "read_stop_changes",
+    "privileges",
 ];
 
 const CONCURRENT_CALLS: usize = 64;
 
 const BEGIN: &str = "BEGIN";
 const COMMIT: &str = "COMMIT";
-const LOCK_APPROVALS: &str = "-- try_lock_approvals()";
-const LOCK_LOGS: &str = "-- lock_logs()";
-const HEADS_AND_TIME: &str = "-- heads_and_time()";
+const LOCK_APPROVALS: &str = "try_lock_approvals";
+const LOCK_LOGS: &str = "lock_logs";
+const HEADS_AND_TIME: &str = "heads_and_time";
 
 /// The statements in a database, from PostgreSQL's log.
 struct Statements {
@@ -88,12 +88,7 @@ impl Statements {
 
 /// The label of a statement, or its first word if it has none.
 fn first_words(text: &str) -> String {
-    let end = if text.starts_with("-- ") {
-        text.find(')').map(|at| at + 1)
-    } else {
-        text.find([' ', ';'])
-    };
-    text[..end.unwrap_or(text.len())].to_owned()
+    label(text).or_else(|| text.split([' ', ';']).next()).unwrap_or(text).to_owned()
 }
 
 /// Makes each kind of call, so that the server has connections with prepared statements.
@@ -119,17 +114,17 @@ async fn statements_per_call_do_not_regress() {
     statements.since().await;
 
     let held = id(&backend.require("w1", "delete_workspace").await);
-    let inputs = ["-- look_up()", "-- request_counts()", HEADS_AND_TIME];
-    let new = ["-- append_events()", "-- insert_approvals()", COMMIT];
+    let inputs = ["look_up", "request_counts", HEADS_AND_TIME];
+    let new = ["append_events", "insert_approvals", COMMIT];
     let created = [&[BEGIN, LOCK_LOGS][..], &inputs, &new].concat();
     assert_eq!(statements.since().await, created, "nobody has asked before");
 
     backend.require("w1", "delete_workspace").await;
-    assert_eq!(statements.since().await, ["-- look_up()"], "to join is to read");
+    assert_eq!(statements.since().await, ["look_up"], "to join is to read");
 
     alice.approve(&held).await;
     let locks = [BEGIN, LOCK_APPROVALS, LOCK_LOGS];
-    let changed = ["-- append_events()", "-- update_approvals()", COMMIT];
+    let changed = ["append_events", "update_approvals", COMMIT];
     let decided = [&locks[..], &[HEADS_AND_TIME], &changed].concat();
     assert_eq!(statements.since().await, decided, "who may decide everything needs no lookup");
 

@@ -4,13 +4,13 @@ use std::{fs::File, path::PathBuf};
 
 use serde_json::Value;
 
-use crate::database::Database;
+use crate::{database::Database, operations::performance::labels::label};
 
 /// Statements without a plan: they run only in `migrate` or at a server's start, or read no table.
 /// Or they are of `audit`, which reads everything, of `erase` and of `passkeys remove`.
 /// A few run only after a failure of the database.
 pub const UNPLANNED_STATEMENTS: &[&str] = &[
-    "applied",
+    "migrations",
     "check_standby",
     "check_server",
     "verify_event",
@@ -18,7 +18,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "mark_loss",
     "compatibility",
     "confirm",
-    "count_erasure",
+    "begin_erasure",
     "end_new_history",
     "ends",
     "erase_approval",
@@ -27,7 +27,7 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "erase_rows",
     "erase_plain_events",
     "contents_to_erase",
-    "lock_chunk_to_erase",
+    "erase_approvals_after",
     "plain_events_to_erase",
     "erase_use",
     "has_schema",
@@ -35,17 +35,20 @@ pub const UNPLANNED_STATEMENTS: &[&str] = &[
     "hold_server_lock",
     "holders_of_the_server_lock",
     "is_empty",
+    "is_pooled",
+    "session_mode",
+    "missing_settings",
+    "begin_new_history",
     "level_of_tree",
     "lock_to_erase",
     "lock_use_to_erase",
     "recently_lifted",
     "mark_new_history",
     "namespaces",
-    "new_epoch",
-    "open_approvals",
+    "begin_epochs",
     "open_before_epoch",
     "stop_namespaces",
-    "resume_namespaces",
+    "resume_together",
     "passkey_effects",
     "ping",
     "record_restore",
@@ -120,10 +123,7 @@ fn plans(log: &PathBuf, from: usize) -> Vec<(String, Value)> {
             continue;
         }
         // Functions and foreign keys have statements of their own, without a label.
-        let label = match text.strip_prefix("-- ").and_then(|rest| rest.split_once('(')) {
-            Some((label, _)) => label,
-            None => text,
-        };
+        let label = label(text).unwrap_or(text);
         // JIT compilation takes longer than any of these statements.
         assert!(
             plan["JIT"].is_null() || UNPLANNED_STATEMENTS.contains(&label),

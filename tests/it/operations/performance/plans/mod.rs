@@ -15,7 +15,10 @@ use serde_json::Value;
 
 use crate::{
     database::{Database, installation},
-    operations::documents::{root, texts},
+    operations::{
+        documents::{root, texts},
+        performance::labels::label,
+    },
     server::{RETENTION, ServerBuilder},
     service::{Service, call},
 };
@@ -253,8 +256,7 @@ async fn retention_does_not_read_deleted_rows() {
     let default = Namespace::default_namespace();
     assert_eq!(store.prune_log(&default, age).await.expect("none"), 0, "the rest is new");
     let plans = log.plans(&database).await;
-    for (which, max_rows) in [("logs_with_old_events", 30), ("SELECT e.revision, e.batch_id", 100)]
-    {
+    for (which, max_rows) in [("logs_to_prune", 30), ("SELECT e.revision, e.batch_id", 100)] {
         let plan = plans.iter().find(|(label, _)| label.starts_with(which));
         let (_, plan) = plan.unwrap_or_else(|| panic!("{which} is not told of"));
         let blocks = ["Shared Hit Blocks", "Shared Read Blocks"].map(|key| plan[key].as_u64());
@@ -358,6 +360,7 @@ async fn examine(database: &Database, age: SignedDuration, of_subtree: WatchStar
 /// The labels of all statements.
 fn store_labels() -> Vec<String> {
     let text = texts(&root().join("crates/store/src"));
-    let found = text.split("\"-- ").skip(1).filter_map(|rest| rest.split_once("()"));
-    found.map(|(label, _)| label.to_owned()).collect()
+    let found = text.lines().filter_map(label).map(str::to_owned).collect::<Vec<_>>();
+    assert!(!found.is_empty());
+    found
 }
