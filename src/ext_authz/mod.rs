@@ -268,8 +268,8 @@ impl AuthorizationService {
         let uses_approval = named.is_some() && matches!(treatment, Treatment::Gated(_));
         let step = match treatment {
             _ if is_waived && !uses_approval => {
-                let stops = self.stops_of_sender(backend, &request, check, caller, stops?.as_ref());
-                let observed = Observed::new(backend, &treatment, stops, may_upgrade);
+                let sender = self.sender(backend, &request, check, caller, stops?.as_ref());
+                let observed = Observed::new(backend, &treatment, sender, may_upgrade);
                 let call = match treatment {
                     Treatment::Gated(gated) => {
                         Some(self.gate_call(backend, *gated, &request, &settings, check, caller))
@@ -281,8 +281,9 @@ impl AuthorizationService {
             Treatment::Ungated => {
                 caller.check_again()?;
                 // An ungated request names no workspace.
-                let stops = self.stops_of_sender(backend, &request, check, caller, stops?.as_ref());
-                if stops.iter().any(|stop| stop.is_everywhere()) {
+                let active = stops?;
+                let sender = self.sender(backend, &request, check, caller, &active);
+                if sender.stops(caller, &active).iter().any(|stop| stop.is_everywhere()) {
                     counted.set_outcome(TrafficOutcome::Stopped, None);
                     Step::Respond(Err(Rejection::stopped()))
                 } else {

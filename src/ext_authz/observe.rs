@@ -1,26 +1,30 @@
 //! Requests that pass because their backend is in observe mode, and the outcomes under which gated
 //! requests are counted.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use approval_api::{
     names::WorkspaceId,
     proto::{self, RequireApprovalResponse},
 };
 use approval_core::{
-    approval::{State, gate::Consumes, stop::Stop},
+    approval::{State, gate::Consumes},
     error::Error,
     traffic::{RefusalRule, TrafficOutcome},
 };
 use approval_engine::{
     auth::Caller,
-    background::traffic::{CheckedRequest, Traffic},
+    background::{
+        stops::StopsByNamespace,
+        traffic::{CheckedRequest, Traffic},
+    },
 };
 use approval_policy::{Requirement, backend::Backend, routes::Treatment};
 
 use super::{
     AuthorizationService,
     response::{self, Pass, Rejection},
+    stops::Sender,
 };
 use crate::rpc::require::{ParsedRequire, apply_policy};
 
@@ -34,9 +38,8 @@ type Counted = (TrafficOutcome, Option<RefusalRule>);
 pub(super) struct Observed {
     /// The call that a gated request would have made, or why it would have made none.
     pub(super) call: Option<Result<ParsedRequire, Rejection>>,
-    /// The stops that apply to its sender.
-    pub(super) stops: Vec<Arc<Stop>>,
-    /// The workspaces that it may act on. If `None`, it could be any, so each of the stops applies.
+    pub(super) sender: Sender,
+    /// The workspaces that it may act on. If `None`, it could be any, so all its stops apply.
     /// Otherwise a sender could evade a stop with a path variant that would be refused, such as
     /// `//`.
     pub(super) workspaces: Option<Vec<WorkspaceId>>,
@@ -49,13 +52,13 @@ impl Observed {
     pub(super) fn new(
         backend: &Backend,
         treatment: &Treatment,
-        mut stops: Vec<Arc<Stop>>,
+        mut sender: Sender,
         may_upgrade: bool,
     ) -> Self {
         let workspaces = match treatment {
-            _ if stops.is_empty() => None,
+            _ if sender.stopped_namespaces.is_empty() => None,
             Treatment::Gated(gated) if !gated.is_ambiguous => {
-                stops.retain(|stop| stop.namespace == gated.namespace);
+                sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
                 // No approver sees the request, so nobody would notice a path variant.
                 let mut workspaces = vec![gated.workspace_id.clone()];
                 workspaces.extend_from_slice(&gated.other_workspaces);
@@ -66,7 +69,7 @@ impl Observed {
             }
         };
         let ignores_case = matches!(treatment, Treatment::Gated(gated) if gated.may_ignore_case);
-        Self { call: None, stops, workspaces, ignores_case, may_upgrade }
+        Self { call: None, sender, workspaces, ignores_case, may_upgrade }
     }
 }
 
@@ -74,11 +77,19 @@ impl AuthorizationService {
     /// Responds without the gate, so it creates no approval and uses no budget.
     pub(super) async fn observe(
         &self,
-        Observed { call, stops, workspaces, ignores_case, may_upgrade }: Observed,
+        Observed { call, sender, workspaces, ignores_case, may_upgrade }: Observed,
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Result<Pass, Rejection>, Error> {
-        let is_stopped = self.is_any_over(&stops, workspaces.as_deref(), ignores_case).await?;
+        let stops = &self.approvals.stops;
+        let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
+        let is_stopped = match &workspaces {
+            Some(workspaces) => stops
+                .find_covering(of_sender, &Vec::from_iter(workspaces), ignores_case)
+                .await?
+                .is_some(),
+            None => !of_sender(stops.active().await?.as_ref()).is_empty(),
+        };
         let outcome = match call {
             _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
             None => None,
@@ -94,27 +105,6 @@ impl AuthorizationService {
         } else {
             Ok(Pass { may_upgrade, ..Pass::default() })
         })
-    }
-
-    /// Whether one of the stops applies to one of the workspaces.
-    async fn is_any_over(
-        &self,
-        stops: &[Arc<Stop>],
-        workspaces: Option<&[WorkspaceId]>,
-        ignores_case: bool,
-    ) -> Result<bool, Error> {
-        for stop in stops {
-            let Some(workspaces) = workspaces.filter(|_| !stop.is_everywhere()) else {
-                return Ok(true);
-            };
-            for workspace in workspaces {
-                let path = self.approvals.store.path(&stop.namespace, workspace).await?;
-                if stop.is_on_path(&path, ignores_case) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
     }
 
     /// What the policy would require of the call.

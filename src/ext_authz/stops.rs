@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use approval_api::names::OnBehalfOf;
+use approval_api::names::{Namespace, OnBehalfOf};
 use approval_core::approval::stop::Stop;
 use approval_engine::{
     auth::Caller,
@@ -12,48 +12,60 @@ use approval_policy::{backend::Backend, routes::HttpRequest};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
 
+/// The sender of a request, as far as stops depend on it.
+#[derive(Default)]
+pub(super) struct Sender {
+    /// The backend's namespaces that have a stop, and in which the proxy is a requester.
+    pub(super) stopped_namespaces: Vec<Namespace>,
+    /// The people that it acts for. `None` if they cannot be identified, so every stop applies.
+    names: Option<Vec<OnBehalfOf>>,
+}
+
+impl Sender {
+    /// The stops that apply to it, in any workspace.
+    pub(super) fn stops(&self, caller: &Caller, active: &StopsByNamespace) -> Vec<Arc<Stop>> {
+        let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
+            let requester = caller.actor();
+            let people = caller.policy.people();
+            StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
+        };
+        let stops = self.stopped_namespaces.iter().flat_map(|namespace| active.of(namespace));
+        let applicable = stops.filter(|stop| match self.names.as_deref() {
+            None => true,
+            Some([]) => applies_to(stop, None),
+            Some(names) => names.iter().any(|name| applies_to(stop, Some(name))),
+        });
+        applicable.cloned().collect()
+    }
+}
+
 impl AuthorizationService {
-    /// The stops that apply to the sender of a request, in the namespaces of the backend in which
-    /// the proxy is a requester.
-    pub(super) fn stops_of_sender(
+    pub(super) fn sender(
         &self,
         backend: &Backend,
         request: &HttpRequest<'_>,
         check: &ProxyCheck,
         caller: &Caller,
         active: &StopsByNamespace,
-    ) -> Vec<Arc<Stop>> {
-        let mut stops = Vec::new();
-        for namespace in backend.namespaces() {
-            let active = active.of(namespace);
-            if !active.is_empty() && caller.scope(namespace).is_some() {
-                stops.extend_from_slice(active);
-            }
-        }
-        if stops.is_empty() {
-            return stops;
+    ) -> Sender {
+        let stopped_namespaces: Vec<_> = backend
+            .namespaces()
+            .filter(|namespace| {
+                !active.of(namespace).is_empty() && caller.scope(namespace).is_some()
+            })
+            .cloned()
+            .collect();
+        if stopped_namespaces.is_empty() {
+            return Sender::default();
         }
         let names = match &check.extensions.user {
             Some(user) => vec![user.to_string()],
             None => names(&self.proxy.on_behalf_of, request, &check.attributes),
         };
         let names = names.into_iter().filter(|name| !name.is_empty());
-        let Ok(names) = names.map(OnBehalfOf::parse).collect::<Result<Vec<_>, _>>() else {
-            // The sender cannot be identified.
-            return stops;
-        };
-        let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
-            let requester = caller.actor();
-            let people = caller.policy.people();
-            StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
-        };
-        stops.retain(|stop| {
-            if names.is_empty() {
-                applies_to(stop, None)
-            } else {
-                names.iter().any(|name| applies_to(stop, Some(name)))
-            }
-        });
-        stops
+        Sender {
+            stopped_namespaces,
+            names: names.map(|name| OnBehalfOf::parse(name).ok()).collect(),
+        }
     }
 }

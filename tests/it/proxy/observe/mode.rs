@@ -82,6 +82,24 @@ async fn stop_applies_to_every_path_variant() {
     }
 }
 
+/// Several moves, because a poll may bring the carried stop before the check.
+#[tokio::test]
+async fn workspace_stays_stopped_just_after_another_server_has_moved_it() {
+    let (database, server, proxy) = start(&observing()).await;
+    let other = ServerBuilder::new(&database.url).start().await;
+    let admin = other.caller("admin").await;
+    for root in ["staging", "production"] {
+        admin.put_workspace(root, "").await.unwrap();
+    }
+    stop(&server.caller("alice").await, "staging", "").await.unwrap();
+    for workspace in ["w1", "w2", "w3", "w4"] {
+        for parent in ["staging", "production"] {
+            admin.put_workspace(workspace, parent).await.unwrap();
+            assert_eq!(check(&proxy, &format!("DELETE /workspaces/{workspace}")).await, "stopped");
+        }
+    }
+}
+
 #[tokio::test]
 async fn stop_elsewhere_spares_a_backend_with_one_workspace() {
     let policy = observing().replace("/{workspace_id}\"", "/{id}\"\nworkspace_id = \"shop\"");

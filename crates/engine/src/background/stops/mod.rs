@@ -5,9 +5,13 @@
 //! because the process was frozen, they wait for a refresh first. The same task closes the
 //! approvals that are older than a stop.
 
-use std::{collections::HashMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeSet, HashMap},
+    sync::Arc,
+    time::Duration,
+};
 
-use approval_api::names::{Namespace, OnBehalfOf};
+use approval_api::names::{Namespace, OnBehalfOf, WorkspaceId};
 use approval_core::{
     approval::{
         Approval, ApprovalView, Operation, Proxied,
@@ -177,30 +181,55 @@ impl Stops {
         subject: &StopSubject<'_>,
     ) -> Result<(), Error> {
         let ignores_case = proxied.is_some_and(|proxied| proxied.may_ignore_case);
-        loop {
-            let stops = self.active().await?.of(namespace).to_vec();
-            let (everywhere, below): (Vec<&Stop>, Vec<&Stop>) = stops
+        let of_subject = |active: &StopsByNamespace| {
+            active
+                .of(namespace)
                 .iter()
-                .map(Arc::as_ref)
                 .filter(|stop| subject.is_stopped_by(stop))
-                .partition(|stop| stop.is_everywhere());
-            if let Some(stop) = everywhere.first() {
-                return Err(Error::stopped(stop));
+                .cloned()
+                .collect()
+        };
+        let workspaces: Vec<_> = operation.workspaces(proxied).collect();
+        match self.find_covering(of_subject, &workspaces, ignores_case).await? {
+            Some(stop) => Err(Error::stopped(&stop)),
+            None => Ok(()),
+        }
+    }
+
+    /// Among the stops that `select` picks, finds one that covers any of some workspaces.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the stops or the tree cannot be read.
+    pub async fn find_covering(
+        &self,
+        select: impl Fn(&StopsByNamespace) -> Vec<Arc<Stop>>,
+        workspaces: &[&WorkspaceId],
+        ignores_case: bool,
+    ) -> Result<Option<Arc<Stop>>, Error> {
+        loop {
+            let stops = select(self.active().await?.as_ref());
+            let everywhere = stops.iter().find(|stop| stop.is_everywhere());
+            if stops.is_empty() || everywhere.is_some() {
+                return Ok(everywhere.cloned());
             }
-            if below.is_empty() {
-                return Ok(());
-            }
-            for workspace in operation.workspaces(proxied) {
-                let path = self.store.path(namespace, workspace).await?;
-                if let Some(stop) = below.iter().find(|stop| stop.is_on_path(&path, ignores_case)) {
-                    return Err(Error::stopped(stop));
+            let namespaces: BTreeSet<_> = stops.iter().map(|stop| &stop.namespace).collect();
+            for namespace in namespaces {
+                for workspace in workspaces {
+                    let path = self.store.path(namespace, workspace).await?;
+                    let covering = stops.iter().find(|stop| {
+                        stop.namespace == *namespace && stop.is_on_path(&path, ignores_case)
+                    });
+                    if covering.is_some() {
+                        return Ok(covering.cloned());
+                    }
                 }
             }
             // The stops must be at least as new as the tree. A workspace that has just moved out of
             // a stop has one of its own, which the cache may lack.
             self.read_shared().await?;
-            if self.active().await?.of(namespace) == stops.as_slice() {
-                return Ok(());
+            if select(self.active().await?.as_ref()) == stops {
+                return Ok(None);
             }
         }
     }
