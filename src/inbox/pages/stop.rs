@@ -46,6 +46,7 @@ struct StopPage {
     reason: String,
     /// The active stops.
     stops: Vec<ResumeForm>,
+    is_being_restored: bool,
     /// Why nothing was changed. Empty if no change was attempted.
     notice: String,
     /// The effect of the stop that was just created, if any.
@@ -207,6 +208,7 @@ async fn render_form(
     let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
     let page = StopPage {
         stops: (0..layout.stops.len()).map(resume_form).collect(),
+        is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
         layout,
         workspace: fields.get("workspace").to_owned(),
         requester: fields.get("requester").to_owned(),

@@ -125,13 +125,14 @@ impl ApprovalService {
         // A caller who may not resume any stop must not learn which ones exist.
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
         let stops = self.store.active_stops_in(namespace).await?;
-        let stop = stops.into_iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
-        self.check_scope(caller, &stop).await.map_err(|error| match error {
+        let stop = stops.iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
+        self.check_scope(caller, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
-        if stop.is_from_restore() {
-            return Err(Error::stopped(&stop));
+        // Until a restore is complete, roles follow the backup's tree.
+        if let Some(restore) = stops.iter().find(|stop| stop.is_from_restore()) {
+            return Err(Error::stopped(restore));
         }
         // Without the alias of its issuer, the caller could be anyone.
         let may_be_theirs =
@@ -151,12 +152,18 @@ impl ApprovalService {
             caller.commit_permissions().begin_commit()?.or_fail()
         };
         let resume = || {
-            self.store.resume_if(&stop, &caller.principal, &caller.passkeys, reason.clone(), permit)
+            self.store.resume_if(stop, &caller.principal, &caller.passkeys, reason.clone(), permit)
         };
         commit(&self.store, namespace, caller, resume).await?;
         tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
         self.read_stops().await;
         Ok(())
+    }
+
+    /// Whether this server knows of a restore's stop, during which no approver can resume.
+    pub(crate) async fn is_being_restored(&self, namespace: &Namespace) -> bool {
+        let active = self.stops.active().await;
+        active.is_ok_and(|active| active.of(namespace).iter().any(|stop| stop.is_from_restore()))
     }
 
     /// Like `ListStops`, but from this server's cache.

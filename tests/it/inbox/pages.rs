@@ -1,5 +1,6 @@
 //! What people do on the pages.
 
+use approval_api::names::{Namespace, Principal, Text};
 use approval_client::proto::{
     ApprovalState, Decision, OperationResult, Outcome, ReportResultRequest, RequireApprovalRequest,
 };
@@ -10,7 +11,10 @@ use super::{
     browser::{Browser, DESKTOP, PHONE},
     request_with_reason,
 };
-use crate::harness::{context, id, request};
+use crate::{
+    harness::{context, id, request},
+    poll,
+};
 
 #[tokio::test]
 #[ignore = "needs Chromium"]
@@ -330,6 +334,23 @@ async fn approver_stops_and_resumes_everything() {
     desk.run("await page.getByText('Resume everything').waitFor({ state: 'detached' })").await;
     phone.run("await page.getByText('Stopped: ').waitFor({ state: 'detached' })").await;
     site.backend.ask(request("w1", "unlisted")).await.expect("it goes on");
+}
+
+#[tokio::test]
+#[ignore = "needs Chromium"]
+async fn page_offers_no_resume_during_a_restore() {
+    let Some(mut phone) = Browser::new(PHONE).await else { return };
+    let site = Site::new().await;
+    let owner = Principal::parse("database:authority").unwrap();
+    let reason = Text::parse("restored").unwrap();
+    let store = site.database.owners_store();
+    store.stop_namespaces(&[Namespace::default_namespace()], &owner, &reason).await.unwrap();
+    while site.backend.ask(request("w1", "unlisted")).await.is_ok() {
+        poll::pause().await;
+    }
+    site.log_in(&mut phone, "alice", "/stop").await;
+    phone.see("once the operator has completed the restore").await;
+    assert!(!phone.text().await.contains("Reason for resuming"));
 }
 
 #[tokio::test]

@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::{
     cli::Person,
     database::Database,
-    guarantees::fail_closed::stops::stop,
+    guarantees::fail_closed::stops::{resume, stop},
     harness::{Caller, TestServer, id, refusal, request},
     processes::refuses,
     program::RESUME_RESTORE,
@@ -131,6 +131,22 @@ async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
     let resumed = store.resume(&restore, &restore.stopped_by, &[], restore.reason.clone()).await;
     resumed.expect_err("the service's login cannot end it");
     assert!(store.active_stops().await.unwrap().contains(&restore));
+}
+
+/// The workspace may have left the approver's subtree after the backup.
+#[tokio::test]
+async fn approvers_resume_nothing_until_the_restore_is_complete() {
+    let (database, server) = TestServer::new().await;
+    let stop_id = stop(&server.caller("tree-approver").await, "tree", "agent-7").await.unwrap();
+    server.drain().await;
+    assert!(begin_history(&database).await.status.success());
+
+    let server = ServerBuilder::new(&database.url).start().await;
+    let lead = server.caller("tree-approver").await;
+    let refused = resume(&lead, &stop_id).await.unwrap_err();
+    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    run_as_owner(&database.owner_url, RESUME_RESTORE).await;
+    resume(&lead, &stop_id).await.unwrap();
 }
 
 /// Regression: if it was killed halfway, some namespaces kept their open approvals, and
