@@ -5,7 +5,7 @@ use approval_api::names::Principal;
 use approval_core::approval::people::{Actor, target::alias_keys};
 use tokio::task::JoinHandle;
 
-use super::{Store, StoreError, client::rows::Columns};
+use super::{Store, StoreError, acquire_permit, client::rows::Columns};
 
 /// The size of the cache. Beyond it, the aliases of callers are stored again.
 const MAX_CACHED_CALLERS: usize = 1 << 16;
@@ -13,6 +13,12 @@ const MAX_CACHED_CALLERS: usize = 1 << 16;
 const INSERT: &str = "\
 INSERT /* insert_aliases() */ INTO approval_authority.used_aliases (name, principal)
 SELECT n.name, $2 FROM unnest($1::text[]) AS n (name) ON CONFLICT DO NOTHING";
+
+const MISSING: &str = "\
+SELECT /* missing_aliases() */ n.name FROM unnest($1::text[]) AS n (name)
+WHERE NOT EXISTS (
+    SELECT u.name FROM approval_authority.used_aliases AS u
+    WHERE u.name = n.name AND u.principal = $2 OFFSET 0)";
 
 const USERS: &str = "\
 SELECT /* users_of_aliases() */ DISTINCT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY ($1::text[])";
@@ -41,9 +47,19 @@ impl Store {
     }
 
     async fn insert_aliases(&self, caller: &Actor) -> Result<(), StoreError> {
-        let lease = self.reading_connection().await?;
-        lease.rows(INSERT, &[&alias_keys(caller), &caller.principal.as_str()]).await?;
+        // After a restart, most are stored already, and need not queue for a write.
+        let missing = self.missing_aliases(caller).await?;
+        if !missing.is_empty() {
+            let _turn = acquire_permit(&self.alias_writers).await?;
+            self.write(INSERT, &[&missing, &caller.principal.as_str()]).await?;
+        }
         Ok(())
+    }
+
+    async fn missing_aliases(&self, caller: &Actor) -> Result<Vec<String>, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(MISSING, &[&alias_keys(caller), &caller.principal.as_str()]).await?;
+        rows.iter().map(|row| Columns::of(row).get("name")).collect()
     }
 
     /// The principals that have used some aliases.

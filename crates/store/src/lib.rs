@@ -140,6 +140,8 @@ pub struct Store {
     log_count: log::changed::LogCount,
     /// The callers whose aliases are stored.
     stored_aliases: Arc<Mutex<HashSet<Actor>>>,
+    /// One permit, so that a burst of new callers cannot fill the pool.
+    alias_writers: Arc<Semaphore>,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
     writes_new_history: bool,
     /// Whether new events get leaves.
@@ -199,6 +201,7 @@ impl Store {
             announcer,
             log_count: Arc::default(),
             stored_aliases: Arc::default(),
+            alias_writers: Arc::new(Semaphore::new(1)),
             writes_new_history: false,
             writes_leaves: false,
             losses: Arc::default(),

@@ -1,12 +1,16 @@
 //! The synchronous standby is down.
 
+use approval_api::names::Alias;
 use approval_client::proto::RequireApprovalRequest;
+use approval_core::approval::people::Actor;
+use futures_util::future::join_all;
 
 use super::*;
 use crate::{
     harness::{id, refusal},
     processes::FrozenCluster,
     server::ServerBuilder,
+    service::principal,
 };
 
 const STUCK: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
@@ -57,4 +61,17 @@ async fn stuck_commits_do_not_pile_up() {
     name.redirect(&database_of(&new).url);
     until_answered(&backend, "w2").await;
     server.logs("the database has recovered").await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn new_aliases_leave_only_one_session_waiting() {
+    let pair = Pair::start().await;
+    let database = database_of(&pair.primary);
+    let store = database.store();
+    let _frozen = FrozenCluster::of(&pair.standby);
+    let callers = ["ann", "ben", "cy", "dee"]
+        .map(|name| Actor { principal: principal(name), alias: Alias::parse(name).ok() });
+    join_all(callers.iter().filter_map(|caller| store.use_aliases(caller))).await;
+    assert_eq!(database.count(&format!("{STUCK} OR wait_event_type = 'Lock'")).await, 1);
 }
