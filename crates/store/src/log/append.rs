@@ -65,27 +65,18 @@ impl<'a> NewEvents<'a> {
         mut heads: BTreeMap<Namespace, i64>,
     ) -> Result<Self, StoreError> {
         let batch_id = Uuid::new_v4();
-        let epochs = &tx.progress.lock().epochs;
+        let starts = &tx.progress.lock().heads;
         let mut revisions = Vec::with_capacity(entries.len());
-        let after_restore = *tx.losses.last_restore.lock();
         let mut ends = BTreeMap::new();
         for (namespace, _) in entries {
             let unlocked =
                 || StoreError::Internal("an event for a log that is not locked".to_owned());
-            let (head, epoch) =
-                heads.get_mut(namespace).zip(epochs.get(namespace)).ok_or_else(unlocked)?;
+            let (head, start) =
+                heads.get_mut(namespace).zip(starts.get(namespace)).ok_or_else(unlocked)?;
             *head += 1;
             revisions.push(*head);
             let position = Position { revision: *head, tag: log::tag(batch_id) };
-            ends.insert(
-                namespace,
-                ConfirmedEvent {
-                    namespace: namespace.clone(),
-                    epoch: *epoch,
-                    position,
-                    after_restore,
-                },
-            );
+            ends.insert(namespace, ConfirmedEvent { position, ..start.clone() });
         }
         let seals = if tx.writes_leaves {
             Seal::all(entries.iter().map(|(_, entry)| entry), batch_id)

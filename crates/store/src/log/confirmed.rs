@@ -71,18 +71,21 @@ impl ExpectedEvents {
 #[derive(Default)]
 pub(crate) struct LogProgress {
     pub(super) found: ExpectedEvents,
-    pub(super) epochs: BTreeMap<Namespace, Uuid>,
+    /// The end of each of its logs, before it appended.
+    pub(super) heads: BTreeMap<Namespace, ConfirmedEvent>,
     /// For each append, the last event in each of its logs.
     pub(super) appended: Vec<ConfirmedEvent>,
 }
 
 #[derive(Default)]
 pub(crate) struct ConfirmedEvents {
-    /// This server's last event in each log.
+    /// The last event in each log that this server has written, or answered a retry from.
     by_log: HashMap<Namespace, ConfirmedEvent>,
     /// An event of the latest commit, or of several if they were concurrent. A failover loses only
     /// the end of the WAL, so a database that has these also has all earlier commits.
     latest: Vec<ConfirmedEvent>,
+    /// The heads that the last commit without events has read. They may be older than `latest`.
+    last_read: Vec<ConfirmedEvent>,
 }
 
 impl ConfirmedEvents {
@@ -90,13 +93,26 @@ impl ConfirmedEvents {
     pub(crate) fn expected(&self, logs: &[&str]) -> ExpectedEvents {
         let own = logs.iter().filter_map(|log| self.by_log.get(&Namespace::parse(*log).ok()?));
         let own = own.filter(|event| !self.latest.contains(event));
-        ExpectedEvents(self.latest.iter().chain(own).cloned().collect())
+        ExpectedEvents(self.latest.iter().chain(&self.last_read).chain(own).cloned().collect())
     }
 
     /// A commit replaces only the events that its own transaction has found. So a commit on a
     /// promoted standby cannot hide a concurrent one on the old primary.
-    pub(crate) fn record_commit(&mut self, LogProgress { found, appended, .. }: LogProgress) {
-        let Some(last) = appended.last() else { return };
+    pub(crate) fn record_commit(&mut self, LogProgress { found, heads, appended }: LogProgress) {
+        let Some(last) = appended.last() else {
+            // A retry is answered from an event that another server may have written.
+            if !heads.is_empty() {
+                self.last_read = heads.values().cloned().collect();
+            }
+            for (log, head) in heads {
+                let known = self.by_log.get(&log).filter(|known| known.epoch == head.epoch);
+                if known.is_none_or(|known| known.position.revision < head.position.revision) {
+                    self.by_log.insert(log, head);
+                }
+            }
+            return;
+        };
+        self.last_read.retain(|event| !found.0.contains(event));
         self.latest.retain(|event| !found.0.contains(event));
         self.expect_everywhere(last);
         self.by_log.extend(appended.into_iter().map(|event| (event.namespace.clone(), event)));
@@ -112,6 +128,7 @@ impl ConfirmedEvents {
     /// Forgets the events of a history that a restore has replaced.
     pub(super) fn forget(&mut self, epoch: Uuid) {
         self.latest.retain(|event| event.epoch != epoch);
+        self.last_read.retain(|event| event.epoch != epoch);
         self.by_log.retain(|_, event| event.epoch != epoch);
     }
 }

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use tokio_postgres::Statement;
 use uuid::Uuid;
 
-use self::confirmed::{LogProgress, missing_event};
+use self::confirmed::{ConfirmedEvent, LogProgress, missing_event};
 use super::{
     Lease, Store, StoreError,
     client::{
@@ -83,15 +83,17 @@ CROSS JOIN LATERAL (
 /// after the locks were granted, and so sees all that was committed before.
 pub(super) const HEADS_AND_TIME: &str = concat!(
     "\
-SELECT /* heads_and_time() */ l.namespace, l.epoch, coalesce((
-        SELECT t.revision FROM approval_authority.events AS t
-        WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
-    ), l.floor_revision) AS head, approval_authority.clock() AS now,
+SELECT /* heads_and_time() */ l.namespace, l.epoch, l.floor_revision, l.floor_tag, l.floor_time,
+    e.revision, e.batch_id, l.erasures, approval_authority.clock() AS now,
     EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops, ",
     missing_event!(),
     "
 FROM unnest($4::text[]) AS q (namespace)
-JOIN approval_authority.logs AS l ON l.namespace = q.namespace"
+JOIN approval_authority.logs AS l ON l.namespace = q.namespace
+LEFT JOIN LATERAL (
+    SELECT t.revision, t.batch_id FROM approval_authority.events AS t
+    WHERE t.namespace = l.namespace ORDER BY t.namespace DESC, t.revision DESC LIMIT 1
+) AS e ON true"
 );
 
 impl Log {
@@ -217,7 +219,8 @@ pub(super) async fn heads_and_time(
     let mut heads = BTreeMap::new();
     let mut now = Timestamp::MIN;
     let mut is_stopped = false;
-    let mut epochs = BTreeMap::new();
+    let mut ends = BTreeMap::new();
+    let after_restore = *tx.losses.last_restore.lock();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
     let (logs, revisions, tags) = expected.parameters();
     for row in &tx.query(statement, &[&logs, &revisions, &tags, &namespaces]).await? {
@@ -229,12 +232,19 @@ pub(super) async fn heads_and_time(
             return Err(loss::missing_event_error());
         }
         let namespace = columns.parse("namespace", Namespace::parse)?;
-        epochs.insert(namespace.clone(), columns.get("epoch")?);
-        heads.insert(namespace, columns.get("head")?);
+        let log = from_columns(Columns::of(row))?;
+        let end = ConfirmedEvent {
+            namespace: namespace.clone(),
+            epoch: log.epoch,
+            position: log.end(),
+            after_restore,
+        };
+        ends.insert(namespace.clone(), end);
+        heads.insert(namespace, log.head);
         now = columns.get("now")?;
         is_stopped |= columns.get::<bool>("has_stops")?;
     }
-    *tx.progress.lock() = LogProgress { found: expected, epochs, appended: Vec::new() };
+    *tx.progress.lock() = LogProgress { found: expected, heads: ends, appended: Vec::new() };
     Ok((heads, now, is_stopped))
 }
 

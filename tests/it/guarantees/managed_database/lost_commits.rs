@@ -1,6 +1,6 @@
 //! A server that knows of a lost commit fails closed, and so do the others.
 
-use approval_api::names::Namespace;
+use approval_api::names::{IdempotencyKey, Namespace};
 use approval_client::proto::Outcome;
 use approval_core::{approval::gate::Require, error::Error};
 use tokio_postgres::error::SqlState;
@@ -126,6 +126,36 @@ async fn doubtful_commit_counts_only_if_it_succeeded() {
     database.replace_by(backup).await;
     while !store.needs_new_history() {
         store.stop_changes(None).await.expect_err("the second attempt is missing");
+        poll::pause().await;
+    }
+}
+
+#[tokio::test]
+async fn server_that_only_answered_a_retry_notices_the_loss_of_the_use() {
+    let (database, first) = TestServer::new().await;
+    let held = first.caller("backend").await.require("w1", "delete_workspace").await;
+    first.caller("alice").await.approve(&id(&held)).await;
+    first.drain().await;
+    let backup = database.copy().await;
+    let attempt = Require { key: IdempotencyKey::parse("attempt-1").ok(), ..call() };
+    let stores = [database.store(), database.store()];
+    for store in &stores {
+        store.stop_changes(None).await.unwrap();
+        let executor = approval_engine::executor::Executor::new(store.clone());
+        executor
+            .submit_call(attempt.clone(), Default::default(), &Default::default())
+            .await
+            .unwrap()
+            .or_fail()
+            .unwrap();
+    }
+    let used = "SELECT count(*) FROM approval_authority.approvals WHERE state = 'CONSUMED'";
+    assert_eq!(database.count(used).await, 1);
+
+    database.replace_by(backup).await;
+    let [_, retried] = stores;
+    while !retried.needs_new_history() {
+        retried.stop_changes(None).await.expect_err("the use is missing");
         poll::pause().await;
     }
 }
