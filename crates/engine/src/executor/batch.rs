@@ -231,7 +231,12 @@ async fn begin(
             {
                 tx.rollback().await?;
                 if Instant::now() >= deadline {
-                    return Err(StoreError::Unavailable("another session holds a lock".to_owned()));
+                    // After `Busy`, the commands that don't need that approval run on their own.
+                    return Err(if reads.heads.is_empty() {
+                        StoreError::Unavailable("another session has locked the log".to_owned())
+                    } else {
+                        StoreError::Busy("another session has locked an approval".to_owned())
+                    });
                 }
             }
             begun => return begun,

@@ -150,8 +150,8 @@ pub struct BatchReads {
     pub heads: BTreeMap<Namespace, i64>,
     /// The locked approvals, their series, and the time, which was read under the locks.
     pub snapshot: Snapshot,
-    /// The approvals that are needed and not in the snapshot. Another transaction has locked them,
-    /// or they do not exist. Empty if the batch has waited for its locks.
+    /// The approvals that are needed and not in the snapshot. Another transaction has locked them.
+    /// In the shared batch, they may also not exist. Empty if the batch has waited for its locks.
     pub blocked: BTreeSet<ApprovalKey>,
     /// The inputs of each call, in order.
     pub inputs: Vec<RequireInputs>,
@@ -200,6 +200,11 @@ impl Store {
             match lock_mode {
                 LockMode::SkipLocked => {
                     to_lock.retain(|key| !approvals.contains_key(key));
+                    // The shared batch leaves this read to the namespace's own batch.
+                    if !subjects.waits_briefly {
+                        let skipped = Vec::from_iter(to_lock);
+                        to_lock = approvals::find(&tx, &skipped).await?.into_keys().collect();
+                    }
                     found.blocked = to_lock;
                 }
                 LockMode::Wait if has_related => {}

@@ -1,7 +1,9 @@
 //! Locked logs cost other tenants neither their connections nor repeated waits.
 
 use approval_client::proto::{PutWorkspaceRequest, RequireApprovalRequest, StopRequest, Workspace};
+use approval_core::{approval::Decision, error::Error};
 use tokio::task::JoinSet;
+use uuid::Uuid;
 
 use crate::{
     database::Database,
@@ -10,6 +12,7 @@ use crate::{
     poll,
     relay::Relay,
     server::{ServerBuilder, TestServer},
+    service::Service,
 };
 
 const LOCK: &str =
@@ -94,4 +97,15 @@ async fn shared_batch_waits_only_once_for_a_stuck_log() {
     }
     drop(holder);
     backend.ask(deletion(0, "w4")).await.expect("free again");
+}
+
+#[tokio::test]
+async fn unknown_approval_is_reported_without_a_permit_to_wait() {
+    let service = Service::new().await;
+    let mut permits = Vec::new();
+    while let Some(permit) = service.store.lock_wait().permit().await {
+        permits.push(permit);
+    }
+    let decided = service.decide(Uuid::new_v4(), Decision::Approve).await;
+    assert_eq!(decided.unwrap_err(), Error::ApprovalNotFound);
 }
