@@ -38,7 +38,10 @@ def run(approval_id: str) -> None:
 def attempt(db: Connection, job: Row) -> None:
     """Raises ApprovalError if the problem is not the job's, such as an outage or a wrong token."""
     operation = Operation(**json.loads(job["operation"]))
-    approval = backend.get_approval(job["approval_id"], namespace=job["tenant"])
+    approval = find_approval(job)
+    if approval is None:
+        finish(db, job["approval_id"], "unknown", error="its approval is gone, so check before you ask again")
+        return
     try:
         operations.check(db, operation)
         check_approvers(approval)
@@ -61,6 +64,18 @@ def attempt(db: Connection, job: Row) -> None:
         finish(db, approval.id, "done", result=operations.execute(db, operation, job["secret_value"]))
 
 
+def find_approval(job: Row) -> proto.Approval | None:
+    """None if the authority was restored from a backup that is older than the job."""
+    try:
+        return backend.get_approval(job["approval_id"], namespace=job["tenant"])
+    except Refused as error:
+        # A wrong token or policy also hides the approval, but that can be repaired.
+        roles = {binding.role for binding in backend.get_status(namespace=job["tenant"]).roles}
+        if error.reason != "APPROVAL_NOT_FOUND" or "requester" not in roles:
+            raise
+        return None
+
+
 def check_approvers(approval: proto.Approval) -> None:
     """The authority does not know who has left the product, so it still counts their verdicts."""
     if approval.state in (proto.APPROVAL_STATE_PENDING, proto.APPROVAL_STATE_APPROVED):
@@ -71,7 +86,8 @@ def check_approvers(approval: proto.Approval) -> None:
 
 def fail(db: Connection, approval: proto.Approval, reason: str) -> None:
     """A worker that died after it used the approval may have had effects outside the database."""
-    if approval.state == proto.APPROVAL_STATE_CONSUMED:
+    use_may_be_lost = approval.cancellation.cause == proto.CANCELLATION_CAUSE_RESTORE
+    if approval.state == proto.APPROVAL_STATE_CONSUMED or use_may_be_lost:
         finish(db, approval.id, "unknown", error=f"it may have run, so check before you ask again ({reason})")
     else:
         finish(db, approval.id, "failed", error=reason)
@@ -94,7 +110,8 @@ def report(approval_id: str) -> None:
     result = "succeeded" if job["state"] == "done" else "unknown"
     if result == "succeeded":
         operations.update_tree(Operation(**json.loads(job["operation"])))
-    match backend.get_approval(approval_id, namespace=tenant).state:
+    approval = find_approval(job)
+    match approval.state if approval else None:
         case proto.APPROVAL_STATE_CONSUMED:
             backend.report_result(approval_id, result, detail=job["error"] or "", namespace=tenant)
         case proto.APPROVAL_STATE_PENDING | proto.APPROVAL_STATE_APPROVED:

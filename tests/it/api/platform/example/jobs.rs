@@ -1,9 +1,12 @@
 //! The effects of the example's jobs, and the results that their users read.
 
+use approval_api::names::Namespace;
+use approval_engine::executor::Executor;
 use serde_json::json;
+use uuid::Uuid;
 
 use super::Example;
-use crate::{operations::documents::root, poll};
+use crate::{database::store, operations::documents::root, poll};
 
 const WRITE: &str = "PUT /workspaces/w1/secrets/KEY";
 
@@ -67,10 +70,13 @@ async fn job_outlasts_a_bad_credential_until_its_deadline() {
     let overdue = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
     example.approve("acme.lena", &kept).await;
 
-    // Lena's token can read the approval, but lacks the requester role.
+    // Neither token has the requester role. Only the first one can read the approval.
     let attempts = format!(
         "import accounts, authority, worker
-for token in authority.token_for(accounts.signed_in('acme.lena').id), 'wrong':
+lena = accounts.signed_in('acme.lena').id
+own_team = authority.token_for(lena)
+authority.groups_of = lambda _: ['approver/acme/another-team']
+for token in own_team, authority.token_for(lena), 'wrong':
     worker.backend = authority.backend.with_token(token)
     try:
         worker.run('{kept}')
@@ -79,7 +85,10 @@ for token in authority.token_for(accounts.signed_in('acme.lena').id), 'wrong':
 worker.RETRY_PERIOD_SECONDS = 0
 worker.run('{overdue}')"
     );
-    assert_eq!(example.script(&attempts).await, "ROLE_MISSING\nUNAUTHENTICATED");
+    assert_eq!(
+        example.script(&attempts).await,
+        "ROLE_MISSING\nAPPROVAL_NOT_FOUND\nUNAUTHENTICATED"
+    );
 
     let _worker = example.worker("examples/platform/worker.py");
     assert_eq!(example.finished_job("acme.sam", &kept).await["status"], "done");
@@ -125,4 +134,29 @@ async fn verdict_of_a_removed_owner_does_not_count() {
     let _worker = example.worker("examples/platform/worker.py");
     let job = example.finished_job("acme.sam", &id).await;
     assert!(job["status"] == "failed" && job["reason"] == "an approver has left", "{job}");
+}
+
+#[tokio::test]
+#[ignore = "needs Python"]
+async fn job_may_have_run_if_a_restore_cancelled_or_lost_its_approval() {
+    let example = Example::start().await;
+    example.shell("kill -KILL $WORKER_PID").await;
+    let cancelled = example.ask("acme.sam", WRITE, json!({"value": "A"})).await;
+    let newer = example.ask("acme.sam", WRITE, json!({"value": "B"})).await;
+    let socket = example.shell("echo -n $PLATFORM_DATA/postgres/socket").await;
+    let owner = Executor::new(store(&format!("host={socket} user=authority dbname=approvals")));
+    owner.begin_histories(&[Namespace::parse("acme").unwrap()]).await.unwrap();
+
+    let lost = Uuid::now_v7().to_string();
+    let sweep = format!(
+        "import worker
+worker.query('UPDATE jobs SET approval_id = ? WHERE approval_id = ?', '{lost}', '{newer}')
+for job in '{cancelled}', '{lost}':
+    worker.run(job)
+    worker.report(job)"
+    );
+    example.script(&sweep).await;
+    for id in [cancelled, lost] {
+        assert_eq!(example.finished_job("acme.sam", &id).await["status"], "unknown");
+    }
 }
