@@ -9,7 +9,8 @@ use approval_client::proto::{
     DecideRequest, Decision, Outcome, RequireApprovalRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
-use tokio::time::sleep;
+use approval_store::postgres::{Installation, postgres_search_paths};
+use tokio::{process::Command, time::sleep};
 use tonic::Streaming;
 
 use crate::{
@@ -20,11 +21,12 @@ use crate::{
 /// So long that all other time is negligible.
 const ROUND_TRIP: Duration = Duration::from_millis(25);
 
-const ROWS: [&str; 4] = [
+const ROWS: [&str; 5] = [
     "buffers of a denial after 10,000 others / after none",
     "transactions that prune one approval",
     "round trips from Decide to a subscriber",
     "round trips from Decide to a waiting caller",
+    "round trips of a join, with a synchronous standby",
 ];
 
 pub async fn compare(baseline: &Path) {
@@ -36,13 +38,13 @@ pub async fn compare(baseline: &Path) {
     }
 }
 
-async fn measure(mut bench: Bench) -> [f64; 4] {
+async fn measure(mut bench: Bench) -> [f64; 5] {
     let transactions = pruning_transactions(&mut bench).await;
     let after_none = denial_buffers(&bench, 0).await;
     let after_many = denial_buffers(&bench, 10_000).await;
     bench.restart_behind_relay(ROUND_TRIP).await;
     let [subscriber, caller] = round_trips(&bench).await;
-    [after_many / after_none, transactions, subscriber, caller]
+    [after_many / after_none, transactions, subscriber, caller, join_round_trips(&bench).await]
 }
 
 /// A session reports its statistics at the latest when it ends.
@@ -171,4 +173,34 @@ async fn round_trips(bench: &Bench) -> [f64; 2] {
         next_event(&mut stream).await;
     }
     times.map(|mut times| percentile(&mut times, 0).div_duration_f64(ROUND_TRIP))
+}
+
+/// A join is confirmed only if there is a standby, so `pg_receivewal` serves as one.
+async fn join_round_trips(bench: &Bench) -> f64 {
+    let (pg_bin, path) = postgres_search_paths();
+    let wal = tempfile::tempdir().unwrap();
+    let _standby =
+        Command::new(Installation::find(pg_bin, &path).unwrap().bin().join("pg_receivewal"))
+            .args(["--synchronous", "--dbname", &bench.url, "--directory"])
+            .arg(wal.path())
+            .kill_on_drop(true)
+            .spawn()
+            .unwrap();
+    let client = bench.connect().await;
+    client.batch_execute("ALTER SYSTEM SET synchronous_standby_names = '*'").await.unwrap();
+    client.batch_execute("SELECT pg_reload_conf()").await.unwrap();
+    let synchronous = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'";
+    while client.query_opt(synchronous, &[]).await.unwrap().is_none() {
+        sleep(ROUND_TRIP).await;
+    }
+
+    let backend = bench.caller("backend").await;
+    backend.require("joins", "w1").await;
+    let mut fastest = Duration::MAX;
+    for _ in 0..12 {
+        let start = Instant::now();
+        backend.require("joins", "w1").await;
+        fastest = fastest.min(start.elapsed());
+    }
+    fastest.div_duration_f64(ROUND_TRIP)
 }
