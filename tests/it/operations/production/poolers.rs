@@ -100,7 +100,7 @@ async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
     until_failing(server.admin().await, "pooler_settings").await;
     let log = server.logs(LOST_SETTINGS_MESSAGE).await;
     let advice = log.last().and_then(|line| line.split_once("on the role: ")).expect("advice").1;
-    let guide = section("Reloads, restores and poolers").replace("approvals_server", "service");
+    let guide = section("Use a connection pooler").replace("approvals_server", "service");
     assert!(advice.split("; ").all(|statement| guide.contains(statement)), "{advice}");
     // Other tests share the login.
     let give = advice.replace(" SET ", &format!(" IN DATABASE {} SET ", database.name));
