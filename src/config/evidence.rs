@@ -28,6 +28,8 @@ impl EvidenceConfig {
         Self { key_file: dir.join(self.key_file), checkpoint_file }
     }
 
+    /// Reads the key that signs checkpoints from `key_file`.
+    ///
     /// # Errors
     ///
     /// If the file cannot be read, or holds no private key.

@@ -224,6 +224,8 @@ impl Default for StopConfig {
 impl StopConfig {
     const MIN_STALENESS: std::time::Duration = std::time::Duration::from_secs(2);
 
+    /// How long a server that cannot read the stops still allows operations that need no approval.
+    ///
     /// # Errors
     ///
     /// Fails if it is below 2 s: it must be well above the 250 ms between two reads of the stops.

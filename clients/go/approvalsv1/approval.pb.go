@@ -214,7 +214,8 @@ func (OperationResult) EnumDescriptor() ([]byte, []int) {
 type CancellationCause int32
 
 const (
-	// Never sent.
+	// A cause that this server does not know, because a newer server recorded it.
+	// The approval is cancelled all the same.
 	CancellationCause_CANCELLATION_CAUSE_UNSPECIFIED CancellationCause = 0
 	// A stop. Approval.closed_by is the principal that issued it.
 	CancellationCause_CANCELLATION_CAUSE_STOP CancellationCause = 1
@@ -1233,7 +1234,7 @@ func (x *FollowUp) GetNote() string {
 type SeriesStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The fields of the context that the operations of the series have in common,
-	// as in ActionPolicy.series_key.
+	// as in the action's series_key in the policy file.
 	KeyFields []string `protobuf:"bytes,1,rep,name=key_fields,json=keyFields,proto3" json:"key_fields,omitempty"`
 	// When the operation was first requested, if this request continues an earlier
 	// one. Otherwise unset.

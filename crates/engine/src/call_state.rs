@@ -31,6 +31,8 @@ impl State {
 }
 
 impl CallState {
+    /// Records that the commit begins, so that a timeout no longer reports that nothing changed.
+    ///
     /// # Errors
     ///
     /// Fails with the call's timeout error if it has timed out.

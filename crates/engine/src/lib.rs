@@ -3,7 +3,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`background`] | periodic jobs: expiry, escalation, retention, stops, checkpoints |
-//! | [`executor`] | the only way to change an approval: batches of commands, each in one transaction |
+//! | [`executor`] | applies commands and changes of the tree, in batches that share a transaction |
 //! | [`feed`] | new events, from the database to subscribers and to waiting calls |
 //! | [`auth`] | tokens, certificates and JWTs: who is calling, and what they may do |
 //! | [`call_state`] | whether a call that times out has a commit in progress |

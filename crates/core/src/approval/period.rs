@@ -23,6 +23,8 @@ pub struct Period {
 }
 
 impl Period {
+    /// A period that includes `since` and excludes `until`. `None` leaves that end open.
+    ///
     /// # Errors
     ///
     /// Fails unless `until` is after `since`. The error describes `until`.

@@ -40,6 +40,8 @@ impl PublicKey {
         &self.name
     }
 
+    /// Parses an Ed25519 public key in the form `NAME+HASH+BASE64`.
+    ///
     /// # Errors
     ///
     /// If the text is not such a key, or its hash does not match.

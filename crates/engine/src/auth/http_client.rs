@@ -10,6 +10,8 @@ use reqwest::{Client, Url, redirect};
 /// Covers one request, from the DNS lookup to the last byte.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Builds a client for a URL that the operator configured. It has a timeout, and never redirects.
+///
 /// # Errors
 ///
 /// If TLS cannot be set up.

@@ -1,6 +1,9 @@
 //! Applies commands to approvals, and changes to the tree.
 //!
-//! All changes are made in batches, each of which is one transaction. A call to the gate starts
+//! A change of the tree cancels approvals in its own transaction: see `tree`. Erasure bypasses the
+//! executor, and rewrites approvals in the store.
+//!
+//! Commands are applied in batches, each of which is one transaction. A call to the gate starts
 //! with a lookup, unless it is the first for its operation, or this server has just seen the
 //! approval. One read serves all waiting calls, and answers those that join a pending approval or
 //! find a denial. The others go into a batch.

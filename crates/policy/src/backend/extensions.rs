@@ -38,6 +38,8 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// Parses the context extensions that a proxy sends with a check, and reports all problems.
+    ///
     /// # Errors
     ///
     /// Also fails on an unknown key, because a misspelled `backend` or `consume` must not fall back

@@ -42,6 +42,8 @@ pub fn read<T: DeserializeOwned>(text: &str) -> Result<T, Vec<FileError>> {
     Err(vec![FileError { line: line_at(text, text.len()), message }])
 }
 
+/// Parses a TOML file. An error omits the invalid value, because it may be a secret.
+///
 /// # Errors
 ///
 /// The first syntax error, unknown key or invalid value.
@@ -127,6 +129,8 @@ impl<'t> FileErrors<'t> {
         self.errors.is_empty()
     }
 
+    /// Ends the validation of the file, which is valid if no error was added.
+    ///
     /// # Errors
     ///
     /// Fails with all errors, sorted by line, if there are any.

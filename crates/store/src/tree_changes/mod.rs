@@ -117,6 +117,8 @@ impl TreeTransaction<'_> {
         self.reads.change_count
     }
 
+    /// Works out the effects of a change on the locked tree and its stops, and writes nothing.
+    ///
     /// # Errors
     ///
     /// Those of [`Tree::plan`](approval_core::approval::tree::Tree::plan). The transaction can

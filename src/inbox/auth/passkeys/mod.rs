@@ -133,6 +133,8 @@ impl Answer<'_> {
 pub struct Passkeys(Webauthn);
 
 impl Passkeys {
+    /// Sets up passkeys that work only for the origin of the page's public URL.
+    ///
     /// # Errors
     ///
     /// Fails if the URL has no host name.

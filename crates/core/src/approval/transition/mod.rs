@@ -1,5 +1,4 @@
-//! The effect of each command on an approval: pure functions that return events. Approvals change
-//! in no other way.
+//! The effect of each command on an approval: pure functions that return events.
 
 use approval_api::{
     digest::RequestHash,
