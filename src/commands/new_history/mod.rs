@@ -75,7 +75,10 @@ pub(super) async fn begin_histories(
     print_line!(
         "Each budget counts as used up for one window, or until `migrate --release-budgets`."
     );
-    print_line!("Start the servers, repeat the lost stops, and then end the restore's stops with:");
+    print_line!(
+        "Start the servers, and repeat the lost stops before you send the tree, so that they \
+         follow moved workspaces. Then end the restore's stops with:"
+    );
     print_line!("  approval-authority force-resume --restore --reason \"the restore is complete\"");
     for warning in warnings {
         eprintln!("warning: {warning}");
