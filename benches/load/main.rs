@@ -21,6 +21,7 @@ use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 mod bench;
 mod counts;
 mod remote;
+mod sizing;
 
 use bench::{
     Bench, CURRENT_BINARY, Caller, Deployment, all_selected, calls, is_selected,
@@ -63,6 +64,9 @@ async fn main() {
             remote::compare(Path::new(&baseline)).await;
         }
         return compare(Path::new(&baseline)).await;
+    }
+    if is_selected("sizing") {
+        sizing::measure().await;
     }
     let mut bench = Bench::start().await;
     let mut table = Table::default();
