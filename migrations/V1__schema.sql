@@ -1,8 +1,8 @@
 -- The schema: workspaces, approvals, denials, and the event log of each namespace.
 --
--- Until the first release, changes edit this file. After it, each change is a new migration with a
--- reversal in revert/. Migrations are additive, so that servers of the previous release keep
--- working.
+-- Until the first release, changes edit this file. After it, each change is a new migration
+-- with a reversal in revert/. Migrations are additive, so that servers of the previous release
+-- keep working.
 --
 -- Indexed text uses the collation "C". Other collations can change their order with an operating
 -- system update. Lookups would then miss rows, and a unique index would accept a duplicate.
@@ -17,7 +17,8 @@ CREATE TABLE approval_authority.schema_compatibility (
 COMMENT ON TABLE approval_authority.schema_compatibility IS
     'The oldest server that can run on the schema after each migration';
 COMMENT ON COLUMN approval_authority.schema_compatibility.migration IS 'Number of the migration';
-COMMENT ON COLUMN approval_authority.schema_compatibility.oldest_server IS 'Version; older servers refuse to start';
+COMMENT ON COLUMN approval_authority.schema_compatibility.oldest_server IS
+    'Version; older servers refuse to start';
 
 CREATE TABLE approval_authority.new_history (
     id         boolean NOT NULL DEFAULT true,
@@ -26,8 +27,10 @@ CREATE TABLE approval_authority.new_history (
     CONSTRAINT new_history_one_row_check CHECK (id)
 );
 COMMENT ON TABLE approval_authority.new_history IS
-    'Has a row after a server has found lost commits, and until `restore` or `migrate --new-history` has finished. Servers then refuse to start and to allow anything';
-COMMENT ON COLUMN approval_authority.new_history.begin_time IS 'When the loss was found, or the command began';
+    'Has a row after a server has found lost commits, and until `restore` or '
+    '`migrate --new-history` has finished. Servers then refuse to start and to allow anything';
+COMMENT ON COLUMN approval_authority.new_history.begin_time IS
+    'When the loss was found, or the command began';
 
 CREATE TABLE approval_authority.restores (
     restore_time     timestamptz NOT NULL,
@@ -38,9 +41,11 @@ CREATE TABLE approval_authority.restores (
 COMMENT ON TABLE approval_authority.restores IS
     'Each new history. A backup lacks the last events, uses of budgets and runs of series';
 COMMENT ON COLUMN approval_authority.restores.restore_time IS 'As begin_time in new_history';
-COMMENT ON COLUMN approval_authority.restores.revisions IS 'The last revision of each log in the backup, by namespace';
+COMMENT ON COLUMN approval_authority.restores.revisions IS
+    'The last revision of each log in the backup, by namespace';
 COMMENT ON COLUMN approval_authority.restores.budgets_released IS
-    'Set by `migrate --release-budgets`. Otherwise each budget counts as used up for one window after the restore';
+    'Set by `migrate --release-budgets`. '
+    'Otherwise each budget counts as used up for one window after the restore';
 
 CREATE TABLE approval_authority.logs (
     namespace      text COLLATE "C" NOT NULL,
@@ -55,7 +60,8 @@ CREATE TABLE approval_authority.logs (
     CONSTRAINT logs_floor_revision_check CHECK (floor_revision >= 0)
 );
 COMMENT ON TABLE approval_authority.logs IS 'One event log for each namespace';
-COMMENT ON COLUMN approval_authority.logs.namespace IS 'The namespace: a tenant with its own approvals and event log';
+COMMENT ON COLUMN approval_authority.logs.namespace IS
+    'The namespace: a tenant with its own approvals and event log';
 COMMENT ON COLUMN approval_authority.logs.epoch IS
     'Identifies the history. A restored database gets a new epoch, so that old cursors are refused';
 COMMENT ON COLUMN approval_authority.logs.floor_revision IS
@@ -63,11 +69,13 @@ COMMENT ON COLUMN approval_authority.logs.floor_revision IS
 COMMENT ON COLUMN approval_authority.logs.floor_tag IS
     'Tag of the event at floor_revision, to check a cursor that stands there';
 COMMENT ON COLUMN approval_authority.logs.floor_time IS
-    'Time of the event at floor_revision, so that an export can warn about a period that is incomplete; null while the log is complete';
+    'Time of the event at floor_revision, '
+    'so that an export can warn about a period that is incomplete; null while the log is complete';
 COMMENT ON COLUMN approval_authority.logs.revisit_time IS
     'When retention can next remove something that has outlived its event; null: nothing is left';
 COMMENT ON COLUMN approval_authority.logs.erasures IS
-    'How often `erase` has changed events of this log. Servers drop their cached events when it changes';
+    'How often `erase` has changed events of this log. '
+    'Servers drop their cached events when it changes';
 
 CREATE TABLE approval_authority.log_locks (
     namespace text COLLATE "C" NOT NULL,
@@ -78,10 +86,12 @@ CREATE TABLE approval_authority.log_locks (
     CONSTRAINT log_locks_lockable_check CHECK (lockable)
 );
 COMMENT ON TABLE approval_authority.log_locks IS
-    'A transaction locks this row to append to the log. The row never changes: dead versions would slow the lock down';
+    'A transaction locks this row to append to the log. '
+    'The row never changes: dead versions would slow the lock down';
 COMMENT ON COLUMN approval_authority.log_locks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.log_locks.lockable IS
-    'Always true. FOR UPDATE needs the privilege to update a column, and the service has it for this column';
+    'Always true. FOR UPDATE needs the privilege to update a column, '
+    'and the service has it for this column';
 
 CREATE TABLE approval_authority.approvals (
     namespace          text COLLATE "C" NOT NULL,
@@ -136,30 +146,34 @@ CREATE TABLE approval_authority.approvals (
         AND octet_length(on_behalf_of) <= 256
         AND octet_length(consumed_key) BETWEEN 1 AND 128),
     CONSTRAINT approvals_context_length_check CHECK (octet_length(context) BETWEEN 2 AND 65536),
-    CONSTRAINT approvals_hash_lengths_check CHECK (octet_length(request_hash) = 32 AND octet_length(denial_hash) = 32),
+    CONSTRAINT approvals_hash_lengths_check
+        CHECK (octet_length(request_hash) = 32 AND octet_length(denial_hash) = 32),
     CONSTRAINT approvals_quorum_check CHECK (approvals_required >= 1),
-    CONSTRAINT approvals_state_check CHECK (state IN
-        ('PENDING', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')),
+    CONSTRAINT approvals_state_check CHECK (state IN (
+        'PENDING', 'APPROVED', 'DENIED', 'CONSUMED',
+        'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')),
     CONSTRAINT approvals_result_check CHECK (result IN ('SUCCEEDED', 'FAILED', 'UNKNOWN')),
     CONSTRAINT approvals_version_check CHECK (version >= 1),
     CONSTRAINT approvals_pending_undecided_check CHECK (state <> 'PENDING' OR decide_time IS NULL),
-    CONSTRAINT approvals_decide_time_check CHECK (
-        state NOT IN ('APPROVED', 'DENIED', 'CONSUMED', 'REVOKED') OR decide_time IS NOT NULL),
-    CONSTRAINT approvals_consume_time_check CHECK (
-        (state = 'CONSUMED') = (consume_time IS NOT NULL)),
-    CONSTRAINT approvals_consumed_by_check CHECK (
-        (state = 'CONSUMED') = (consumed_by IS NOT NULL)),
-    CONSTRAINT approvals_consumed_key_check CHECK (
-        state = 'CONSUMED' OR consumed_key IS NULL),
+    CONSTRAINT approvals_decide_time_check
+        CHECK (state NOT IN ('APPROVED', 'DENIED', 'CONSUMED', 'REVOKED')
+            OR decide_time IS NOT NULL),
+    CONSTRAINT approvals_consume_time_check
+        CHECK ((state = 'CONSUMED') = (consume_time IS NOT NULL)),
+    CONSTRAINT approvals_consumed_by_check CHECK ((state = 'CONSUMED') = (consumed_by IS NOT NULL)),
+    CONSTRAINT approvals_consumed_key_check CHECK (state = 'CONSUMED' OR consumed_key IS NULL),
     CONSTRAINT approvals_consumed_before_expiry_check CHECK (consume_time < expire_time),
     CONSTRAINT approvals_cooldown_end_check CHECK ((state = 'DENIED') = (cooldown_end IS NOT NULL)),
     CONSTRAINT approvals_result_state_check CHECK (state = 'CONSUMED' OR result IS NULL),
-    CONSTRAINT approvals_close_state_check CHECK (
-        state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
-    CONSTRAINT approvals_cancellation_check CHECK ((state = 'CANCELLED') = (cancellation IS NOT NULL)),
-    CONSTRAINT approvals_close_time_check CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
+    CONSTRAINT approvals_close_state_check
+        CHECK (state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED') OR close_time IS NULL),
+    CONSTRAINT approvals_cancellation_check
+        CHECK ((state = 'CANCELLED') = (cancellation IS NOT NULL)),
+    CONSTRAINT approvals_close_time_check
+        CHECK (close_time IS NOT NULL OR closed_by IS NULL AND close_reason IS NULL)
 );
-COMMENT ON TABLE approval_authority.approvals IS 'Each request for a human approval, in its current state';
+COMMENT ON TABLE approval_authority.approvals IS
+    'Each request for a human approval, in its current state';
 COMMENT ON COLUMN approval_authority.approvals.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.approvals.id IS 'UUIDv7, from the time of the database';
 COMMENT ON COLUMN approval_authority.approvals.workspace_id IS
@@ -174,56 +188,70 @@ COMMENT ON COLUMN approval_authority.approvals.denial_hash IS
 COMMENT ON COLUMN approval_authority.approvals.requested_by IS 'The principal that called';
 COMMENT ON COLUMN approval_authority.approvals.requester_alias IS
     'The name that the issuer of the requester''s token vouches for; null: none';
-COMMENT ON COLUMN approval_authority.approvals.on_behalf_of IS 'The person for whom it asked; empty: nobody';
+COMMENT ON COLUMN approval_authority.approvals.on_behalf_of IS
+    'The person for whom it asked; empty: nobody';
 COMMENT ON COLUMN approval_authority.approvals.reason IS 'The requester''s reason, for approvers';
-COMMENT ON COLUMN approval_authority.approvals.approvals_required IS 'The quorum, fixed at the request';
-COMMENT ON COLUMN approval_authority.approvals.self_approval IS 'Whether the person in on_behalf_of may approve';
+COMMENT ON COLUMN approval_authority.approvals.approvals_required IS
+    'The quorum, fixed at the request';
+COMMENT ON COLUMN approval_authority.approvals.self_approval IS
+    'Whether the person in on_behalf_of may approve';
 COMMENT ON COLUMN approval_authority.approvals.approved_ttl_ms IS
     'Milliseconds from the approval until it expires unused';
 COMMENT ON COLUMN approval_authority.approvals.deny_cooldown_ms IS
     'Milliseconds for which a denial refuses the same request';
 COMMENT ON COLUMN approval_authority.approvals.escalate_after_ms IS
     'Milliseconds from create_time to each escalation while pending, rising';
-COMMENT ON COLUMN approval_authority.approvals.policy_digest IS 'SHA-256 (hex) of the policy at the request';
+COMMENT ON COLUMN approval_authority.approvals.policy_digest IS
+    'SHA-256 (hex) of the policy at the request';
 COMMENT ON COLUMN approval_authority.approvals.display_digest IS
-    'Identifies the title, money and diff of its action at the request. After a change, it is shown with raw values';
+    'Identifies the title, money and diff of its action at the request. '
+    'After a change, it is shown with raw values';
 COMMENT ON COLUMN approval_authority.approvals.recent_denials IS
     'Denials of the same workspace and action in the 24 hours before the request';
 COMMENT ON COLUMN approval_authority.approvals.create_time IS 'Time of the request';
 COMMENT ON COLUMN approval_authority.approvals.approvers_from IS
     'Groups that each need at least one approver';
 COMMENT ON COLUMN approval_authority.approvals.tags IS
-    'The tags of its workspace and the ancestors at the request; null: none, or the request did not depend on the tree';
+    'The tags of its workspace and the ancestors at the request; '
+    'null: none, or the request did not depend on the tree';
 COMMENT ON COLUMN approval_authority.approvals.condition IS
     'The condition of the policy that set the terms; null: they are those of the action';
 COMMENT ON COLUMN approval_authority.approvals.series_hash IS
     'Identifies its series; null: its action has no `series_key`';
 COMMENT ON COLUMN approval_authority.approvals.first_request_time IS
     'When its operation was first requested, if it continues an earlier request of its series';
-COMMENT ON COLUMN approval_authority.approvals.budget_excess IS 'Why no budget has allowed it; null: it has none';
-COMMENT ON COLUMN approval_authority.approvals.stale_time IS 'The run of its series since which it is stale; null: it is not stale';
-COMMENT ON COLUMN approval_authority.approvals.state IS 'PENDING and APPROVED are open, all others final';
+COMMENT ON COLUMN approval_authority.approvals.budget_excess IS
+    'Why no budget has allowed it; null: it has none';
+COMMENT ON COLUMN approval_authority.approvals.stale_time IS
+    'The run of its series since which it is stale; null: it is not stale';
+COMMENT ON COLUMN approval_authority.approvals.state IS
+    'PENDING and APPROVED are open, all others final';
 COMMENT ON COLUMN approval_authority.approvals.version IS 'Number of its events';
 COMMENT ON COLUMN approval_authority.approvals.verdicts IS
     'The last verdict of each approver, oldest first, as in its last event';
 COMMENT ON COLUMN approval_authority.approvals.additional_reasons IS
     'Up to four other reasons that the requester gave for the same request';
 COMMENT ON COLUMN approval_authority.approvals.expire_time IS 'When it expires while open';
-COMMENT ON COLUMN approval_authority.approvals.escalated_to IS 'The last ancestor workspace that was asked';
+COMMENT ON COLUMN approval_authority.approvals.escalated_to IS
+    'The last ancestor workspace that was asked';
 COMMENT ON COLUMN approval_authority.approvals.escalate_time IS
     'While pending: time of the next escalation';
 COMMENT ON COLUMN approval_authority.approvals.decide_time IS 'When it was approved or denied';
 COMMENT ON COLUMN approval_authority.approvals.consume_time IS 'When it was consumed';
 COMMENT ON COLUMN approval_authority.approvals.consumed_by IS 'The principal that consumed it';
-COMMENT ON COLUMN approval_authority.approvals.consumed_key IS 'The idempotency key of that call; null: none';
+COMMENT ON COLUMN approval_authority.approvals.consumed_key IS
+    'The idempotency key of that call; null: none';
 COMMENT ON COLUMN approval_authority.approvals.cooldown_end IS
     'Once denied: until then, the same is refused to everybody. An approver can end it earlier';
 COMMENT ON COLUMN approval_authority.approvals.result IS 'The operation''s result, as reported';
-COMMENT ON COLUMN approval_authority.approvals.close_time IS 'When it expired, or was withdrawn, revoked or cancelled';
+COMMENT ON COLUMN approval_authority.approvals.close_time IS
+    'When it expired, or was withdrawn, revoked or cancelled';
 COMMENT ON COLUMN approval_authority.approvals.closed_by IS
-    'The principal that withdrew or revoked it, or caused its cancellation; null: the service itself';
+    'The principal that withdrew or revoked it, or caused its cancellation; '
+    'null: the service itself';
 COMMENT ON COLUMN approval_authority.approvals.close_reason IS 'That principal''s reason';
-COMMENT ON COLUMN approval_authority.approvals.cancellation IS 'Once CANCELLED: the cause, with the id of its stop or denial';
+COMMENT ON COLUMN approval_authority.approvals.cancellation IS
+    'Once CANCELLED: the cause, with the id of its stop or denial';
 COMMENT ON COLUMN approval_authority.approvals.erase_time IS
     'When its names, reasons and context were erased. Only the schema''s owner can do this';
 
@@ -232,19 +260,25 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
 CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
-CREATE INDEX approvals_runs_idx ON approval_authority.approvals
-    (request_hash, namespace, consume_time) WHERE consume_time IS NOT NULL;
+CREATE INDEX approvals_runs_idx
+    ON approval_authority.approvals (request_hash, namespace, consume_time)
+    WHERE consume_time IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_runs_idx IS 'Finds the earlier runs of an operation';
-CREATE INDEX approvals_action_runs_idx ON approval_authority.approvals
-    (workspace_id, action, namespace, id) WHERE consumed_by IS NOT NULL;
-COMMENT ON INDEX approval_authority.approvals_action_runs_idx IS 'Finds the earlier run that a request is compared with';
+CREATE INDEX approvals_action_runs_idx
+    ON approval_authority.approvals (workspace_id, action, namespace, id)
+    WHERE consumed_by IS NOT NULL;
+COMMENT ON INDEX approval_authority.approvals_action_runs_idx IS
+    'Finds the earlier run that a request is compared with';
 CREATE INDEX approvals_restored_idx ON approval_authority.approvals (request_hash, namespace)
     WHERE cancellation = '{"cause": "RESTORE"}';
-COMMENT ON INDEX approval_authority.approvals_restored_idx IS 'Finds the approvals of an operation that may have run after a backup';
-CREATE UNIQUE INDEX approvals_idempotency_key ON approval_authority.approvals
-    (namespace, requested_by, consumed_key) WHERE consumed_key IS NOT NULL;
+COMMENT ON INDEX approval_authority.approvals_restored_idx IS
+    'Finds the approvals of an operation that may have run after a backup';
+CREATE UNIQUE INDEX approvals_idempotency_key
+    ON approval_authority.approvals (namespace, requested_by, consumed_key)
+    WHERE consumed_key IS NOT NULL;
 COMMENT ON INDEX approval_authority.approvals_idempotency_key IS
-    'An idempotency key of a principal consumes one approval. Only its requester consumes an approval';
+    'An idempotency key of a principal consumes one approval. '
+    'Only its requester consumes an approval';
 
 CREATE TABLE approval_authority.open_approvals (
     namespace    text COLLATE "C" NOT NULL,
@@ -258,12 +292,16 @@ CREATE TABLE approval_authority.open_approvals (
     on_behalf_of text COLLATE "C" NOT NULL,
     wake_time    timestamptz NOT NULL,
     CONSTRAINT open_approvals_pkey PRIMARY KEY (namespace, approval_id),
-    CONSTRAINT open_approvals_operation_key UNIQUE (namespace, workspace_id, request_hash, requested_by, on_behalf_of)
+    CONSTRAINT open_approvals_operation_key
+        UNIQUE (namespace, workspace_id, request_hash, requested_by, on_behalf_of)
 );
 COMMENT ON TABLE approval_authority.open_approvals IS
-    'The approvals that are pending, or approved and unused. Triggers on approvals add and delete them, so the service can neither hide one nor open two for an operation. The rows of namespace * are samples for the planner';
+    'The approvals that are pending, or approved and unused. Triggers on approvals add and delete '
+    'them, so the service can neither hide one nor open two for an operation. The rows of '
+    'namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.open_approvals.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS 'The approval. Its state is in approvals';
+COMMENT ON COLUMN approval_authority.open_approvals.approval_id IS
+    'The approval. Its state is in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.action IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.request_hash IS 'As in approvals';
@@ -272,18 +310,25 @@ COMMENT ON COLUMN approval_authority.open_approvals.series_hash IS 'As in approv
 COMMENT ON COLUMN approval_authority.open_approvals.requested_by IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.on_behalf_of IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.open_approvals.wake_time IS
-    'When the deadlines job looks at it. A hint: never later than the time at which it expires or escalates, but it can be earlier';
-CREATE INDEX open_approvals_denial_hash_idx ON approval_authority.open_approvals (namespace, denial_hash)
+    'When the deadlines job looks at it. '
+    'A hint: never later than the time at which it expires or escalates, but it can be earlier';
+CREATE INDEX open_approvals_denial_hash_idx
+    ON approval_authority.open_approvals (namespace, denial_hash)
     WHERE denial_hash IS NOT NULL;
 COMMENT ON INDEX approval_authority.open_approvals_denial_hash_idx IS
     'Finds the approvals that a denial revokes. The others are found by their request_hash';
 CREATE INDEX open_approvals_series_idx ON approval_authority.open_approvals (namespace, series_hash)
     WHERE series_hash IS NOT NULL;
-COMMENT ON INDEX approval_authority.open_approvals_series_idx IS 'Finds the approvals that a run makes stale';
-CREATE INDEX open_approvals_namespace_wake_time_idx ON approval_authority.open_approvals (namespace, wake_time);
-COMMENT ON INDEX approval_authority.open_approvals_namespace_wake_time_idx IS 'Finds the due approvals of one namespace';
-CREATE INDEX open_approvals_wake_time_idx ON approval_authority.open_approvals (wake_time) WHERE namespace <> '*';
-COMMENT ON INDEX approval_authority.open_approvals_wake_time_idx IS 'Finds the due approvals of all namespaces';
+COMMENT ON INDEX approval_authority.open_approvals_series_idx IS
+    'Finds the approvals that a run makes stale';
+CREATE INDEX open_approvals_namespace_wake_time_idx
+    ON approval_authority.open_approvals (namespace, wake_time);
+COMMENT ON INDEX approval_authority.open_approvals_namespace_wake_time_idx IS
+    'Finds the due approvals of one namespace';
+CREATE INDEX open_approvals_wake_time_idx ON approval_authority.open_approvals (wake_time)
+    WHERE namespace <> '*';
+COMMENT ON INDEX approval_authority.open_approvals_wake_time_idx IS
+    'Finds the due approvals of all namespaces';
 
 CREATE TABLE approval_authority.denials (
     namespace    text COLLATE "C" NOT NULL,
@@ -296,17 +341,22 @@ CREATE TABLE approval_authority.denials (
     CONSTRAINT denials_pkey PRIMARY KEY (namespace, approval_id)
 );
 COMMENT ON TABLE approval_authority.denials IS
-    'One row for each denied approval. A trigger on approvals writes them, so the service can neither forget nor remove one. The rows of namespace * are samples for the planner';
+    'One row for each denied approval. A trigger on approvals writes them, so the service can '
+    'neither forget nor remove one. The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.denials.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.denials.denial_hash IS 'The approval''s denial_hash, or else its request_hash';
+COMMENT ON COLUMN approval_authority.denials.denial_hash IS
+    'The approval''s denial_hash, or else its request_hash';
 COMMENT ON COLUMN approval_authority.denials.approval_id IS 'The approval that was denied';
 COMMENT ON COLUMN approval_authority.denials.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.denials.action IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.denials.deny_time IS 'When it was denied';
-COMMENT ON COLUMN approval_authority.denials.cooldown_end IS 'Until then, requests with this hash are refused to everybody';
-CREATE INDEX denials_denial_hash_idx ON approval_authority.denials (namespace, denial_hash, cooldown_end);
+COMMENT ON COLUMN approval_authority.denials.cooldown_end IS
+    'Until then, requests with this hash are refused to everybody';
+CREATE INDEX denials_denial_hash_idx
+    ON approval_authority.denials (namespace, denial_hash, cooldown_end);
 COMMENT ON INDEX approval_authority.denials_denial_hash_idx IS 'Finds the denial of a request';
-CREATE INDEX denials_action_idx ON approval_authority.denials (namespace, workspace_id, action, deny_time);
+CREATE INDEX denials_action_idx
+    ON approval_authority.denials (namespace, workspace_id, action, deny_time);
 COMMENT ON INDEX approval_authority.denials_action_idx IS 'Counts recent denials';
 
 CREATE TABLE approval_authority.lifted_denials (
@@ -324,7 +374,8 @@ COMMENT ON COLUMN approval_authority.lifted_denials.namespace IS 'The namespace'
 COMMENT ON COLUMN approval_authority.lifted_denials.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.lifted_denials.approval_id IS 'The approval that was denied';
 COMMENT ON COLUMN approval_authority.lifted_denials.lifted_by IS 'The principal that lifted it';
-COMMENT ON COLUMN approval_authority.lifted_denials.alias IS 'The name that its issuer vouched for; null: none';
+COMMENT ON COLUMN approval_authority.lifted_denials.alias IS
+    'The name that its issuer vouched for; null: none';
 COMMENT ON COLUMN approval_authority.lifted_denials.end_time IS
     'When the cooldown would have ended. Until then, that person cannot self-approve the operation';
 
@@ -335,11 +386,13 @@ CREATE TABLE approval_authority.budget_blocks (
     CONSTRAINT budget_blocks_pkey PRIMARY KEY (namespace, denial_hash)
 );
 COMMENT ON TABLE approval_authority.budget_blocks IS
-    'The operations that were denied, revoked or cancelled by a stop or a stricter policy, and have not consumed an approval since. No budget allows them';
+    'The operations that were denied, revoked or cancelled by a stop or a stricter policy, '
+    'and have not consumed an approval since. No budget allows them';
 COMMENT ON COLUMN approval_authority.budget_blocks.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.budget_blocks.denial_hash IS 'As in denials';
 COMMENT ON COLUMN approval_authority.budget_blocks.start_time IS
-    'The end of the cooldown, or the time of the revocation. The block ends one budget window later, and after 24 hours at the earliest';
+    'The end of the cooldown, or the time of the revocation. '
+    'The block ends one budget window later, and after 24 hours at the earliest';
 
 CREATE TABLE approval_authority.series (
     namespace   text COLLATE "C" NOT NULL,
@@ -348,12 +401,16 @@ CREATE TABLE approval_authority.series (
     run_time    timestamptz NOT NULL,
     CONSTRAINT series_pkey PRIMARY KEY (namespace, series_hash)
 );
-COMMENT ON TABLE approval_authority.series IS 'The series in which an operation has run. Retention keeps them, but removes the title with its event';
+COMMENT ON TABLE approval_authority.series IS
+    'The series in which an operation has run. '
+    'Retention keeps them, but removes the title with its event';
 COMMENT ON COLUMN approval_authority.series.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.series.series_hash IS 'As in approvals';
-COMMENT ON COLUMN approval_authority.series.last_run IS 'The time, hash, title and result of the last operation that ran';
+COMMENT ON COLUMN approval_authority.series.last_run IS
+    'The time, hash, title and result of the last operation that ran';
 COMMENT ON COLUMN approval_authority.series.run_time IS 'The time in last_run';
-CREATE INDEX series_titles_idx ON approval_authority.series (namespace, run_time) WHERE last_run ->> 'title' IS NOT NULL;
+CREATE INDEX series_titles_idx ON approval_authority.series (namespace, run_time)
+    WHERE last_run ->> 'title' IS NOT NULL;
 COMMENT ON INDEX approval_authority.series_titles_idx IS 'Finds the titles that retention removes';
 
 CREATE TABLE approval_authority.first_requests (
@@ -367,15 +424,18 @@ CREATE TABLE approval_authority.first_requests (
     CONSTRAINT first_requests_pkey PRIMARY KEY (namespace, series_hash, denial_hash)
 );
 COMMENT ON TABLE approval_authority.first_requests IS
-    'The operations of a series that were requested and have not run since. A new request inherits its staleness from here';
+    'The operations of a series that were requested and have not run since. '
+    'A new request inherits its staleness from here';
 COMMENT ON COLUMN approval_authority.first_requests.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.first_requests.series_hash IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.first_requests.denial_hash IS 'As in denials';
-COMMENT ON COLUMN approval_authority.first_requests.request_time IS 'When the operation was first requested';
+COMMENT ON COLUMN approval_authority.first_requests.request_time IS
+    'When the operation was first requested';
 COMMENT ON COLUMN approval_authority.first_requests.request_hash IS 'That of the first request';
 COMMENT ON COLUMN approval_authority.first_requests.preceding_run IS
     'The time of the last run that does not make it stale; null: every run does';
-COMMENT ON COLUMN approval_authority.first_requests.update_time IS 'When a request for it was last made or closed';
+COMMENT ON COLUMN approval_authority.first_requests.update_time IS
+    'When a request for it was last made or closed';
 
 CREATE TABLE approval_authority.events (
     namespace    text COLLATE "C" NOT NULL,
@@ -413,33 +473,50 @@ CREATE TABLE approval_authority.events (
     CONSTRAINT events_pkey PRIMARY KEY (namespace, revision),
     CONSTRAINT events_approval_version_key UNIQUE (namespace, approval_id, version),
     CONSTRAINT events_revision_check CHECK (revision >= 1),
-    CONSTRAINT events_type_check CHECK (type IN
-        ('REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED', 'EXPIRED',
-         'WITHDRAWN', 'REVOKED', 'CANCELLED', 'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE',
-         'VERDICT_VOIDED', 'WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED', 'WORKSPACE_DELETED',
-            'STOPPED', 'RESUMED', 'BUDGET_USED')),
-    CONSTRAINT events_approval_columns_check CHECK (num_nonnulls(approval_id, version, state, verdicts, expire_time) =
-        CASE WHEN type IN ('WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED', 'WORKSPACE_DELETED',
-            'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0 ELSE 5 END)
+    CONSTRAINT events_type_check CHECK (type IN (
+        'REQUESTED', 'ESCALATED', 'REVIEWED', 'APPROVED', 'DENIED', 'CONSUMED',
+        'EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED',
+        'RESULT_REPORTED', 'REASON_ADDED', 'DENIAL_LIFTED', 'MARKED_STALE', 'VERDICT_VOIDED',
+        'WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED', 'WORKSPACE_DELETED',
+        'STOPPED', 'RESUMED', 'BUDGET_USED')),
+    CONSTRAINT events_approval_columns_check CHECK (
+        num_nonnulls(approval_id, version, state, verdicts, expire_time) = CASE
+            WHEN type IN ('WORKSPACE_CREATED', 'WORKSPACE_MOVED', 'WORKSPACE_TAGS_CHANGED',
+                'WORKSPACE_DELETED', 'STOPPED', 'RESUMED', 'BUDGET_USED') THEN 0
+            ELSE 5
+        END)
 );
 COMMENT ON TABLE approval_authority.events IS
-    'The event logs, in commit order. Each event holds the changeable part of its approval after the change';
+    'The event logs, in commit order. '
+    'Each event holds the changeable part of its approval after the change';
 COMMENT ON COLUMN approval_authority.events.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.events.revision IS 'Position in the log: counts up by 1, in commit order';
+COMMENT ON COLUMN approval_authority.events.revision IS
+    'Position in the log: counts up by 1, in commit order';
 COMMENT ON COLUMN approval_authority.events.type IS 'The kind of change';
 COMMENT ON COLUMN approval_authority.events.workspace_id IS
-    'The approval''s workspace, or the ancestor to which it was escalated; or the workspace that has changed';
-COMMENT ON COLUMN approval_authority.events.parent_id IS 'The workspace''s parent after a change of the tree; null: it is a root, or was deleted';
-COMMENT ON COLUMN approval_authority.events.moved_from IS 'The parent that it had before; null: none';
+    'The approval''s workspace, or the ancestor to which it was escalated; '
+    'or the workspace that has changed';
+COMMENT ON COLUMN approval_authority.events.parent_id IS
+    'The workspace''s parent after a change of the tree; null: it is a root, or was deleted';
+COMMENT ON COLUMN approval_authority.events.moved_from IS
+    'The parent that it had before; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_id IS 'The stop that begins or ends';
 COMMENT ON COLUMN approval_authority.events.cancellation IS 'For CANCELLED: as in approvals';
-COMMENT ON COLUMN approval_authority.events.move_paths IS 'For a change of the tree other than a deletion: the paths before and after, which decide who gets the event. No proof covers them';
-COMMENT ON COLUMN approval_authority.events.tags IS 'The workspace''s own tags after a change of the tree; null: none';
-COMMENT ON COLUMN approval_authority.events.stop_aliases IS 'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
-COMMENT ON COLUMN approval_authority.events.requester IS 'As in stops; or the person for whom a budget was used';
-COMMENT ON COLUMN approval_authority.events.budget_use IS 'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. The reason is in note';
+COMMENT ON COLUMN approval_authority.events.move_paths IS
+    'For a change of the tree other than a deletion: '
+    'the paths before and after, which decide who gets the event. No proof covers them';
+COMMENT ON COLUMN approval_authority.events.tags IS
+    'The workspace''s own tags after a change of the tree; null: none';
+COMMENT ON COLUMN approval_authority.events.stop_aliases IS
+    'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
+COMMENT ON COLUMN approval_authority.events.requester IS
+    'As in stops; or the person for whom a budget was used';
+COMMENT ON COLUMN approval_authority.events.budget_use IS
+    'For BUDGET_USED: the use''s id, the budget, the amount and the operation with its context. '
+    'The reason is in note';
 COMMENT ON COLUMN approval_authority.events.stale_time IS 'As in approvals, after the change';
-COMMENT ON COLUMN approval_authority.events.approval_id IS 'The approval; null in events about workspaces, stops and budgets';
+COMMENT ON COLUMN approval_authority.events.approval_id IS
+    'The approval; null in events about workspaces, stops and budgets';
 COMMENT ON COLUMN approval_authority.events.version IS 'The approval''s version after the change';
 COMMENT ON COLUMN approval_authority.events.state IS 'The approval''s state after the change';
 COMMENT ON COLUMN approval_authority.events.verdicts IS 'As in approvals, after the change';
@@ -449,20 +526,30 @@ COMMENT ON COLUMN approval_authority.events.consume_time IS 'As in approvals, af
 COMMENT ON COLUMN approval_authority.events.consumed_by IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.cooldown_end IS 'As in approvals, after the change';
 COMMENT ON COLUMN approval_authority.events.result IS 'As in approvals, after the change';
-COMMENT ON COLUMN approval_authority.events.actor IS 'The principal that caused it; null: the service itself';
-COMMENT ON COLUMN approval_authority.events.note IS 'The actor''s reason, where no verdict holds it';
+COMMENT ON COLUMN approval_authority.events.actor IS
+    'The principal that caused it; null: the service itself';
+COMMENT ON COLUMN approval_authority.events.note IS
+    'The actor''s reason, where no verdict holds it';
 COMMENT ON COLUMN approval_authority.events.passkeys IS
-    'Ids of the passkeys with which a denial was lifted or a stop resumed, or whose removal caused the event; null: none';
+    'Ids of the passkeys with which a denial was lifted or a stop resumed, '
+    'or whose removal caused the event; null: none';
 COMMENT ON COLUMN approval_authority.events.event_time IS 'When, by the database''s clock';
 COMMENT ON COLUMN approval_authority.events.batch_id IS
-    'The transaction that wrote it. A server that lost the answer to COMMIT looks for it; cursors are checked by it';
+    'The transaction that wrote it. '
+    'A server that lost the answer to COMMIT looks for it; cursors are checked by it';
 COMMENT ON COLUMN approval_authority.events.salt IS
-    'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); null: written without [evidence], or erased';
-COMMENT ON COLUMN approval_authority.events.private_hash IS 'Hash of the private part, once that was erased';
-COMMENT ON COLUMN approval_authority.events.leaf_hash IS 'Hash of its leaf in the log''s tree; null: written without [evidence]';
-CREATE INDEX events_consume_time_idx ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
-COMMENT ON INDEX approval_authority.events_consume_time_idx IS 'Finds the approvals that ran in a period but were requested before it';
-CREATE INDEX events_stop_idx ON approval_authority.events (stop_id, namespace, revision) WHERE stop_id IS NOT NULL;
+    'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); '
+    'null: written without [evidence], or erased';
+COMMENT ON COLUMN approval_authority.events.private_hash IS
+    'Hash of the private part, once that was erased';
+COMMENT ON COLUMN approval_authority.events.leaf_hash IS
+    'Hash of its leaf in the log''s tree; null: written without [evidence]';
+CREATE INDEX events_consume_time_idx
+    ON approval_authority.events (namespace, consume_time, approval_id) WHERE type = 'CONSUMED';
+COMMENT ON INDEX approval_authority.events_consume_time_idx IS
+    'Finds the approvals that ran in a period but were requested before it';
+CREATE INDEX events_stop_idx ON approval_authority.events (stop_id, namespace, revision)
+    WHERE stop_id IS NOT NULL;
 COMMENT ON INDEX approval_authority.events_stop_idx IS 'Finds the events of a stop';
 
 CREATE TABLE approval_authority.budget_uses (
@@ -485,42 +572,58 @@ CREATE TABLE approval_authority.budget_uses (
     CONSTRAINT budget_uses_amount_finite_check CHECK (amount - amount = 0)
 );
 COMMENT ON TABLE approval_authority.budget_uses IS
-    'The operations that budgets have allowed. A trigger on events writes them, so the service can neither forget nor remove one';
+    'The operations that budgets have allowed. '
+    'A trigger on events writes them, so the service can neither forget nor remove one';
 COMMENT ON COLUMN approval_authority.budget_uses.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.budget_uses.revision IS 'Its event, which has the context and the reason';
+COMMENT ON COLUMN approval_authority.budget_uses.revision IS
+    'Its event, which has the context and the reason';
 COMMENT ON COLUMN approval_authority.budget_uses.id IS 'UUIDv7, as in approvals';
 COMMENT ON COLUMN approval_authority.budget_uses.workspace_id IS 'As in approvals';
 COMMENT ON COLUMN approval_authority.budget_uses.principal IS 'Whose budget it is';
 COMMENT ON COLUMN approval_authority.budget_uses.budget IS 'The name in the policy';
-COMMENT ON COLUMN approval_authority.budget_uses.amount IS 'Its share of the sum; 0 if only calls count';
+COMMENT ON COLUMN approval_authority.budget_uses.amount IS
+    'Its share of the sum; 0 if only calls count';
 COMMENT ON COLUMN approval_authority.budget_uses.use_time IS 'When it was allowed';
-COMMENT ON COLUMN approval_authority.budget_uses.end_time IS 'The end of its window. Retention keeps it until then, also without its event';
-COMMENT ON COLUMN approval_authority.budget_uses.key IS 'The idempotency key of the call; null: none';
-COMMENT ON COLUMN approval_authority.budget_uses.request_hash IS 'As in approvals; zeros once the use is erased';
-COMMENT ON COLUMN approval_authority.budget_uses.on_behalf_of IS 'The person for whom the principal asked; null: nobody';
+COMMENT ON COLUMN approval_authority.budget_uses.end_time IS
+    'The end of its window. Retention keeps it until then, also without its event';
+COMMENT ON COLUMN approval_authority.budget_uses.key IS
+    'The idempotency key of the call; null: none';
+COMMENT ON COLUMN approval_authority.budget_uses.request_hash IS
+    'As in approvals; zeros once the use is erased';
+COMMENT ON COLUMN approval_authority.budget_uses.on_behalf_of IS
+    'The person for whom the principal asked; null: nobody';
 COMMENT ON COLUMN approval_authority.budget_uses.total_amount IS
-    'The running total of the principal''s budget, in the order of use_time and revision. Only the difference between two rows has a meaning';
+    'The running total of the principal''s budget, in the order of use_time and revision. '
+    'Only the difference between two rows has a meaning';
 COMMENT ON COLUMN approval_authority.budget_uses.total_calls IS 'The same for the number of uses';
-CREATE INDEX budget_uses_window_idx ON approval_authority.budget_uses (namespace, budget, principal, use_time, revision);
-COMMENT ON INDEX approval_authority.budget_uses_window_idx IS 'Finds the first and the last use in a window';
-CREATE UNIQUE INDEX budget_uses_idempotency_key ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
-COMMENT ON INDEX approval_authority.budget_uses_idempotency_key IS 'An idempotency key of a principal counts once';
+CREATE INDEX budget_uses_window_idx
+    ON approval_authority.budget_uses (namespace, budget, principal, use_time, revision);
+COMMENT ON INDEX approval_authority.budget_uses_window_idx IS
+    'Finds the first and the last use in a window';
+CREATE UNIQUE INDEX budget_uses_idempotency_key
+    ON approval_authority.budget_uses (namespace, principal, key) WHERE key IS NOT NULL;
+COMMENT ON INDEX approval_authority.budget_uses_idempotency_key IS
+    'An idempotency key of a principal counts once';
 CREATE UNIQUE INDEX budget_uses_id_key ON approval_authority.budget_uses (namespace, id);
-COMMENT ON INDEX approval_authority.budget_uses_id_key IS 'Finds a use, and lists uses newest first';
-CREATE INDEX budget_uses_runs_idx ON approval_authority.budget_uses (request_hash, namespace, use_time);
-COMMENT ON INDEX approval_authority.budget_uses_runs_idx IS 'Finds the earlier runs of an operation';
-CREATE INDEX budget_uses_workspace_idx ON approval_authority.budget_uses (namespace, workspace_id, id);
+COMMENT ON INDEX approval_authority.budget_uses_id_key IS
+    'Finds a use, and lists uses newest first';
+CREATE INDEX budget_uses_runs_idx
+    ON approval_authority.budget_uses (request_hash, namespace, use_time);
+COMMENT ON INDEX approval_authority.budget_uses_runs_idx IS
+    'Finds the earlier runs of an operation';
+CREATE INDEX budget_uses_workspace_idx
+    ON approval_authority.budget_uses (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.budget_uses_workspace_idx IS 'Lists a workspace, newest first';
 
 CREATE TABLE approval_authority.workspaces (
-    namespace    text COLLATE "C" NOT NULL,
-    id           text COLLATE "C" NOT NULL,
-    parent_id    text COLLATE "C",
-    display_name text NOT NULL,
-    tags         jsonb NOT NULL DEFAULT '[]',
-    is_deleted   boolean NOT NULL DEFAULT false,
-    replay_cutoff  timestamptz,
-    revision     bigint NOT NULL DEFAULT 0,
+    namespace     text COLLATE "C" NOT NULL,
+    id            text COLLATE "C" NOT NULL,
+    parent_id     text COLLATE "C",
+    display_name  text    NOT NULL,
+    tags          jsonb   NOT NULL DEFAULT '[]',
+    is_deleted    boolean NOT NULL DEFAULT false,
+    replay_cutoff timestamptz,
+    revision      bigint  NOT NULL DEFAULT 0,
     CONSTRAINT workspaces_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT workspaces_parent_fkey FOREIGN KEY (namespace, parent_id)
         REFERENCES approval_authority.workspaces (namespace, id),
@@ -529,25 +632,38 @@ CREATE TABLE approval_authority.workspaces (
     CONSTRAINT workspaces_display_name_length_check CHECK (char_length(display_name) <= 200)
 );
 COMMENT ON TABLE approval_authority.workspaces IS
-    'The trees of workspaces, along which approvals escalate. The rows of namespace * are samples for the planner';
+    'The trees of workspaces, along which approvals escalate. '
+    'The rows of namespace * are samples for the planner';
 COMMENT ON COLUMN approval_authority.workspaces.namespace IS 'The namespace';
 COMMENT ON COLUMN approval_authority.workspaces.id IS 'The workspace';
-COMMENT ON COLUMN approval_authority.workspaces.parent_id IS 'Its parent in the same namespace; null for a root';
+COMMENT ON COLUMN approval_authority.workspaces.parent_id IS
+    'Its parent in the same namespace; null for a root';
 COMMENT ON COLUMN approval_authority.workspaces.display_name IS 'Its name for people';
-COMMENT ON COLUMN approval_authority.workspaces.tags IS 'Its own tags, sorted. Conditions also read those of its ancestors';
-COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS 'A tombstone keeps its place for roles and events, but takes no requests or children';
-COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS 'Attempts that were allowed until then cannot be replayed: its last revival, or the start of a resumed stop that it has moved away from';
+COMMENT ON COLUMN approval_authority.workspaces.tags IS
+    'Its own tags, sorted. Conditions also read those of its ancestors';
+COMMENT ON COLUMN approval_authority.workspaces.is_deleted IS
+    'A tombstone keeps its place for roles and events, but takes no requests or children';
+COMMENT ON COLUMN approval_authority.workspaces.replay_cutoff IS
+    'Attempts that were allowed until then cannot be replayed: '
+    'its last revival, or the start of a resumed stop that it has moved away from';
 COMMENT ON COLUMN approval_authority.workspaces.revision IS 'Its last event; 0: none';
 
-CREATE INDEX workspaces_parent_idx ON approval_authority.workspaces (namespace, parent_id, is_deleted);
-COMMENT ON INDEX approval_authority.workspaces_parent_idx IS 'Finds the children of a workspace, with or without tombstones';
-CREATE INDEX workspaces_live_idx ON approval_authority.workspaces (namespace, id) WHERE NOT is_deleted;
-COMMENT ON INDEX approval_authority.workspaces_live_idx IS 'Lists a namespace without reading its tombstones';
+CREATE INDEX workspaces_parent_idx
+    ON approval_authority.workspaces (namespace, parent_id, is_deleted);
+COMMENT ON INDEX approval_authority.workspaces_parent_idx IS
+    'Finds the children of a workspace, with or without tombstones';
+CREATE INDEX workspaces_live_idx ON approval_authority.workspaces (namespace, id)
+    WHERE NOT is_deleted;
+COMMENT ON INDEX approval_authority.workspaces_live_idx IS
+    'Lists a namespace without reading its tombstones';
 CREATE INDEX workspaces_restricted_idx ON approval_authority.workspaces (namespace, id)
     WHERE is_deleted OR replay_cutoff IS NOT NULL;
-COMMENT ON INDEX approval_authority.workspaces_restricted_idx IS 'Finds the few workspaces that refuse requests or replays, for every call to the gate';
-CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespace, revision) WHERE is_deleted;
-COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS 'Finds the tombstones that retention may remove';
+COMMENT ON INDEX approval_authority.workspaces_restricted_idx IS
+    'Finds the few workspaces that refuse requests or replays, for every call to the gate';
+CREATE INDEX workspaces_tombstones_idx ON approval_authority.workspaces (namespace, revision)
+    WHERE is_deleted;
+COMMENT ON INDEX approval_authority.workspaces_tombstones_idx IS
+    'Finds the tombstones that retention may remove';
 
 CREATE TABLE approval_authority.passkeys (
     id              uuid        NOT NULL,
@@ -567,31 +683,44 @@ CREATE TABLE approval_authority.passkeys (
     CONSTRAINT passkeys_credential_id_key UNIQUE (credential_id),
     CONSTRAINT passkeys_invitation_hash_check CHECK (octet_length(invitation_hash) = 32),
     CONSTRAINT passkeys_name_length_check CHECK (char_length(name) <= 40),
-    CONSTRAINT passkeys_registration_check CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
+    CONSTRAINT passkeys_registration_check
+        CHECK (num_nulls(credential_id, credential, register_time) IN (0, 3))
 );
 COMMENT ON TABLE approval_authority.passkeys IS
-    'Invitations, and the passkeys that were registered with them. Only the schema''s owner adds or removes one';
-COMMENT ON COLUMN approval_authority.passkeys.id IS 'Names the invitation in its link, and later the passkey. Not a secret';
+    'Invitations, and the passkeys that were registered with them. '
+    'Only the schema''s owner adds or removes one';
+COMMENT ON COLUMN approval_authority.passkeys.id IS
+    'Names the invitation in its link, and later the passkey. Not a secret';
 COMMENT ON COLUMN approval_authority.passkeys.principal IS 'The principal that signs in with it';
-COMMENT ON COLUMN approval_authority.passkeys.user_handle IS 'WebAuthn''s id of the person, shared by all their passkeys';
-COMMENT ON COLUMN approval_authority.passkeys.invitation_hash IS 'SHA-256 of the secret in the invitation''s link';
+COMMENT ON COLUMN approval_authority.passkeys.user_handle IS
+    'WebAuthn''s id of the person, shared by all their passkeys';
+COMMENT ON COLUMN approval_authority.passkeys.invitation_hash IS
+    'SHA-256 of the secret in the invitation''s link';
 COMMENT ON COLUMN approval_authority.passkeys.invite_time IS 'When the invitation was created';
-COMMENT ON COLUMN approval_authority.passkeys.expire_time IS 'When the invitation expires. A passkey does not expire';
-COMMENT ON COLUMN approval_authority.passkeys.credential_id IS 'WebAuthn''s id of the passkey; null: the invitation is unused';
-COMMENT ON COLUMN approval_authority.passkeys.credential IS 'The public key and its flags, as webauthn-rs serialises them';
-COMMENT ON COLUMN approval_authority.passkeys.name IS 'Chosen at the registration, so that people can tell their passkeys apart';
+COMMENT ON COLUMN approval_authority.passkeys.expire_time IS
+    'When the invitation expires. A passkey does not expire';
+COMMENT ON COLUMN approval_authority.passkeys.credential_id IS
+    'WebAuthn''s id of the passkey; null: the invitation is unused';
+COMMENT ON COLUMN approval_authority.passkeys.credential IS
+    'The public key and its flags, as webauthn-rs serialises them';
+COMMENT ON COLUMN approval_authority.passkeys.name IS
+    'Chosen at the registration, so that people can tell their passkeys apart';
 COMMENT ON COLUMN approval_authority.passkeys.register_time IS 'When the invitation was used';
-COMMENT ON COLUMN approval_authority.passkeys.sign_count IS 'The last signature counter. Synced passkeys always send 0';
+COMMENT ON COLUMN approval_authority.passkeys.sign_count IS
+    'The last signature counter. Synced passkeys always send 0';
 COMMENT ON COLUMN approval_authority.passkeys.use_time IS 'The last accepted signature; null: none';
-COMMENT ON COLUMN approval_authority.passkeys.remove_time IS 'When the passkey or invitation was removed; null: it was not';
+COMMENT ON COLUMN approval_authority.passkeys.remove_time IS
+    'When the passkey or invitation was removed; null: it was not';
 
 CREATE TABLE approval_authority.passkey_announcements (
     passkey  uuid NOT NULL,
     endpoint text COLLATE "C" NOT NULL,
     CONSTRAINT passkey_announcements_pkey PRIMARY KEY (passkey, endpoint),
-    CONSTRAINT passkey_announcements_passkey_fkey FOREIGN KEY (passkey) REFERENCES approval_authority.passkeys (id)
+    CONSTRAINT passkey_announcements_passkey_fkey FOREIGN KEY (passkey)
+        REFERENCES approval_authority.passkeys (id)
 );
-COMMENT ON TABLE approval_authority.passkey_announcements IS 'Which endpoints were notified of which new passkeys';
+COMMENT ON TABLE approval_authority.passkey_announcements IS
+    'Which endpoints were notified of which new passkeys';
 COMMENT ON COLUMN approval_authority.passkey_announcements.passkey IS 'The new passkey';
 COMMENT ON COLUMN approval_authority.passkey_announcements.endpoint IS 'As in the configuration';
 
@@ -600,18 +729,23 @@ CREATE TABLE approval_authority.challenge_key (
     CONSTRAINT challenge_key_pkey PRIMARY KEY (secret)
 );
 COMMENT ON TABLE approval_authority.challenge_key IS
-    'One row. Servers sign passkey challenges with it instead of storing them, so a visitor causes no write';
-COMMENT ON COLUMN approval_authority.challenge_key.secret IS 'An HMAC key. It makes challenges, but cannot answer them';
-INSERT INTO approval_authority.challenge_key (secret) VALUES (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()));
+    'One row. Servers sign passkey challenges with it instead of storing them, '
+    'so a visitor causes no write';
+COMMENT ON COLUMN approval_authority.challenge_key.secret IS
+    'An HMAC key. It makes challenges, but cannot answer them';
+INSERT INTO approval_authority.challenge_key (secret)
+VALUES (uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()));
 
 CREATE TABLE approval_authority.used_challenges (
     hash        bytea       NOT NULL,
     expire_time timestamptz NOT NULL,
     CONSTRAINT used_challenges_pkey PRIMARY KEY (hash)
 );
-COMMENT ON TABLE approval_authority.used_challenges IS 'Challenges that a passkey has answered, so that no answer is accepted twice';
+COMMENT ON TABLE approval_authority.used_challenges IS
+    'Challenges that a passkey has answered, so that no answer is accepted twice';
 COMMENT ON COLUMN approval_authority.used_challenges.hash IS 'SHA-256 of the challenge';
-COMMENT ON COLUMN approval_authority.used_challenges.expire_time IS 'When the challenge expires. The row is deleted some time later';
+COMMENT ON COLUMN approval_authority.used_challenges.expire_time IS
+    'When the challenge expires. The row is deleted some time later';
 
 CREATE TABLE approval_authority.sessions (
     key_hash    bytea       NOT NULL,
@@ -626,21 +760,26 @@ CREATE TABLE approval_authority.sessions (
     use_time    timestamptz NOT NULL,
     CONSTRAINT sessions_pkey PRIMARY KEY (key_hash),
     CONSTRAINT sessions_key_hash_check CHECK (octet_length(key_hash) = 32),
-    CONSTRAINT sessions_passkey_check CHECK ((passkey IS NOT NULL) = starts_with(principal, 'passkeys:')),
+    CONSTRAINT sessions_passkey_check
+        CHECK ((passkey IS NOT NULL) = starts_with(principal, 'passkeys:')),
     -- Otherwise a forged session could stand in for the passkey prompt of confirm = "login".
     CONSTRAINT sessions_passkey_login_time_check CHECK (passkey IS NULL OR login_time IS NULL)
 );
 COMMENT ON TABLE approval_authority.sessions IS 'People who are signed in to the inbox page';
-COMMENT ON COLUMN approval_authority.sessions.key_hash IS 'SHA-256 of the key in the browser''s cookie';
+COMMENT ON COLUMN approval_authority.sessions.key_hash IS
+    'SHA-256 of the key in the browser''s cookie';
 COMMENT ON COLUMN approval_authority.sessions.principal IS 'Who is signed in';
 COMMENT ON COLUMN approval_authority.sessions.groups IS 'The principal''s groups at the login';
-COMMENT ON COLUMN approval_authority.sessions.alias IS 'The name that the issuer vouches for; null: none';
+COMMENT ON COLUMN approval_authority.sessions.alias IS
+    'The name that the issuer vouches for; null: none';
 COMMENT ON COLUMN approval_authority.sessions.may_approve IS
     'False if the issuer has an alias_claim and the login lacked it';
-COMMENT ON COLUMN approval_authority.sessions.login_time IS 'When the person logged in; null: unknown';
+COMMENT ON COLUMN approval_authority.sessions.login_time IS
+    'When the person logged in; null: unknown';
 COMMENT ON COLUMN approval_authority.sessions.login_for IS
     'The page for whose decision the person logged in again; null: none';
-COMMENT ON COLUMN approval_authority.sessions.passkey IS 'The passkey of the login. The session ends when it is removed; null: another login';
+COMMENT ON COLUMN approval_authority.sessions.passkey IS
+    'The passkey of the login. The session ends when it is removed; null: another login';
 COMMENT ON COLUMN approval_authority.sessions.create_time IS 'When the session began';
 COMMENT ON COLUMN approval_authority.sessions.use_time IS 'The last request, to the minute';
 
@@ -654,7 +793,8 @@ CREATE TABLE approval_authority.endpoints (
 COMMENT ON TABLE approval_authority.endpoints IS
     'The receivers of notifications. One server at a time delivers to each';
 COMMENT ON COLUMN approval_authority.endpoints.name IS 'As in the configuration';
-COMMENT ON COLUMN approval_authority.endpoints.create_time IS 'Its first lease. Older passkeys are not announced to it';
+COMMENT ON COLUMN approval_authority.endpoints.create_time IS
+    'Its first lease. Older passkeys are not announced to it';
 COMMENT ON COLUMN approval_authority.endpoints.holder IS 'The lease of the server that delivers';
 COMMENT ON COLUMN approval_authority.endpoints.lease_end IS
     'When another server may take over. The holder moves it while it works';
@@ -667,7 +807,8 @@ CREATE TABLE approval_authority.endpoint_cursors (
     failures   integer NOT NULL DEFAULT 0,
     retry_time timestamptz,
     event_time timestamptz,
-    CONSTRAINT endpoint_cursors_retry_check CHECK (failures >= 0 AND (failures > 0) = (retry_time IS NOT NULL)),
+    CONSTRAINT endpoint_cursors_retry_check
+        CHECK (failures >= 0 AND (failures > 0) = (retry_time IS NOT NULL)),
     CONSTRAINT endpoint_cursors_pkey PRIMARY KEY (endpoint, namespace),
     CONSTRAINT endpoint_cursors_endpoint_fkey FOREIGN KEY (endpoint)
         REFERENCES approval_authority.endpoints (name) ON DELETE CASCADE
@@ -675,14 +816,21 @@ CREATE TABLE approval_authority.endpoint_cursors (
 COMMENT ON TABLE approval_authority.endpoint_cursors IS 'The position of each endpoint in each log';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.endpoint IS 'The endpoint';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.namespace IS
-    'The log. The row "*" marks an endpoint for all: a log without a cursor is newer than it, and is read from the beginning';
-COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS 'The last revision delivered to the endpoint';
-COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS 'Tag of that event; 0 before the first';
-COMMENT ON COLUMN approval_authority.endpoint_cursors.failures IS 'How often a webhook has failed to accept the next event';
+    'The log. The row "*" marks an endpoint for all: '
+    'a log without a cursor is newer than it, and is read from the beginning';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.revision IS
+    'The last revision delivered to the endpoint';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.tag IS
+    'Tag of that event; 0 before the first';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.failures IS
+    'How often a webhook has failed to accept the next event';
 COMMENT ON COLUMN approval_authority.endpoint_cursors.retry_time IS 'When that event is sent again';
-COMMENT ON COLUMN approval_authority.endpoint_cursors.event_time IS 'The time of that event, for the alert about late notifications';
-CREATE INDEX endpoint_cursors_retry_time_idx ON approval_authority.endpoint_cursors (endpoint, retry_time) WHERE retry_time IS NOT NULL;
-COMMENT ON INDEX approval_authority.endpoint_cursors_retry_time_idx IS 'Finds the retries that are due';
+COMMENT ON COLUMN approval_authority.endpoint_cursors.event_time IS
+    'The time of that event, for the alert about late notifications';
+CREATE INDEX endpoint_cursors_retry_time_idx
+    ON approval_authority.endpoint_cursors (endpoint, retry_time) WHERE retry_time IS NOT NULL;
+COMMENT ON INDEX approval_authority.endpoint_cursors_retry_time_idx IS
+    'Finds the retries that are due';
 
 CREATE TABLE approval_authority.trees (
     namespace   text COLLATE "C" NOT NULL,
@@ -692,18 +840,23 @@ CREATE TABLE approval_authority.trees (
     signed_size bigint NOT NULL DEFAULT 0,
     checkpoint  text,
     CONSTRAINT trees_pkey PRIMARY KEY (namespace, epoch),
-    CONSTRAINT trees_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace),
+    CONSTRAINT trees_log_fkey FOREIGN KEY (namespace)
+        REFERENCES approval_authority.logs (namespace),
     CONSTRAINT trees_root_check CHECK (octet_length(root) = 32),
     CONSTRAINT trees_signed_size_check CHECK (signed_size <= size)
 );
 COMMENT ON TABLE approval_authority.trees IS
-    'The Merkle tree over each history of a log. The leaf of revision 1 is the first; an event without a leaf counts as an empty one';
+    'The Merkle tree over each history of a log. '
+    'The leaf of revision 1 is the first; an event without a leaf counts as an empty one';
 COMMENT ON COLUMN approval_authority.trees.namespace IS 'The log';
 COMMENT ON COLUMN approval_authority.trees.epoch IS 'The log''s history';
 COMMENT ON COLUMN approval_authority.trees.size IS 'The last revision in the tree';
-COMMENT ON COLUMN approval_authority.trees.root IS 'The root of the tree of this size. It is stored before it is signed';
-COMMENT ON COLUMN approval_authority.trees.signed_size IS 'The size in checkpoint; 0: nothing is signed yet';
-COMMENT ON COLUMN approval_authority.trees.checkpoint IS 'The last checkpoint, as in C2SP tlog-checkpoint';
+COMMENT ON COLUMN approval_authority.trees.root IS
+    'The root of the tree of this size. It is stored before it is signed';
+COMMENT ON COLUMN approval_authority.trees.signed_size IS
+    'The size in checkpoint; 0: nothing is signed yet';
+COMMENT ON COLUMN approval_authority.trees.checkpoint IS
+    'The last checkpoint, as in C2SP tlog-checkpoint';
 
 CREATE TABLE approval_authority.tree_tiles (
     namespace text COLLATE "C" NOT NULL,
@@ -712,14 +865,16 @@ CREATE TABLE approval_authority.tree_tiles (
     position  bigint  NOT NULL,
     hashes    bytea   NOT NULL,
     CONSTRAINT tree_tiles_pkey PRIMARY KEY (namespace, epoch, level, position),
-    CONSTRAINT tree_tiles_tree_fkey FOREIGN KEY (namespace, epoch) REFERENCES approval_authority.trees (namespace, epoch),
+    CONSTRAINT tree_tiles_tree_fkey FOREIGN KEY (namespace, epoch)
+        REFERENCES approval_authority.trees (namespace, epoch),
     CONSTRAINT tree_tiles_hashes_check CHECK (octet_length(hashes) % 32 = 0)
 );
 COMMENT ON TABLE approval_authority.tree_tiles IS
     'The hashes of each tree, as in C2SP tlog-tiles. They stay when retention deletes the events';
 COMMENT ON COLUMN approval_authority.tree_tiles.namespace IS 'The log';
 COMMENT ON COLUMN approval_authority.tree_tiles.epoch IS 'The log''s history';
-COMMENT ON COLUMN approval_authority.tree_tiles.level IS '0: hashes of leaves. Above: roots of the full tiles below';
+COMMENT ON COLUMN approval_authority.tree_tiles.level IS
+    '0: hashes of leaves. Above: roots of the full tiles below';
 COMMENT ON COLUMN approval_authority.tree_tiles.position IS 'Its place in the level, from 0';
 COMMENT ON COLUMN approval_authority.tree_tiles.hashes IS 'Up to 256 hashes';
 
@@ -729,8 +884,10 @@ CREATE TABLE approval_authority.used_aliases (
     CONSTRAINT used_aliases_pkey PRIMARY KEY (name, principal)
 );
 COMMENT ON TABLE approval_authority.used_aliases IS
-    'The names that issuers have vouched for. A token can leave its name out, and a stop of the name still reaches its principal';
-COMMENT ON COLUMN approval_authority.used_aliases.name IS 'The name in lower case; or its part up to the @, for any domain';
+    'The names that issuers have vouched for. '
+    'A token can leave its name out, and a stop of the name still reaches its principal';
+COMMENT ON COLUMN approval_authority.used_aliases.name IS
+    'The name in lower case; or its part up to the @, for any domain';
 COMMENT ON COLUMN approval_authority.used_aliases.principal IS 'The principal that has used it';
 
 CREATE TABLE approval_authority.request_groups (
@@ -744,7 +901,8 @@ CREATE TABLE approval_authority.request_groups (
     action        text        NOT NULL,
     target        text        NOT NULL,
     names         jsonb       NOT NULL,
-    request_count bigint      NOT NULL CONSTRAINT request_groups_request_count_check CHECK (request_count > 0),
+    request_count bigint      NOT NULL
+        CONSTRAINT request_groups_request_count_check CHECK (request_count > 0),
     first_time    timestamptz NOT NULL,
     last_time     timestamptz NOT NULL,
     CONSTRAINT request_groups_pkey PRIMARY KEY (namespace, backend, key)
@@ -752,20 +910,32 @@ CREATE TABLE approval_authority.request_groups (
 -- For retention.
 CREATE INDEX request_groups_last_time_idx ON approval_authority.request_groups (last_time);
 COMMENT ON TABLE approval_authority.request_groups IS
-    'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. No decision depends on them';
+    'Counts of the requests that proxies asked about, at most 1,000 groups for a backend. '
+    'No decision depends on them';
 COMMENT ON COLUMN approval_authority.request_groups.namespace IS 'The namespace of the backend';
 COMMENT ON COLUMN approval_authority.request_groups.backend IS 'The name of the backend';
-COMMENT ON COLUMN approval_authority.request_groups.key IS 'SHA-256 of the next six columns, which can be too long for an index';
-COMMENT ON COLUMN approval_authority.request_groups.outcome IS 'Such as allowed, held or would_refuse';
-COMMENT ON COLUMN approval_authority.request_groups.rule IS 'The rule that refuses the requests, if one does';
-COMMENT ON COLUMN approval_authority.request_groups.method IS 'The HTTP method, or tools/call; empty if the group sums up others';
-COMMENT ON COLUMN approval_authority.request_groups.route IS 'The route or tool that matched; empty if none did';
-COMMENT ON COLUMN approval_authority.request_groups.action IS 'Its action; empty unless it is gated';
-COMMENT ON COLUMN approval_authority.request_groups.target IS 'The template of the path, or the name of the tool; often empty';
-COMMENT ON COLUMN approval_authority.request_groups.names IS 'Two lists: the names of the headers and of the query fields of a recent request';
-COMMENT ON COLUMN approval_authority.request_groups.request_count IS 'The requests from first_time to last_time, on all servers';
-COMMENT ON COLUMN approval_authority.request_groups.first_time IS 'The first request, by the clock of its server';
-COMMENT ON COLUMN approval_authority.request_groups.last_time IS 'The last request, by the clock of its server';
+COMMENT ON COLUMN approval_authority.request_groups.key IS
+    'SHA-256 of the next six columns, which can be too long for an index';
+COMMENT ON COLUMN approval_authority.request_groups.outcome IS
+    'Such as allowed, held or would_refuse';
+COMMENT ON COLUMN approval_authority.request_groups.rule IS
+    'The rule that refuses the requests, if one does';
+COMMENT ON COLUMN approval_authority.request_groups.method IS
+    'The HTTP method, or tools/call; empty if the group sums up others';
+COMMENT ON COLUMN approval_authority.request_groups.route IS
+    'The route or tool that matched; empty if none did';
+COMMENT ON COLUMN approval_authority.request_groups.action IS
+    'Its action; empty unless it is gated';
+COMMENT ON COLUMN approval_authority.request_groups.target IS
+    'The template of the path, or the name of the tool; often empty';
+COMMENT ON COLUMN approval_authority.request_groups.names IS
+    'Two lists: the names of the headers and of the query fields of a recent request';
+COMMENT ON COLUMN approval_authority.request_groups.request_count IS
+    'The requests from first_time to last_time, on all servers';
+COMMENT ON COLUMN approval_authority.request_groups.first_time IS
+    'The first request, by the clock of its server';
+COMMENT ON COLUMN approval_authority.request_groups.last_time IS
+    'The last request, by the clock of its server';
 
 CREATE TABLE approval_authority.stops (
     namespace    text COLLATE "C" NOT NULL,
@@ -779,26 +949,37 @@ CREATE TABLE approval_authority.stops (
     resume_time  timestamptz,
     is_swept     boolean     NOT NULL DEFAULT false,
     CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
-    CONSTRAINT stops_permanent_check CHECK (id <> 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+    CONSTRAINT stops_permanent_check CHECK (
+        id <> 'ffffffff-ffff-ffff-ffff-ffffffffffff'
         OR workspace_id = '*' AND requester IS NULL AND resume_time IS NULL),
     CONSTRAINT stops_log_fkey FOREIGN KEY (namespace) REFERENCES approval_authority.logs (namespace)
 );
-COMMENT ON TABLE approval_authority.stops IS 'Emergency stops. An active stop refuses every operation that it applies to';
+COMMENT ON TABLE approval_authority.stops IS
+    'Emergency stops. An active stop refuses every operation that it applies to';
 COMMENT ON COLUMN approval_authority.stops.namespace IS 'The namespace';
-COMMENT ON COLUMN approval_authority.stops.id IS 'The stop, in the events about it. The maximum UUID is the permanent stop of an erased namespace';
-COMMENT ON COLUMN approval_authority.stops.workspace_id IS 'The workspace, with all below it; * stands for all';
-COMMENT ON COLUMN approval_authority.stops.requester IS 'A principal, or a name in on_behalf_of; null: everybody';
+COMMENT ON COLUMN approval_authority.stops.id IS
+    'The stop, in the events about it. '
+    'The maximum UUID is the permanent stop of an erased namespace';
+COMMENT ON COLUMN approval_authority.stops.workspace_id IS
+    'The workspace, with all below it; * stands for all';
+COMMENT ON COLUMN approval_authority.stops.requester IS
+    'A principal, or a name in on_behalf_of; null: everybody';
 COMMENT ON COLUMN approval_authority.stops.aliases IS 'The names in used_aliases that it means';
 COMMENT ON COLUMN approval_authority.stops.reason IS 'Why operations were stopped';
 COMMENT ON COLUMN approval_authority.stops.stopped_by IS 'The principal that has stopped them';
-COMMENT ON COLUMN approval_authority.stops.stop_time IS 'When it began. It ends older approvals even if it is resumed first';
+COMMENT ON COLUMN approval_authority.stops.stop_time IS
+    'When it began. It ends older approvals even if it is resumed first';
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
-COMMENT ON COLUMN approval_authority.stops.is_swept IS 'Whether all approvals that are older have ended. A stop that is resumed and swept is over';
+COMMENT ON COLUMN approval_authority.stops.is_swept IS
+    'Whether all approvals that are older have ended. A stop that is resumed and swept is over';
 CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time);
-COMMENT ON INDEX approval_authority.stops_recent_idx IS 'Finds the stops that may have ended an idempotency key';
-CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace) WHERE resume_time IS NULL OR NOT is_swept;
+COMMENT ON INDEX approval_authority.stops_recent_idx IS
+    'Finds the stops that may have ended an idempotency key';
+CREATE INDEX stops_effective_idx ON approval_authority.stops (namespace)
+    WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX approval_authority.stops_effective_idx IS 'Finds the few stops that matter';
-CREATE INDEX stops_aliases_idx ON approval_authority.stops USING gin (aliases) WHERE resume_time IS NULL OR NOT is_swept;
+CREATE INDEX stops_aliases_idx ON approval_authority.stops USING gin (aliases)
+    WHERE resume_time IS NULL OR NOT is_swept;
 COMMENT ON INDEX approval_authority.stops_aliases_idx IS 'Finds the stops that a new alias extends';
 
 CREATE TABLE approval_authority.stop_changes (
@@ -808,9 +989,13 @@ CREATE TABLE approval_authority.stop_changes (
     stop_id   uuid   NOT NULL,
     CONSTRAINT stop_changes_pkey PRIMARY KEY (number)
 );
-COMMENT ON TABLE approval_authority.stop_changes IS 'The recent changes of stops and of the principals that they reach. Servers poll it to update their caches';
-COMMENT ON COLUMN approval_authority.stop_changes.number IS 'Counts from 1 across all namespaces, in commit order';
-COMMENT ON COLUMN approval_authority.stop_changes.tag IS 'Random, because a number is used again if a failover loses its change';
+COMMENT ON TABLE approval_authority.stop_changes IS
+    'The recent changes of stops and of the principals that they reach. '
+    'Servers poll it to update their caches';
+COMMENT ON COLUMN approval_authority.stop_changes.number IS
+    'Counts from 1 across all namespaces, in commit order';
+COMMENT ON COLUMN approval_authority.stop_changes.tag IS
+    'Random, because a number is used again if a failover loses its change';
 COMMENT ON COLUMN approval_authority.stop_changes.namespace IS 'The namespace of the stop';
 COMMENT ON COLUMN approval_authority.stop_changes.stop_id IS 'The stop';
 
@@ -823,13 +1008,17 @@ CREATE FUNCTION approval_authority.clock() RETURNS timestamptz
 COMMENT ON FUNCTION approval_authority.clock() IS
     'The time. A transaction reads it once, after it has its locks';
 
-ALTER TABLE approval_authority.new_history ALTER COLUMN begin_time SET DEFAULT approval_authority.clock();
+ALTER TABLE approval_authority.new_history
+    ALTER COLUMN begin_time SET DEFAULT approval_authority.clock();
 
 -- The service cannot set this time, so an attacker with its password cannot leave behind a session
 -- that never expires.
-ALTER TABLE approval_authority.sessions ALTER COLUMN create_time SET DEFAULT approval_authority.clock();
+ALTER TABLE approval_authority.sessions
+    ALTER COLUMN create_time SET DEFAULT approval_authority.clock();
 
-CREATE FUNCTION approval_authority.register_passkey(id_ uuid, secret text, credential_id_ bytea, credential_ jsonb, name_ text) RETURNS boolean
+CREATE FUNCTION approval_authority.register_passkey(
+    id_ uuid, secret text, credential_id_ bytea, credential_ jsonb, name_ text
+) RETURNS boolean
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -838,8 +1027,11 @@ DECLARE
 BEGIN
     -- In one order, or two registrations of a person could deadlock.
     PERFORM p.id FROM approval_authority.passkeys AS p
-    WHERE p.principal = principal_ AND p.register_time IS NULL AND p.remove_time IS NULL ORDER BY p.id FOR NO KEY UPDATE;
-    UPDATE approval_authority.passkeys AS p SET credential_id = credential_id_, credential = credential_, name = name_, register_time = time_
+    WHERE p.principal = principal_ AND p.register_time IS NULL AND p.remove_time IS NULL
+    ORDER BY p.id FOR NO KEY UPDATE;
+    UPDATE approval_authority.passkeys AS p
+    SET credential_id = credential_id_, credential = credential_, name = name_,
+        register_time = time_
     WHERE p.id = id_ AND p.invitation_hash = sha256(convert_to(secret, 'UTF8'))
         AND p.register_time IS NULL AND p.remove_time IS NULL AND p.expire_time > time_;
     IF NOT FOUND THEN
@@ -851,7 +1043,8 @@ BEGIN
 END
 $$;
 COMMENT ON FUNCTION approval_authority.register_passkey(uuid, text, bytea, jsonb, text) IS
-    'Uses an invitation and ends the person''s others; false if it is not open. It takes the secret, not the hash, which a thief of the service''s password can read';
+    'Uses an invitation and ends the person''s others; false if it is not open. '
+    'It takes the secret, not the hash, which a thief of the service''s password can read';
 
 -- Retention. The service deletes events and approvals through one function only.
 
@@ -860,7 +1053,8 @@ CREATE FUNCTION approval_authority.check_age(age_ms bigint) RETURNS void
 AS $$
 BEGIN
     IF age_ms < 86400000 THEN
-        RAISE EXCEPTION 'events and approvals are kept for a day at least' USING ERRCODE = 'insufficient_privilege';
+        RAISE EXCEPTION 'events and approvals are kept for a day at least'
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
 END
 $$;
@@ -871,66 +1065,94 @@ CREATE FUNCTION approval_authority.tag(batch_id uuid) RETURNS bigint
     LANGUAGE sql IMMUTABLE STRICT SET search_path = pg_catalog, pg_temp
     AS $$ SELECT ('x' || left(replace(batch_id::text, '-', ''), 16))::bit(64)::bigint $$;
 COMMENT ON FUNCTION approval_authority.tag(uuid) IS
-    'The first eight bytes of a batch''s id. Cursors hold it, to recognise the event at their revision';
+    'The first eight bytes of a batch''s id. '
+    'Cursors hold it, to recognise the event at their revision';
 
--- No name or text outlives its event, unless a decision still needs it. A row that another transaction has locked is
--- left for the next round.
-CREATE FUNCTION approval_authority.prune_leftovers(namespace_ text, floor_ bigint, time_ timestamptz, cutoff timestamptz) RETURNS void
+-- No name or text outlives its event, unless a decision still needs it. A row that another
+-- transaction has locked is left for the next round.
+CREATE FUNCTION approval_authority.prune_leftovers(
+    namespace_ text, floor_ bigint, time_ timestamptz, cutoff timestamptz
+) RETURNS void
     LANGUAGE plpgsql VOLATILE STRICT SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
     longest_window constant interval := interval '8784 hours';
     oldest_event_time timestamptz := coalesce((
         SELECT e.event_time FROM approval_authority.events AS e
-        WHERE e.namespace = namespace_ AND e.revision > floor_ ORDER BY e.namespace, e.revision LIMIT 1), 'infinity');
-    -- Anything earlier has no event left, is at least a day old, and is older than every open approval.
+        WHERE e.namespace = namespace_ AND e.revision > floor_
+        ORDER BY e.namespace, e.revision LIMIT 1
+    ), 'infinity');
+    -- Anything earlier has no event left, is at least a day old,
+    -- and is older than every open approval.
     horizon timestamptz := least(oldest_event_time, cutoff);
     resumed uuid[] := ARRAY(
         SELECT s.id FROM approval_authority.stops AS s
-        WHERE s.namespace = namespace_ AND s.resume_time < cutoff AND s.stopped_by <> 'erased:erased'
-            AND NOT EXISTS (SELECT e.revision FROM approval_authority.events AS e WHERE e.namespace = namespace_ AND e.stop_id = s.id OFFSET 0));
+        WHERE s.namespace = namespace_ AND s.resume_time < cutoff
+            AND s.stopped_by <> 'erased:erased'
+            AND NOT EXISTS (
+                SELECT e.revision FROM approval_authority.events AS e
+                WHERE e.namespace = namespace_ AND e.stop_id = s.id OFFSET 0));
     erased_stops bigint;
     next_time timestamptz;
 BEGIN
-    DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_ AND l.end_time <= time_;
-    DELETE FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= floor_ AND u.end_time <= time_;
-    DELETE FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(
+    DELETE FROM approval_authority.lifted_denials AS l
+    WHERE l.namespace = namespace_ AND l.end_time <= time_;
+    DELETE FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = namespace_ AND u.revision <= floor_ AND u.end_time <= time_;
+    DELETE FROM approval_authority.budget_blocks AS b
+    WHERE b.namespace = namespace_ AND b.denial_hash = ANY (ARRAY(
         SELECT o.denial_hash FROM approval_authority.budget_blocks AS o
-        WHERE o.namespace = namespace_ AND o.start_time <= time_ - longest_window FOR UPDATE SKIP LOCKED));
-    DELETE FROM approval_authority.first_requests AS f WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
+        WHERE o.namespace = namespace_ AND o.start_time <= time_ - longest_window
+        FOR UPDATE SKIP LOCKED));
+    DELETE FROM approval_authority.first_requests AS f
+    WHERE f.namespace = namespace_ AND (f.series_hash, f.denial_hash) IN (
         SELECT o.series_hash, o.denial_hash FROM approval_authority.first_requests AS o
-        WHERE o.namespace = namespace_ AND o.update_time < horizon FOR UPDATE SKIP LOCKED);
-    UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title' WHERE s.namespace = namespace_ AND s.series_hash = ANY (ARRAY(
+        WHERE o.namespace = namespace_ AND o.update_time < horizon
+        FOR UPDATE SKIP LOCKED);
+    UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title'
+    WHERE s.namespace = namespace_ AND s.series_hash = ANY (ARRAY(
         SELECT o.series_hash FROM approval_authority.series AS o
-        WHERE o.namespace = namespace_ AND o.last_run ->> 'title' IS NOT NULL AND o.run_time < horizon FOR UPDATE SKIP LOCKED));
+        WHERE o.namespace = namespace_ AND o.last_run ->> 'title' IS NOT NULL
+            AND o.run_time < horizon
+        FOR UPDATE SKIP LOCKED));
     -- As in `erase --all`. Until a stop is swept, its requester decides which approvals it cancels.
     UPDATE approval_authority.stops AS s
-    SET stopped_by = 'erased:erased', reason = '', aliases = '{}', requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
+    SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
+        requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
     WHERE s.namespace = namespace_ AND s.id = ANY (ARRAY(
         SELECT o.id FROM approval_authority.stops AS o
-        WHERE o.namespace = namespace_ AND o.id = ANY (resumed) AND o.resume_time < cutoff AND o.is_swept FOR UPDATE SKIP LOCKED));
+        WHERE o.namespace = namespace_ AND o.id = ANY (resumed)
+            AND o.resume_time < cutoff AND o.is_swept
+        FOR UPDATE SKIP LOCKED));
     GET DIAGNOSTICS erased_stops = ROW_COUNT;
 
     -- In a quiet namespace, no further event brings retention back for the rows that stay.
     next_time := least(
-        (SELECT min(l.end_time) FROM approval_authority.lifted_denials AS l WHERE l.namespace = namespace_),
-        (SELECT min(u.end_time) FROM approval_authority.budget_uses AS u WHERE u.namespace = namespace_ AND u.revision <= floor_),
-        (SELECT min(b.start_time) + longest_window FROM approval_authority.budget_blocks AS b WHERE b.namespace = namespace_),
+        (SELECT min(l.end_time) FROM approval_authority.lifted_denials AS l
+            WHERE l.namespace = namespace_),
+        (SELECT min(u.end_time) FROM approval_authority.budget_uses AS u
+            WHERE u.namespace = namespace_ AND u.revision <= floor_),
+        (SELECT min(b.start_time) + longest_window FROM approval_authority.budget_blocks AS b
+            WHERE b.namespace = namespace_),
         (SELECT min(f.update_time) + (time_ - cutoff) FROM approval_authority.first_requests AS f
             WHERE f.namespace = namespace_ AND f.update_time < oldest_event_time),
         (SELECT min(s.run_time) + (time_ - cutoff) FROM approval_authority.series AS s
-            WHERE s.namespace = namespace_ AND s.last_run ->> 'title' IS NOT NULL AND s.run_time < oldest_event_time),
+            WHERE s.namespace = namespace_ AND s.last_run ->> 'title' IS NOT NULL
+                AND s.run_time < oldest_event_time),
         CASE WHEN erased_stops < cardinality(resumed) THEN time_ END);
-    UPDATE approval_authority.logs AS l SET revisit_time = next_time WHERE l.namespace = namespace_ AND l.revisit_time IS DISTINCT FROM next_time;
+    UPDATE approval_authority.logs AS l SET revisit_time = next_time
+    WHERE l.namespace = namespace_ AND l.revisit_time IS DISTINCT FROM next_time;
 END
 $$;
 COMMENT ON FUNCTION approval_authority.prune_leftovers(text, bigint, timestamptz, timestamptz) IS
-    'The part of prune_log that removes what has outlived its event. It takes the last deleted revision, the time, and the time before which events may be deleted';
+    'The part of prune_log that removes what has outlived its event. '
+    'It takes the last deleted revision, the time, and the time before which events may be deleted';
 
 -- Stops at the first event of an open approval or of a denial in its cooldown. Writers do not wait
 -- for it: inserting a row references its log, which FOR NO KEY UPDATE allows, and an approval that
 -- is locked is not deleted.
-CREATE FUNCTION approval_authority.prune_log(namespace_ text, age_ms bigint, chunk integer) RETURNS bigint
+CREATE FUNCTION approval_authority.prune_log(namespace_ text, age_ms bigint, chunk integer)
+    RETURNS bigint
     LANGUAGE plpgsql VOLATILE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 DECLARE
@@ -944,26 +1166,31 @@ DECLARE
     cut bigint;
 BEGIN
     PERFORM approval_authority.check_age(age_ms);
-    SELECT l.floor_revision INTO floor_ FROM approval_authority.logs AS l WHERE l.namespace = namespace_
+    SELECT l.floor_revision INTO floor_ FROM approval_authority.logs AS l
+    WHERE l.namespace = namespace_
     FOR NO KEY UPDATE SKIP LOCKED;
     IF NOT FOUND THEN
         RETURN 0;
     END IF;
     time_ := approval_authority.clock();
     FOR event IN
-        SELECT e.revision, e.batch_id, e.event_time, e.version, a.id, a.state, a.cooldown_end, a.version = e.version AS is_last
+        SELECT e.revision, e.batch_id, e.event_time, e.version, a.id, a.state, a.cooldown_end,
+            a.version = e.version AS is_last
         FROM approval_authority.events AS e
         LEFT JOIN LATERAL (
             SELECT a.id, a.state, a.cooldown_end, a.version FROM approval_authority.approvals AS a
             WHERE a.namespace = namespace_ AND a.id = e.approval_id OFFSET 0
         ) AS a ON true
-        WHERE e.namespace = namespace_ AND e.revision > floor_ ORDER BY e.namespace, e.revision LIMIT chunk
+        WHERE e.namespace = namespace_ AND e.revision > floor_
+        ORDER BY e.namespace, e.revision LIMIT chunk
     LOOP
-        EXIT WHEN event.event_time >= time_ - age_ms * interval '1 millisecond' OR event.state IN ('PENDING', 'APPROVED')
+        EXIT WHEN event.event_time >= time_ - age_ms * interval '1 millisecond'
+            OR event.state IN ('PENDING', 'APPROVED')
             OR event.cooldown_end > time_;
         IF event.is_last THEN
             PERFORM a.id FROM approval_authority.approvals AS a
-            WHERE a.namespace = namespace_ AND a.id = event.id AND a.version = event.version FOR UPDATE SKIP LOCKED;
+            WHERE a.namespace = namespace_ AND a.id = event.id AND a.version = event.version
+            FOR UPDATE SKIP LOCKED;
             EXIT WHEN NOT FOUND;
             ended := ended || event.id;
         END IF;
@@ -972,24 +1199,30 @@ BEGIN
         last_time := event.event_time;
     END LOOP;
     IF last_revision IS NULL THEN
-        PERFORM approval_authority.prune_leftovers(namespace_, floor_, time_, time_ - age_ms * interval '1 millisecond');
+        PERFORM approval_authority.prune_leftovers(
+            namespace_, floor_, time_, time_ - age_ms * interval '1 millisecond');
         RETURN 0;
     END IF;
     -- Both bounds are given so that the planner expects few rows.
     DELETE FROM approval_authority.events AS e
     WHERE e.namespace = namespace_ AND e.revision > floor_ AND e.revision <= last_revision;
     GET DIAGNOSTICS cut = ROW_COUNT;
-    DELETE FROM approval_authority.approvals AS a WHERE a.namespace = namespace_ AND a.id = ANY (ended);
-    DELETE FROM approval_authority.denials AS d WHERE d.namespace = namespace_ AND d.approval_id = ANY (ended);
-    PERFORM approval_authority.prune_leftovers(namespace_, last_revision, time_, time_ - age_ms * interval '1 millisecond');
+    DELETE FROM approval_authority.approvals AS a
+    WHERE a.namespace = namespace_ AND a.id = ANY (ended);
+    DELETE FROM approval_authority.denials AS d
+    WHERE d.namespace = namespace_ AND d.approval_id = ANY (ended);
+    PERFORM approval_authority.prune_leftovers(
+        namespace_, last_revision, time_, time_ - age_ms * interval '1 millisecond');
     UPDATE approval_authority.logs AS l
-    SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch), floor_time = greatest(l.floor_time, last_time)
+    SET floor_revision = last_revision, floor_tag = approval_authority.tag(last_batch),
+        floor_time = greatest(l.floor_time, last_time)
     WHERE l.namespace = namespace_;
     RETURN cut;
 END
 $$;
 COMMENT ON FUNCTION approval_authority.prune_log(text, bigint, integer) IS
-    'Deletes at most a chunk of the events older than an age from the start of a log, each approval with its last event; returns how many events';
+    'Deletes at most a chunk of the events older than an age from the start of a log, '
+    'each approval with its last event; returns how many events';
 
 -- After a deletion, only events about its approvals and stops can still name a workspace.
 CREATE FUNCTION approval_authority.prune_workspaces(chunk integer) RETURNS bigint
@@ -1004,24 +1237,31 @@ BEGIN
         CROSS JOIN LATERAL (
             SELECT w.namespace, w.id FROM approval_authority.workspaces AS w
             WHERE w.namespace = l.namespace AND w.is_deleted AND w.revision <= l.floor_revision
-                AND NOT EXISTS (SELECT c.id FROM approval_authority.workspaces AS c
+                AND NOT EXISTS (
+                    SELECT c.id FROM approval_authority.workspaces AS c
                     WHERE c.namespace = w.namespace AND c.parent_id = w.id OFFSET 0)
-                AND NOT EXISTS (SELECT a.id FROM approval_authority.approvals AS a
+                AND NOT EXISTS (
+                    SELECT a.id FROM approval_authority.approvals AS a
                     WHERE a.namespace = w.namespace AND a.workspace_id = w.id OFFSET 0)
-                AND NOT EXISTS (SELECT s.id FROM approval_authority.stops AS s
-                    WHERE s.namespace = w.namespace AND s.workspace_id = w.id AND (s.resume_time <= l.floor_time) IS NOT TRUE OFFSET 0)
+                AND NOT EXISTS (
+                    SELECT s.id FROM approval_authority.stops AS s
+                    WHERE s.namespace = w.namespace AND s.workspace_id = w.id
+                        AND (s.resume_time <= l.floor_time) IS NOT TRUE
+                    OFFSET 0)
             FOR UPDATE SKIP LOCKED
         ) AS w
         LIMIT chunk
     LOOP
-        DELETE FROM approval_authority.workspaces AS w WHERE w.namespace = unused.namespace AND w.id = unused.id;
+        DELETE FROM approval_authority.workspaces AS w
+        WHERE w.namespace = unused.namespace AND w.id = unused.id;
         removed := removed + 1;
     END LOOP;
     RETURN removed;
 END
 $$;
 COMMENT ON FUNCTION approval_authority.prune_workspaces(integer) IS
-    'Deletes at most a chunk of the tombstones that no event, child or stop refers to; returns how many';
+    'Deletes at most a chunk of the tombstones that no event, child or stop refers to; '
+    'returns how many';
 
 -- The triggers that maintain budget_uses and open_approvals.
 
@@ -1033,29 +1273,42 @@ DECLARE
     before record;
 BEGIN
     SELECT u.id, u.budget, u.amount, u.end_time, u.key, u.request_hash INTO used
-    FROM jsonb_to_record(NEW.budget_use) AS u (id uuid, budget text, amount numeric, end_time timestamptz, key text, request_hash text);
-    SELECT u.total_amount, u.total_calls, u.use_time INTO before FROM approval_authority.budget_uses AS u
+    FROM jsonb_to_record(NEW.budget_use) AS u (
+        id uuid, budget text, amount numeric, end_time timestamptz, key text, request_hash text);
+    SELECT u.total_amount, u.total_calls, u.use_time INTO before
+    FROM approval_authority.budget_uses AS u
     WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor
-    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC LIMIT 1;
+    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC
+    LIMIT 1;
     -- The clock has stepped back, so this use belongs before others.
     IF before.use_time > NEW.event_time THEN
         WITH later AS (
-            UPDATE approval_authority.budget_uses AS u SET total_amount = u.total_amount + used.amount, total_calls = u.total_calls + 1
-            WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor AND u.use_time > NEW.event_time
-            RETURNING u.total_amount - used.amount - u.amount AS total_amount, u.total_calls - 2 AS total_calls, u.use_time)
-        SELECT l.total_amount, l.total_calls, l.use_time INTO before FROM later AS l ORDER BY l.total_calls LIMIT 1;
+            UPDATE approval_authority.budget_uses AS u
+            SET total_amount = u.total_amount + used.amount, total_calls = u.total_calls + 1
+            WHERE u.namespace = NEW.namespace AND u.budget = used.budget AND u.principal = NEW.actor
+                AND u.use_time > NEW.event_time
+            RETURNING u.total_amount - used.amount - u.amount AS total_amount,
+                u.total_calls - 2 AS total_calls, u.use_time
+        )
+        SELECT l.total_amount, l.total_calls, l.use_time INTO before FROM later AS l
+        ORDER BY l.total_calls LIMIT 1;
     END IF;
-    INSERT INTO approval_authority.budget_uses (namespace, revision, id, workspace_id, principal, budget, amount, use_time, end_time, key,
-        request_hash, on_behalf_of, total_amount, total_calls)
-    VALUES (NEW.namespace, NEW.revision, used.id, NEW.workspace_id, NEW.actor, used.budget, used.amount, NEW.event_time, used.end_time, used.key,
-        decode(used.request_hash, 'hex'), NEW.requester, coalesce(before.total_amount, 0) + used.amount,
-        coalesce(before.total_calls, 0) + 1);
+    INSERT INTO approval_authority.budget_uses (
+        namespace, revision, id, workspace_id, principal, budget, amount,
+        use_time, end_time, key, request_hash, on_behalf_of,
+        total_amount, total_calls)
+    VALUES (
+        NEW.namespace, NEW.revision, used.id, NEW.workspace_id, NEW.actor, used.budget, used.amount,
+        NEW.event_time, used.end_time, used.key, decode(used.request_hash, 'hex'), NEW.requester,
+        coalesce(before.total_amount, 0) + used.amount, coalesce(before.total_calls, 0) + 1);
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.record_budget_use() IS 'Adds the use of a budget to budget_uses, with its running totals';
+COMMENT ON FUNCTION approval_authority.record_budget_use() IS
+    'Adds the use of a budget to budget_uses, with its running totals';
 CREATE TRIGGER events_budget_used AFTER INSERT ON approval_authority.events
-    FOR EACH ROW WHEN (NEW.type = 'BUDGET_USED') EXECUTE FUNCTION approval_authority.record_budget_use();
+    FOR EACH ROW WHEN (NEW.type = 'BUDGET_USED')
+    EXECUTE FUNCTION approval_authority.record_budget_use();
 
 -- Retention usually deletes the oldest uses, which leaves the totals valid. But after a window was
 -- shortened, an older use can outlast newer ones. Raising its totals closes the gap, and does not
@@ -1064,28 +1317,39 @@ CREATE FUNCTION approval_authority.adjust_budget_totals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    UPDATE approval_authority.budget_uses AS u SET total_amount = u.total_amount + gap.amount, total_calls = u.total_calls + gap.calls
+    UPDATE approval_authority.budget_uses AS u
+    SET total_amount = u.total_amount + gap.amount, total_calls = u.total_calls + gap.calls
     FROM (
-        SELECT r.namespace, r.revision, sum(r.deleted_amount) OVER later AS amount, count(r.deleted_amount) OVER later AS calls
+        SELECT r.namespace, r.revision, sum(r.deleted_amount) OVER later AS amount,
+            count(r.deleted_amount) OVER later AS calls
         FROM (
-            SELECT d.namespace, d.budget, d.principal, d.use_time, d.revision, d.amount AS deleted_amount FROM deleted_uses AS d
+            SELECT d.namespace, d.budget, d.principal, d.use_time, d.revision,
+                d.amount AS deleted_amount
+            FROM deleted_uses AS d
             UNION ALL
-            SELECT a.namespace, a.budget, a.principal, older.use_time, older.revision, NULL FROM (
-                SELECT d.namespace, d.budget, d.principal, max(d.use_time) AS use_time FROM deleted_uses AS d
+            SELECT a.namespace, a.budget, a.principal, older.use_time, older.revision, NULL
+            FROM (
+                SELECT d.namespace, d.budget, d.principal, max(d.use_time) AS use_time
+                FROM deleted_uses AS d
                 GROUP BY d.namespace, d.budget, d.principal
             ) AS a
             CROSS JOIN LATERAL (
                 SELECT o.use_time, o.revision FROM approval_authority.budget_uses AS o
-                WHERE o.namespace = a.namespace AND o.budget = a.budget AND o.principal = a.principal AND o.use_time <= a.use_time OFFSET 0
+                WHERE o.namespace = a.namespace AND o.budget = a.budget
+                    AND o.principal = a.principal AND o.use_time <= a.use_time
+                OFFSET 0
             ) AS older
         ) AS r
-        WINDOW later AS (PARTITION BY r.namespace, r.budget, r.principal ORDER BY r.use_time DESC, r.revision DESC)
+        WINDOW later AS (
+            PARTITION BY r.namespace, r.budget, r.principal
+            ORDER BY r.use_time DESC, r.revision DESC)
     ) AS gap
     WHERE u.namespace = gap.namespace AND u.revision = gap.revision AND gap.calls > 0;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.adjust_budget_totals() IS 'Keeps the running totals right when uses of a budget are deleted';
+COMMENT ON FUNCTION approval_authority.adjust_budget_totals() IS
+    'Keeps the running totals right when uses of a budget are deleted';
 CREATE TRIGGER budget_uses_deleted AFTER DELETE ON approval_authority.budget_uses
     REFERENCING OLD TABLE AS deleted_uses
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.adjust_budget_totals();
@@ -1094,15 +1358,17 @@ CREATE FUNCTION approval_authority.add_open_approvals() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, denial_hash,
-        series_hash, requested_by, on_behalf_of, action, wake_time)
-    SELECT n.namespace, n.id, n.workspace_id, n.request_hash, n.denial_hash, n.series_hash, n.requested_by, n.on_behalf_of,
-        n.action, least(n.expire_time, n.escalate_time)
+    INSERT INTO approval_authority.open_approvals (
+        namespace, approval_id, workspace_id, request_hash, denial_hash, series_hash,
+        requested_by, on_behalf_of, action, wake_time)
+    SELECT n.namespace, n.id, n.workspace_id, n.request_hash, n.denial_hash, n.series_hash,
+        n.requested_by, n.on_behalf_of, n.action, least(n.expire_time, n.escalate_time)
     FROM new_approvals AS n WHERE n.state IN ('PENDING', 'APPROVED');
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.add_open_approvals() IS 'Adds new approvals to open_approvals';
+COMMENT ON FUNCTION approval_authority.add_open_approvals() IS
+    'Adds new approvals to open_approvals';
 CREATE TRIGGER approvals_opened AFTER INSERT ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.add_open_approvals();
@@ -1114,30 +1380,39 @@ DECLARE
     closed record;
 BEGIN
     -- Delete row by row, because for a join the planner may scan all open approvals.
-    FOR closed IN SELECT n.namespace, n.id FROM new_approvals AS n WHERE n.state NOT IN ('PENDING', 'APPROVED') LOOP
-        DELETE FROM approval_authority.open_approvals AS o WHERE o.namespace = closed.namespace AND o.approval_id = closed.id;
+    FOR closed IN
+        SELECT n.namespace, n.id FROM new_approvals AS n
+        WHERE n.state NOT IN ('PENDING', 'APPROVED')
+    LOOP
+        DELETE FROM approval_authority.open_approvals AS o
+        WHERE o.namespace = closed.namespace AND o.approval_id = closed.id;
     END LOOP;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.delete_open_approvals() IS 'Deletes closed approvals from open_approvals';
+COMMENT ON FUNCTION approval_authority.delete_open_approvals() IS
+    'Deletes closed approvals from open_approvals';
 CREATE TRIGGER approvals_closed AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.delete_open_approvals();
 
--- An approval often expires later than its next escalation would have been. Then the hint stays as it is.
+-- An approval often expires later than its next escalation would have been.
+-- Then the hint stays as it is.
 CREATE FUNCTION approval_authority.advance_wake_time() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    UPDATE approval_authority.open_approvals AS o SET wake_time = least(o.wake_time, NEW.expire_time)
+    UPDATE approval_authority.open_approvals AS o
+    SET wake_time = least(o.wake_time, NEW.expire_time)
     WHERE o.namespace = NEW.namespace AND o.approval_id = NEW.id;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.advance_wake_time() IS 'Moves the time at which the deadlines job looks at an approval';
+COMMENT ON FUNCTION approval_authority.advance_wake_time() IS
+    'Moves the time at which the deadlines job looks at an approval';
 CREATE TRIGGER approvals_expire_earlier AFTER UPDATE ON approval_authority.approvals
-    FOR EACH ROW WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
+    FOR EACH ROW
+    WHEN (NEW.state = 'APPROVED' AND NEW.expire_time < least(OLD.expire_time, OLD.escalate_time))
     EXECUTE FUNCTION approval_authority.advance_wake_time();
 
 -- Guards against an attacker who has the service's password.
@@ -1163,16 +1438,23 @@ CREATE TRIGGER approvals_final_states AFTER UPDATE ON approval_authority.approva
     FOR EACH ROW WHEN ((
         OLD.state = 'PENDING' AND NEW.state <> 'CONSUMED'
         OR NEW.verdicts = OLD.verdicts AND NEW.additional_reasons = OLD.additional_reasons AND (
-            OLD.state = 'APPROVED' AND (NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
-                OR NEW.state = 'CONSUMED' AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time)
+            OLD.state = 'APPROVED' AND (
+                NEW.state IN ('EXPIRED', 'WITHDRAWN', 'REVOKED', 'CANCELLED')
+                OR NEW.state = 'CONSUMED'
+                    AND NEW.decide_time = OLD.decide_time AND NEW.expire_time = OLD.expire_time
+            )
             OR OLD.state = 'CONSUMED' AND NEW.state = 'CONSUMED'
-                AND (OLD.result IS NULL OR OLD.result = 'UNKNOWN' AND NEW.result IN ('SUCCEEDED', 'FAILED'))
+                AND (
+                    OLD.result IS NULL
+                    OR OLD.result = 'UNKNOWN' AND NEW.result IN ('SUCCEEDED', 'FAILED')
+                )
                 AND NEW.consume_time = OLD.consume_time AND NEW.consumed_by = OLD.consumed_by
                 AND NEW.consumed_key IS NOT DISTINCT FROM OLD.consumed_key
-            OR OLD.state = 'DENIED' AND NEW.state = 'DENIED' AND NEW.cooldown_end < OLD.cooldown_end
-                AND NEW.decide_time = OLD.decide_time)
-        OR OLD.state NOT IN ('PENDING', 'APPROVED') AND NEW.state = OLD.state AND OLD.erase_time IS NULL
-            AND NEW.erase_time IS NOT NULL
+            OR OLD.state = 'DENIED' AND NEW.state = 'DENIED'
+                AND NEW.cooldown_end < OLD.cooldown_end AND NEW.decide_time = OLD.decide_time
+        )
+        OR OLD.state NOT IN ('PENDING', 'APPROVED') AND NEW.state = OLD.state
+            AND OLD.erase_time IS NULL AND NEW.erase_time IS NOT NULL
     ) IS NOT TRUE)
     EXECUTE FUNCTION approval_authority.refuse_change();
 
@@ -1180,9 +1462,11 @@ CREATE FUNCTION approval_authority.record_denial() RETURNS trigger
     LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
 AS $$
 BEGIN
-    INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
-    VALUES (NEW.namespace, coalesce(NEW.denial_hash, NEW.request_hash), NEW.id, NEW.workspace_id, NEW.action,
-        NEW.decide_time, NEW.cooldown_end);
+    INSERT INTO approval_authority.denials (
+        namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
+    VALUES (
+        NEW.namespace, coalesce(NEW.denial_hash, NEW.request_hash), NEW.id, NEW.workspace_id,
+        NEW.action, NEW.decide_time, NEW.cooldown_end);
     RETURN NULL;
 END
 $$;
@@ -1213,23 +1497,34 @@ AS $$
 DECLARE
     id_ uuid;
 BEGIN
-    SELECT n.id INTO id_ FROM new_approvals AS n WHERE (
-        SELECT e.verdicts = n.verdicts AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
-            AND e.stale_time IS NOT DISTINCT FROM n.stale_time AND e.cancellation IS NOT DISTINCT FROM n.cancellation
-            AND (n.state <> 'APPROVED' OR e.type = 'APPROVED' AND n.approvals_required <=
-                jsonb_array_length(jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")')))
+    SELECT n.id INTO id_ FROM new_approvals AS n
+    WHERE (
+        SELECT e.verdicts = n.verdicts
+            AND e.cooldown_end IS NOT DISTINCT FROM n.cooldown_end
+            AND e.stale_time IS NOT DISTINCT FROM n.stale_time
+            AND e.cancellation IS NOT DISTINCT FROM n.cancellation
+            AND (
+                n.state <> 'APPROVED'
+                OR e.type = 'APPROVED'
+                    AND n.approvals_required <= jsonb_array_length(
+                        jsonb_path_query_array(e.verdicts, '$[*] ? (@.decision == "APPROVE")'))
+            )
         FROM approval_authority.events AS e
         WHERE e.namespace = n.namespace AND e.approval_id = n.id AND e.version = n.version
-    ) IS NOT TRUE LIMIT 1;
+    ) IS NOT TRUE
+    LIMIT 1;
     IF FOUND THEN
-        RAISE EXCEPTION 'check_verdicts: approval % lacks an event with its verdicts and cooldown, or has too few verdicts', id_
+        RAISE EXCEPTION
+            'check_verdicts: approval % lacks an event with its verdicts and cooldown, '
+            'or has too few verdicts', id_
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
 COMMENT ON FUNCTION approval_authority.check_verdicts() IS
-    'Checks that the last event of a changed approval shows the same verdicts and cooldown, and that the verdicts are enough for an approval';
+    'Checks that the last event of a changed approval shows the same verdicts and cooldown, '
+    'and that the verdicts are enough for an approval';
 CREATE TRIGGER approvals_verdicts AFTER UPDATE ON approval_authority.approvals
     REFERENCING NEW TABLE AS new_approvals
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_verdicts();
@@ -1239,16 +1534,19 @@ CREATE FUNCTION approval_authority.check_reasons() RETURNS trigger
 AS $$
 BEGIN
     IF NEW.additional_reasons <> OLD.additional_reasons || (
-        SELECT coalesce(jsonb_agg(e.note ORDER BY e.version), '[]') FROM approval_authority.events AS e
-        WHERE e.namespace = NEW.namespace AND e.approval_id = NEW.id AND e.version > OLD.version AND e.version <= NEW.version
-            AND e.type = 'REASON_ADDED'
+        SELECT coalesce(jsonb_agg(e.note ORDER BY e.version), '[]')
+        FROM approval_authority.events AS e
+        WHERE e.namespace = NEW.namespace AND e.approval_id = NEW.id
+            AND e.version > OLD.version AND e.version <= NEW.version AND e.type = 'REASON_ADDED'
     ) THEN
-        RAISE EXCEPTION 'check_reasons: approval % lacks events with its reasons', NEW.id USING ERRCODE = 'insufficient_privilege';
+        RAISE EXCEPTION 'check_reasons: approval % lacks events with its reasons', NEW.id
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_reasons() IS 'Checks that events show each additional reason';
+COMMENT ON FUNCTION approval_authority.check_reasons() IS
+    'Checks that events show each additional reason';
 CREATE TRIGGER approvals_reasons AFTER UPDATE ON approval_authority.approvals
     FOR EACH ROW WHEN (OLD.state = 'PENDING' AND NEW.additional_reasons <> OLD.additional_reasons)
     EXECUTE FUNCTION approval_authority.check_reasons();
@@ -1262,37 +1560,51 @@ DECLARE
 BEGIN
     -- Two lookups for each log. NOT EXISTS can become a scan of all events. Finding the newest
     -- revision is also slower, because a backward scan reads a whole index page.
-    SELECT min(n.oldest), min(n.first) FILTER (WHERE n.last - n.first + 1 <> n.events OR (
-        SELECT e.revision FROM approval_authority.events AS e
-        WHERE e.namespace = n.namespace AND e.revision = n.first - 1
-    ) IS NULL AND (
-        SELECT l.floor_revision FROM approval_authority.logs AS l WHERE l.namespace = n.namespace
-    ) IS DISTINCT FROM n.first - 1) INTO oldest, first_ FROM (
-        SELECT n.namespace, min(n.revision) AS first, max(n.revision) AS last, count(*) AS events, min(n.event_time) AS oldest
+    SELECT min(n.oldest), min(n.first) FILTER (
+        WHERE n.last - n.first + 1 <> n.events
+            OR (
+                SELECT e.revision FROM approval_authority.events AS e
+                WHERE e.namespace = n.namespace AND e.revision = n.first - 1
+            ) IS NULL
+                AND (
+                    SELECT l.floor_revision FROM approval_authority.logs AS l
+                    WHERE l.namespace = n.namespace
+                ) IS DISTINCT FROM n.first - 1
+    )
+    INTO oldest, first_
+    FROM (
+        SELECT n.namespace, min(n.revision) AS first, max(n.revision) AS last, count(*) AS events,
+            min(n.event_time) AS oldest
         FROM new_events AS n GROUP BY n.namespace
     ) AS n;
     IF first_ IS NOT NULL THEN
-        RAISE EXCEPTION 'revision % does not continue its log', first_ USING ERRCODE = 'insufficient_privilege';
+        RAISE EXCEPTION 'revision % does not continue its log', first_
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
     -- Retention could immediately delete a backdated event. The owner is exempt, because it could
     -- drop this trigger anyway.
     IF oldest < approval_authority.clock() - interval '1 hour'
-        AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
-        RAISE EXCEPTION 'an event is more than an hour old' USING ERRCODE = 'insufficient_privilege';
+        AND NOT pg_has_role(
+            current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
+    THEN
+        RAISE EXCEPTION 'an event is more than an hour old'
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_revisions() IS 'Checks that new events continue their log without a gap, and are new';
+COMMENT ON FUNCTION approval_authority.check_revisions() IS
+    'Checks that new events continue their log without a gap, and are new';
 CREATE TRIGGER events_revisions AFTER INSERT ON approval_authority.events
     REFERENCING NEW TABLE AS new_events
     FOR EACH STATEMENT EXECUTE FUNCTION approval_authority.check_revisions();
 
 -- Planner settings.
 --
--- The service plans each statement once per connection, without its parameters. The plan must suit every namespace,
--- also a new one that grows by ten thousand rows before the next ANALYZE. So we tell the planner that all rows are in
--- one namespace, and that a lookup by any other key finds few rows.
+-- The service plans each statement once per connection, without its parameters. The plan must suit
+-- every namespace, also a new one that grows by ten thousand rows before the next ANALYZE. So we
+-- tell the planner that all rows are in one namespace, and that a lookup by any other key finds few
+-- rows.
 ALTER TABLE approval_authority.approvals
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN workspace_id SET (n_distinct = -1),
@@ -1313,8 +1625,9 @@ ALTER TABLE approval_authority.workspaces
     ALTER COLUMN namespace SET (n_distinct = 1),
     ALTER COLUMN parent_id SET (n_distinct = -1);
 
--- Statistics hold sample values, which the service can read in pg_stats. They outlast erasure and retention, and
--- ANALYZE keeps them if it finds a table empty. So columns that can hold a name, a text or an unsalted hash have none.
+-- Statistics hold sample values, which the service can read in pg_stats. They outlast erasure and
+-- retention, and ANALYZE keeps them if it finds a table empty. So columns that can hold a name, a
+-- text or an unsalted hash have none.
 -- A later migration must switch them off for its own such columns.
 DO $$
 DECLARE
@@ -1322,18 +1635,22 @@ DECLARE
 BEGIN
     FOR private IN
         SELECT c.relname, a.attname FROM pg_class AS c JOIN pg_attribute AS a ON a.attrelid = c.oid
-        WHERE c.relnamespace = 'approval_authority'::regnamespace AND c.relkind = 'r' AND c.relname <> 'schema_history'
+        WHERE c.relnamespace = 'approval_authority'::regnamespace AND c.relkind = 'r'
+            AND c.relname <> 'schema_history'
             AND a.atttypid = ANY (ARRAY['text', 'text[]', 'jsonb', 'bytea']::regtype[])
-            AND a.attname NOT IN ('namespace', 'id', 'workspace_id', 'parent_id', 'action', 'budget', 'backend', 'endpoint',
-                'state', 'type', 'cancellation')
+            AND a.attname NOT IN (
+                'namespace', 'id', 'workspace_id', 'parent_id', 'action', 'budget', 'backend',
+                'endpoint', 'state', 'type', 'cancellation')
     LOOP
-        EXECUTE format('ALTER TABLE approval_authority.%I ALTER COLUMN %I SET STATISTICS 0', private.relname, private.attname);
+        EXECUTE format('ALTER TABLE approval_authority.%I ALTER COLUMN %I SET STATISTICS 0',
+            private.relname, private.attname);
     END LOOP;
 END
 $$;
 
--- The planner knows nothing about a new table, and would scan it. So we insert sample rows, analyze them and delete them
--- again. The statistics stay until 4,000 rows have changed. The empty pages stay too, so that no table looks small.
+-- The planner knows nothing about a new table, and would scan it. So we insert sample rows, analyze
+-- them and delete them again. The statistics stay until 4,000 rows have changed. The empty pages
+-- stay too, so that no table looks small.
 --
 -- open_approvals, denials and workspaces are often empty later, too. If VACUUM found them empty,
 -- the planner would take any index that begins with the namespace, and read all of its rows to find
@@ -1342,7 +1659,8 @@ DO $$
 DECLARE
     table_ text;
 BEGIN
-    FOREACH table_ IN ARRAY ARRAY['approvals', 'open_approvals', 'denials', 'events', 'workspaces'] LOOP
+    FOREACH table_ IN ARRAY ARRAY['approvals', 'open_approvals', 'denials', 'events', 'workspaces']
+    LOOP
         EXECUTE format('ALTER TABLE approval_authority.%I SET (vacuum_truncate = off,
             autovacuum_vacuum_threshold = 4000, autovacuum_vacuum_insert_threshold = 4000,
             autovacuum_analyze_threshold = 4000)', table_);
@@ -1351,13 +1669,16 @@ END
 $$;
 
 INSERT INTO approval_authority.logs (namespace, epoch) VALUES ('sample', gen_random_uuid());
-INSERT INTO approval_authority.approvals (namespace, id, workspace_id, action, context, request_hash,
-    requested_by, on_behalf_of, reason, approvals_required, approved_ttl_ms, deny_cooldown_ms,
-    policy_digest, recent_denials, create_time, state, version, expire_time, decide_time, consume_time,
-    consumed_by, consumed_key, cooldown_end, close_time)
+INSERT INTO approval_authority.approvals (
+    namespace, id, workspace_id, action, context,
+    request_hash, requested_by, on_behalf_of, reason,
+    approvals_required, approved_ttl_ms, deny_cooldown_ms, policy_digest, recent_denials,
+    create_time, state, version, expire_time,
+    decide_time, consume_time, consumed_by, consumed_key, cooldown_end, close_time)
 SELECT 'sample', gen_random_uuid(), 'workspace-' || n % 500, 'action-' || n % 4, '{}',
-    sha256(convert_to(n::text, 'UTF8')), 'tokens:backend-' || n % 3, '', '', 1, 1, 1, '', 0, t.time, s.state, 3,
-    t.time + interval '1 hour',
+    sha256(convert_to(n::text, 'UTF8')), 'tokens:backend-' || n % 3, '', '',
+    1, 1, 1, '', 0,
+    t.time, s.state, 3, t.time + interval '1 hour',
     CASE WHEN s.state IN ('PENDING', 'EXPIRED') THEN NULL ELSE t.time END,
     CASE WHEN s.state = 'CONSUMED' THEN t.time END,
     CASE WHEN s.state = 'CONSUMED' THEN 'tokens:backend-' || n % 3 END,
@@ -1365,26 +1686,40 @@ SELECT 'sample', gen_random_uuid(), 'workspace-' || n % 500, 'action-' || n % 4,
     CASE WHEN s.state = 'DENIED' THEN t.time END,
     CASE WHEN s.state = 'EXPIRED' THEN t.time END
 FROM generate_series(1, 1000) AS n
-CROSS JOIN LATERAL (SELECT timestamptz '2026-01-01 00:00:00Z' + n * interval '1 minute' AS time) AS t
-CROSS JOIN LATERAL (SELECT CASE WHEN n % 100 < 80 THEN 'CONSUMED' WHEN n % 100 < 90 THEN 'DENIED'
-    WHEN n % 100 < 94 THEN 'EXPIRED' WHEN n % 100 < 98 THEN 'PENDING' ELSE 'APPROVED' END AS state) AS s;
-INSERT INTO approval_authority.open_approvals (namespace, approval_id, workspace_id, request_hash, requested_by, on_behalf_of,
-    action, wake_time)
-SELECT '*', a.id, a.workspace_id, a.request_hash, a.requested_by, a.on_behalf_of, a.action, a.create_time
+CROSS JOIN LATERAL (
+    SELECT timestamptz '2026-01-01 00:00:00Z' + n * interval '1 minute' AS time
+) AS t
+CROSS JOIN LATERAL (
+    SELECT CASE
+        WHEN n % 100 < 80 THEN 'CONSUMED'
+        WHEN n % 100 < 90 THEN 'DENIED'
+        WHEN n % 100 < 94 THEN 'EXPIRED'
+        WHEN n % 100 < 98 THEN 'PENDING'
+        ELSE 'APPROVED'
+    END AS state
+) AS s;
+INSERT INTO approval_authority.open_approvals (
+    namespace, approval_id, workspace_id, request_hash,
+    requested_by, on_behalf_of, action, wake_time)
+SELECT '*', a.id, a.workspace_id, a.request_hash,
+    a.requested_by, a.on_behalf_of, a.action, a.create_time
 FROM approval_authority.approvals AS a;
-INSERT INTO approval_authority.denials (namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
+INSERT INTO approval_authority.denials (
+    namespace, denial_hash, approval_id, workspace_id, action, deny_time, cooldown_end)
 SELECT '*', a.request_hash, a.id, a.workspace_id, a.action, a.create_time, a.create_time
 FROM approval_authority.approvals AS a;
-INSERT INTO approval_authority.events (namespace, revision, type, workspace_id, approval_id, version, state,
-    verdicts, expire_time, event_time, batch_id)
-SELECT a.namespace, row_number() OVER (ORDER BY a.id), 'REQUESTED', a.workspace_id, a.id, a.version, a.state, '[]',
-    a.expire_time, a.create_time, gen_random_uuid()
+INSERT INTO approval_authority.events (
+    namespace, revision, type, workspace_id, approval_id, version,
+    state, verdicts, expire_time, event_time, batch_id)
+SELECT a.namespace, row_number() OVER (ORDER BY a.id), 'REQUESTED', a.workspace_id, a.id, a.version,
+    a.state, '[]', a.expire_time, a.create_time, gen_random_uuid()
 FROM approval_authority.approvals AS a;
 INSERT INTO approval_authority.workspaces (namespace, id, parent_id, display_name)
-SELECT '*', 'workspace-' || n, CASE WHEN n > 1 THEN 'workspace-1' END, '' FROM generate_series(1, 1000) AS n;
+SELECT '*', 'workspace-' || n, CASE WHEN n > 1 THEN 'workspace-1' END, ''
+FROM generate_series(1, 1000) AS n;
 
-ANALYZE approval_authority.approvals, approval_authority.open_approvals, approval_authority.denials, approval_authority.events,
-    approval_authority.workspaces;
+ANALYZE approval_authority.approvals, approval_authority.open_approvals, approval_authority.denials,
+    approval_authority.events, approval_authority.workspaces;
 
 DELETE FROM approval_authority.events;
 DELETE FROM approval_authority.open_approvals WHERE namespace = 'sample';
@@ -1394,8 +1729,8 @@ DELETE FROM approval_authority.logs;
 -- The last guard against an attacker who has the service's password. It comes after the sample
 -- rows, which have no events.
 --
--- The tree determines who may decide, so each change of it must have an event of its own. A new name
--- and a later cutoff need none, because they allow nothing.
+-- The tree determines who may decide, so each change of it must have an event of its own. A new
+-- name and a later cutoff need none, because they allow nothing.
 CREATE FUNCTION approval_authority.check_workspace() RETURNS trigger
     LANGUAGE plpgsql SET search_path = pg_catalog, pg_temp
 AS $$
@@ -1404,29 +1739,41 @@ DECLARE
     keeps_parent boolean := NEW.parent_id IS NOT DISTINCT FROM OLD.parent_id;
     keeps_state boolean := NEW.is_deleted = coalesce(OLD.is_deleted, false);
     keeps_tags boolean := NEW.tags = coalesce(OLD.tags, '[]');
-    keeps_cutoff boolean := coalesce(NEW.replay_cutoff, '-infinity') >= coalesce(OLD.replay_cutoff, '-infinity');
+    keeps_cutoff boolean :=
+        coalesce(NEW.replay_cutoff, '-infinity') >= coalesce(OLD.replay_cutoff, '-infinity');
 BEGIN
-    IF keeps_parent AND keeps_state AND keeps_tags AND keeps_cutoff AND NEW.revision = coalesce(OLD.revision, 0)
+    IF keeps_parent AND keeps_state AND keeps_tags AND keeps_cutoff
+            AND NEW.revision = coalesce(OLD.revision, 0)
         -- The owner is exempt, because it could drop this trigger anyway.
-        OR pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
+        OR pg_has_role(
+            current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
+    THEN
         RETURN NULL;
     END IF;
-    SELECT e.type, e.workspace_id, e.parent_id, e.tags INTO event FROM approval_authority.events AS e
-    WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision AND e.revision > coalesce(OLD.revision, 0);
-    IF (event.workspace_id = NEW.id AND coalesce(event.tags, '[]') = NEW.tags AND keeps_cutoff AND CASE event.type
-        WHEN 'WORKSPACE_CREATED' THEN NOT NEW.is_deleted AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
-            AND (TG_OP = 'INSERT' OR OLD.is_deleted AND keeps_parent)
-        WHEN 'WORKSPACE_MOVED' THEN keeps_state AND keeps_tags AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
-        WHEN 'WORKSPACE_TAGS_CHANGED' THEN keeps_state AND keeps_parent
-        WHEN 'WORKSPACE_DELETED' THEN NEW.is_deleted AND keeps_parent AND keeps_tags
-    END) IS NOT TRUE THEN
+    SELECT e.type, e.workspace_id, e.parent_id, e.tags INTO event
+    FROM approval_authority.events AS e
+    WHERE e.namespace = NEW.namespace AND e.revision = NEW.revision
+        AND e.revision > coalesce(OLD.revision, 0);
+    IF (
+        event.workspace_id = NEW.id AND coalesce(event.tags, '[]') = NEW.tags AND keeps_cutoff
+        AND CASE event.type
+            WHEN 'WORKSPACE_CREATED' THEN
+                NOT NEW.is_deleted AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+                AND (TG_OP = 'INSERT' OR OLD.is_deleted AND keeps_parent)
+            WHEN 'WORKSPACE_MOVED' THEN
+                keeps_state AND keeps_tags AND event.parent_id IS NOT DISTINCT FROM NEW.parent_id
+            WHEN 'WORKSPACE_TAGS_CHANGED' THEN keeps_state AND keeps_parent
+            WHEN 'WORKSPACE_DELETED' THEN NEW.is_deleted AND keeps_parent AND keeps_tags
+        END
+    ) IS NOT TRUE THEN
         RAISE EXCEPTION 'workspace % lacks an event of its change', NEW.id
             USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_workspace() IS 'Checks that a new event records the change of a workspace';
+COMMENT ON FUNCTION approval_authority.check_workspace() IS
+    'Checks that a new event records the change of a workspace';
 CREATE CONSTRAINT TRIGGER workspaces_moves AFTER INSERT OR UPDATE ON approval_authority.workspaces
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_workspace();
@@ -1441,22 +1788,36 @@ BEGIN
         RETURN NULL;
     END IF;
     IF NEW.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
-        AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
-        RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently' USING ERRCODE = 'insufficient_privilege';
+        AND NOT pg_has_role(
+            current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
+    THEN
+        RAISE EXCEPTION 'only the schema''s owner can stop a namespace permanently'
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
-    IF TG_OP = 'UPDATE' AND NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
-        AND NOT pg_has_role(current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER') THEN
-        RAISE EXCEPTION 'only the schema''s owner can end the stop of a restore' USING ERRCODE = 'insufficient_privilege';
+    IF TG_OP = 'UPDATE'
+        AND NEW.stopped_by LIKE 'database:%' AND NEW.workspace_id = '*' AND NEW.requester IS NULL
+        AND NOT pg_has_role(
+            current_user, (SELECT c.relowner FROM pg_class AS c WHERE c.oid = TG_RELID), 'MEMBER')
+    THEN
+        RAISE EXCEPTION 'only the schema''s owner can end the stop of a restore'
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
-    SELECT e.type, e.xmin = pg_current_xact_id()::xid AS is_new INTO event FROM approval_authority.events AS e
-    WHERE e.namespace = NEW.namespace AND e.stop_id = NEW.id ORDER BY e.revision DESC LIMIT 1;
-    IF (event.is_new AND event.type = CASE WHEN NEW.resume_time IS NULL THEN 'STOPPED' ELSE 'RESUMED' END) IS NOT TRUE THEN
-        RAISE EXCEPTION 'stop % lacks an event of its change', NEW.id USING ERRCODE = 'insufficient_privilege';
+    SELECT e.type, e.xmin = pg_current_xact_id()::xid AS is_new INTO event
+    FROM approval_authority.events AS e
+    WHERE e.namespace = NEW.namespace AND e.stop_id = NEW.id
+    ORDER BY e.revision DESC LIMIT 1;
+    IF (
+        event.is_new
+        AND event.type = CASE WHEN NEW.resume_time IS NULL THEN 'STOPPED' ELSE 'RESUMED' END
+    ) IS NOT TRUE THEN
+        RAISE EXCEPTION 'stop % lacks an event of its change', NEW.id
+            USING ERRCODE = 'insufficient_privilege';
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.check_stop() IS 'Checks that an event of the same transaction records a stop that begins or ends';
+COMMENT ON FUNCTION approval_authority.check_stop() IS
+    'Checks that an event of the same transaction records a stop that begins or ends';
 CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.check_stop();
@@ -1465,7 +1826,8 @@ CREATE CONSTRAINT TRIGGER stops_changes AFTER INSERT OR UPDATE ON approval_autho
 -- it is held only during COMMIT, where a frozen server cannot keep it. A GIN index needs a
 -- bitmap scan, which the service's sessions switch off.
 CREATE FUNCTION approval_authority.record_stop_change() RETURNS trigger
-    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_bitmapscan = on
+    LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+    SET enable_bitmapscan = on
 AS $$
 DECLARE
     newest bigint;
@@ -1477,20 +1839,24 @@ BEGIN
         DELETE FROM approval_authority.stop_changes AS c WHERE c.number <= newest - 10000;
     END IF;
     IF TG_TABLE_NAME = 'stops' THEN
-        INSERT INTO approval_authority.stop_changes (number, namespace, stop_id) VALUES (newest + 1, NEW.namespace, NEW.id);
+        INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
+        VALUES (newest + 1, NEW.namespace, NEW.id);
     ELSE
         INSERT INTO approval_authority.stop_changes (number, namespace, stop_id)
         SELECT newest + row_number() OVER (), s.namespace, s.id FROM approval_authority.stops AS s
-        WHERE (s.resume_time IS NULL OR NOT s.is_swept) AND s.aliases @> ARRAY[coalesce(NEW.name, OLD.name)];
+        WHERE (s.resume_time IS NULL OR NOT s.is_swept)
+            AND s.aliases @> ARRAY[coalesce(NEW.name, OLD.name)];
     END IF;
     RETURN NULL;
 END
 $$;
-COMMENT ON FUNCTION approval_authority.record_stop_change() IS 'Appends to stop_changes, and prunes it to about 10,000 rows';
+COMMENT ON FUNCTION approval_authority.record_stop_change() IS
+    'Appends to stop_changes, and prunes it to about 10,000 rows';
 CREATE CONSTRAINT TRIGGER stops_recorded AFTER INSERT OR UPDATE ON approval_authority.stops
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();
-CREATE CONSTRAINT TRIGGER used_aliases_recorded AFTER INSERT OR DELETE ON approval_authority.used_aliases
+CREATE CONSTRAINT TRIGGER used_aliases_recorded
+    AFTER INSERT OR DELETE ON approval_authority.used_aliases
     DEFERRABLE INITIALLY DEFERRED
     FOR EACH ROW EXECUTE FUNCTION approval_authority.record_stop_change();
 

@@ -21,7 +21,8 @@ WHERE NOT EXISTS (
     WHERE u.name = n.name AND u.principal = $2 OFFSET 0)";
 
 const USERS: &str = "\
-SELECT /* users_of_aliases() */ DISTINCT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY ($1::text[])";
+SELECT /* users_of_aliases() */ DISTINCT u.principal FROM approval_authority.used_aliases AS u
+WHERE u.name = ANY ($1::text[])";
 
 impl Store {
     /// Stores the aliases of a caller in a separate task, if this server has not yet done so.

@@ -31,58 +31,74 @@ const ALL_NAMESPACES: &str = "*";
 /// than [`LEASE`] allows was written while the clock was ahead, so it is over.
 const HAS_SERVER: &str = "\
 SELECT /* endpoint_has_server() */ e.name FROM approval_authority.endpoints AS e
-WHERE e.name = $1 AND e.lease_end > approval_authority.clock() AND e.lease_end <= approval_authority.clock() + interval '1 minute'";
+WHERE e.name = $1 AND e.lease_end > approval_authority.clock()
+    AND e.lease_end <= approval_authority.clock() + interval '1 minute'";
 
 /// Takes the lease if it has expired, or by force.
 const TAKE: &str = "\
-INSERT /* take_endpoint() */ INTO approval_authority.endpoints AS e (name, holder, lease_end, create_time)
-SELECT $1, $2, c.now + $3 * interval '1 millisecond', c.now FROM (SELECT approval_authority.clock() AS now) AS c
+INSERT /* take_endpoint() */ INTO approval_authority.endpoints AS e
+    (name, holder, lease_end, create_time)
+SELECT $1, $2, c.now + $3 * interval '1 millisecond', c.now
+FROM (SELECT approval_authority.clock() AS now) AS c
 ON CONFLICT (name) DO UPDATE SET holder = excluded.holder, lease_end = excluded.lease_end
 WHERE $4 OR e.lease_end <= excluded.lease_end - $3 * interval '1 millisecond'
     OR e.lease_end > approval_authority.clock() + interval '1 minute'";
 
 /// A duration of zero ends the lease.
 const EXTEND: &str = "\
-UPDATE /* extend_lease() */ approval_authority.endpoints SET lease_end = approval_authority.clock() + $3 * interval '1 millisecond'
+UPDATE /* extend_lease() */ approval_authority.endpoints
+SET lease_end = approval_authority.clock() + $3 * interval '1 millisecond'
 WHERE name = $1 AND holder = $2";
 
 /// The logs in which an endpoint has a cursor.
 const CURSORS: &str = "\
-SELECT /* endpoint_cursors() */ c.namespace FROM approval_authority.endpoint_cursors AS c WHERE c.endpoint = $1";
+SELECT /* endpoint_cursors() */ c.namespace FROM approval_authority.endpoint_cursors AS c
+WHERE c.endpoint = $1";
 
 /// The last event of each log up to a time.
 const ENDS_AT: &str = "\
-SELECT /* log_ends_at() */ n.namespace, coalesce(e.revision, l.floor_revision, 0) AS revision, e.batch_id, coalesce(l.floor_tag, 0) AS floor_tag
-FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
+SELECT /* log_ends_at() */ n.namespace, coalesce(e.revision, l.floor_revision, 0) AS revision,
+    e.batch_id, coalesce(l.floor_tag, 0) AS floor_tag
+FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l)))
+    AS n (namespace)
 LEFT JOIN approval_authority.logs AS l ON l.namespace = n.namespace
 LEFT JOIN LATERAL (
     SELECT e.revision, e.batch_id FROM approval_authority.events AS e
-    WHERE e.namespace = n.namespace AND e.event_time <= $2 ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
+    WHERE e.namespace = n.namespace AND e.event_time <= $2
+    ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
 ) AS e ON true";
 
 /// Changes nothing if another server has taken the endpoint.
 const MOVE: &str = "\
 WITH /* set_cursors() */ held AS (
-    SELECT e.name FROM approval_authority.endpoints AS e WHERE e.name = $1 AND e.holder = $2 FOR UPDATE
+    SELECT e.name FROM approval_authority.endpoints AS e
+    WHERE e.name = $1 AND e.holder = $2 FOR UPDATE
 )
-INSERT INTO approval_authority.endpoint_cursors (endpoint, namespace, revision, tag, failures, retry_time, event_time)
+INSERT INTO approval_authority.endpoint_cursors
+    (endpoint, namespace, revision, tag, failures, retry_time, event_time)
 SELECT h.name, n.namespace, n.revision, n.tag, n.failures,
     approval_authority.clock() + n.delay * interval '1 millisecond', n.event_time
 FROM held AS h
-CROSS JOIN unnest($3::text[], $4::bigint[], $5::bigint[], $6::integer[], $7::float8[], $8::timestamptz[])
-    AS n (namespace, revision, tag, failures, delay, event_time)
-ON CONFLICT (endpoint, namespace) DO UPDATE SET revision = excluded.revision, tag = excluded.tag,
-    failures = excluded.failures, retry_time = excluded.retry_time, event_time = excluded.event_time";
+CROSS JOIN unnest(
+    $3::text[], $4::bigint[], $5::bigint[], $6::integer[], $7::float8[], $8::timestamptz[]
+) AS n (namespace, revision, tag, failures, delay, event_time)
+ON CONFLICT (endpoint, namespace) DO UPDATE
+SET revision = excluded.revision, tag = excluded.tag, failures = excluded.failures,
+    retry_time = excluded.retry_time, event_time = excluded.event_time";
 
 /// The first retries that are due. Returns no row if nothing is stuck.
 const STUCK_LOGS: &str = "\
 WITH /* stuck_logs() */ stuck AS (
     SELECT c.namespace, c.revision, c.tag, c.failures, c.retry_time, c.event_time
     FROM approval_authority.endpoint_cursors AS c
-    WHERE c.endpoint = $1 AND c.retry_time IS NOT NULL AND ($2::text[] IS NULL OR c.namespace = ANY ($2))
+    WHERE c.endpoint = $1 AND c.retry_time IS NOT NULL
+        AND ($2::text[] IS NULL OR c.namespace = ANY ($2))
 )
 SELECT o.oldest_event_time, d.namespace, d.revision, d.tag, d.failures
-FROM (SELECT min(s.event_time) AS oldest_event_time, approval_authority.clock() AS now FROM stuck AS s HAVING count(*) > 0) AS o
+FROM (
+    SELECT min(s.event_time) AS oldest_event_time, approval_authority.clock() AS now
+    FROM stuck AS s HAVING count(*) > 0
+) AS o
 LEFT JOIN LATERAL (
     SELECT s.namespace, s.revision, s.tag, s.failures FROM stuck AS s
     WHERE s.retry_time <= o.now OR s.retry_time > o.now + $3 * interval '1 millisecond'
@@ -90,17 +106,24 @@ LEFT JOIN LATERAL (
 ) AS d ON true";
 
 const CLEAR_RETRIES: &str = "\
-UPDATE /* clear_retries() */ approval_authority.endpoint_cursors SET failures = 0, retry_time = NULL, event_time = NULL
+UPDATE /* clear_retries() */ approval_authority.endpoint_cursors
+SET failures = 0, retry_time = NULL, event_time = NULL
 WHERE endpoint = $1 AND retry_time IS NOT NULL";
 
 /// The logs that don't end at an endpoint's cursor.
 const UNDELIVERED_LOGS: &str = "\
-SELECT /* logs_with_undelivered_events() */ l.namespace, coalesce(c.revision, 0) AS revision, coalesce(c.tag, 0) AS tag FROM approval_authority.endpoints AS h
-CROSS JOIN unnest(coalesce($3::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS l (namespace)
-LEFT JOIN approval_authority.endpoint_cursors AS c ON c.endpoint = h.name AND c.namespace = l.namespace
-WHERE h.name = $1 AND h.holder = $2 AND c.retry_time IS NULL AND coalesce(c.revision, 0) <> (
-    SELECT e.revision FROM approval_authority.events AS e
-    WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1)
+SELECT /* logs_with_undelivered_events() */ l.namespace, coalesce(c.revision, 0) AS revision,
+    coalesce(c.tag, 0) AS tag
+FROM approval_authority.endpoints AS h
+CROSS JOIN unnest(coalesce($3::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l)))
+    AS l (namespace)
+LEFT JOIN approval_authority.endpoint_cursors AS c
+    ON c.endpoint = h.name AND c.namespace = l.namespace
+WHERE h.name = $1 AND h.holder = $2 AND c.retry_time IS NULL
+    AND coalesce(c.revision, 0) <> (
+        SELECT e.revision FROM approval_authority.events AS e
+        WHERE e.namespace = l.namespace ORDER BY e.namespace DESC, e.revision DESC LIMIT 1
+    )
 ORDER BY l.namespace";
 
 /// One server's exclusive right to deliver to an endpoint.

@@ -79,9 +79,12 @@ pub enum UseOutcome {
 macro_rules! select_passkeys {
     ($label:literal, $rest:literal) => {
         concat!(
-            "SELECT ", $label, "
-    p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time, p.credential_id, p.credential,
-    p.register_time, p.name, p.use_time, p.remove_time, p.expire_time <= approval_authority.clock() AS is_expired
+            "SELECT ",
+            $label,
+            "
+    p.id, p.principal, p.user_handle, p.invitation_hash, p.invite_time, p.expire_time,
+    p.credential_id, p.credential, p.register_time, p.name, p.use_time, p.remove_time,
+    p.expire_time <= approval_authority.clock() AS is_expired
 FROM approval_authority.passkeys AS p ",
             $rest
         )
@@ -101,51 +104,71 @@ const LIST: &str = select_passkeys!(
 /// A new endpoint is not notified of older passkeys.
 const UNANNOUNCED: &str = select_passkeys!(
     "/* unannounced_passkey() */",
-    "WHERE p.register_time > (SELECT e.create_time FROM approval_authority.endpoints AS e WHERE e.name = $1) AND NOT EXISTS (
-    SELECT a.passkey FROM approval_authority.passkey_announcements AS a WHERE a.passkey = p.id AND a.endpoint = $1)
+    "WHERE p.register_time > (
+        SELECT e.create_time FROM approval_authority.endpoints AS e WHERE e.name = $1
+    )
+    AND NOT EXISTS (
+        SELECT a.passkey FROM approval_authority.passkey_announcements AS a
+        WHERE a.passkey = p.id AND a.endpoint = $1
+    )
 ORDER BY p.register_time LIMIT 1"
 );
 
 const MARK_ANNOUNCED: &str = "\
-INSERT /* mark_passkey_announced() */ INTO approval_authority.passkey_announcements (passkey, endpoint) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+INSERT /* mark_passkey_announced() */ INTO approval_authority.passkey_announcements
+    (passkey, endpoint)
+VALUES ($1, $2) ON CONFLICT DO NOTHING";
 
 /// A person keeps their user handle.
 const INVITE: &str = "\
-INSERT /* invite() */ INTO approval_authority.passkeys (id, principal, user_handle, invitation_hash, invite_time, expire_time)
+INSERT /* invite() */ INTO approval_authority.passkeys
+    (id, principal, user_handle, invitation_hash, invite_time, expire_time)
 SELECT $1, $2,
-    coalesce((SELECT p.user_handle FROM approval_authority.passkeys AS p WHERE p.principal = $2 LIMIT 1), gen_random_uuid()),
+    coalesce(
+        (SELECT p.user_handle FROM approval_authority.passkeys AS p WHERE p.principal = $2 LIMIT 1),
+        gen_random_uuid()
+    ),
     $3, c.now, c.now + $4 * interval '1 millisecond'
 FROM (SELECT approval_authority.clock() AS now) AS c";
 
 const REGISTER: &str = "\
-SELECT /* register_passkey() */ approval_authority.register_passkey($1, $2, $3, $4, $5) AS is_registered";
+SELECT /* register_passkey() */
+    approval_authority.register_passkey($1, $2, $3, $4, $5) AS is_registered";
 
 /// Their sessions end too, because each use of a session checks its passkey.
 const REMOVE: &str = "\
-UPDATE /* remove_passkeys() */ approval_authority.passkeys SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
+UPDATE /* remove_passkeys() */ approval_authority.passkeys
+SET remove_time = approval_authority.clock() WHERE id = ANY ($1) AND remove_time IS NULL";
 
 /// They may have been used or ended since the backup.
-const END_RESTORED_LOGINS: &str =
-    "\
-WITH /* end_restored_logins() */ ended AS (DELETE FROM approval_authority.sessions),
-    rotated AS (UPDATE approval_authority.challenge_key SET secret = uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid()))
+const END_RESTORED_LOGINS: &str = "\
+WITH /* end_restored_logins() */ ended AS (
+    DELETE FROM approval_authority.sessions
+), rotated AS (
+    UPDATE approval_authority.challenge_key
+    SET secret = uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())
+)
 UPDATE approval_authority.passkeys SET remove_time = approval_authority.clock()
 WHERE register_time IS NULL AND remove_time IS NULL";
 
 const CHALLENGE_KEY: &str = "\
-SELECT /* challenge_key() */ k.secret, approval_authority.clock() AS now FROM approval_authority.challenge_key AS k";
+SELECT /* challenge_key() */ k.secret, approval_authority.clock() AS now
+FROM approval_authority.challenge_key AS k";
 
 /// Leaves a margin, in case the clock is set back.
 const DELETE_OLD_CHALLENGES: &str = "\
-DELETE /* delete_old_challenges() */ FROM approval_authority.used_challenges WHERE expire_time < approval_authority.clock() - interval '1 day'";
+DELETE /* delete_old_challenges() */ FROM approval_authority.used_challenges
+WHERE expire_time < approval_authority.clock() - interval '1 day'";
 
 const USE_CHALLENGE: &str = "\
 INSERT /* use_challenge() */ INTO approval_authority.used_challenges (hash, expire_time)
-SELECT $1, $2::timestamptz WHERE $2::timestamptz > approval_authority.clock() ON CONFLICT DO NOTHING";
+SELECT $1, $2::timestamptz WHERE $2::timestamptz > approval_authority.clock()
+ON CONFLICT DO NOTHING";
 
 /// A counter must increase, unless it is always 0 (WebAuthn Level 3, section 6.1.1).
 const USE_PASSKEY: &str = "\
-UPDATE /* use_passkey() */ approval_authority.passkeys SET sign_count = $2, use_time = approval_authority.clock()
+UPDATE /* use_passkey() */ approval_authority.passkeys
+SET sign_count = $2, use_time = approval_authority.clock()
 WHERE id = $1 AND remove_time IS NULL AND (sign_count < $2 OR sign_count = 0)";
 
 impl Store {

@@ -13,17 +13,22 @@ use super::{Lease, Store, StoreError, client::rows::Columns, lock_mode::LockMode
 
 /// An unknown passkey counts as removed.
 const REMOVED: &str = "\
-SELECT /* removed_passkeys() */ q.id FROM unnest($1::uuid[]) AS q (id) WHERE NOT EXISTS (
-    SELECT p.id FROM approval_authority.passkeys AS p WHERE p.id = q.id AND p.remove_time IS NULL)";
+SELECT /* removed_passkeys() */ q.id FROM unnest($1::uuid[]) AS q (id)
+WHERE NOT EXISTS (
+    SELECT p.id FROM approval_authority.passkeys AS p WHERE p.id = q.id AND p.remove_time IS NULL
+)";
 
 /// It reads all events. An index would slow down every call, for a command that is rarely run.
 const EFFECTS: &str = "\
-SELECT /* passkey_effects() */ e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id, e.workspace_id, e.requester, e.event_time
+SELECT /* passkey_effects() */ e.namespace, e.type, coalesce(e.approval_id, e.stop_id) AS id,
+    e.workspace_id, e.requester, e.event_time
 FROM approval_authority.events AS e
-WHERE e.passkeys ?| $1::text[] OR e.type IN ('APPROVED', 'CONSUMED') AND e.verdicts @> ANY ($2::jsonb[])
-    AND (e.type = 'CONSUMED' OR EXISTS (
-        SELECT o.approval_id FROM approval_authority.open_approvals AS o
-        WHERE o.namespace = e.namespace AND o.approval_id = e.approval_id))
+WHERE e.passkeys ?| $1::text[]
+    OR e.type IN ('APPROVED', 'CONSUMED') AND e.verdicts @> ANY ($2::jsonb[])
+        AND (e.type = 'CONSUMED' OR EXISTS (
+            SELECT o.approval_id FROM approval_authority.open_approvals AS o
+            WHERE o.namespace = e.namespace AND o.approval_id = e.approval_id
+        ))
 ORDER BY e.event_time DESC, e.revision DESC";
 
 /// An event that a passkey, or its removal, has brought about.

@@ -25,32 +25,48 @@ const LOCK: &str = "\
 SELECT /* lock_request_groups() */ pg_advisory_xact_lock(hashtext($1), hashtext($2))";
 
 const ADD: &str = "\
-INSERT /* add_request_groups() */ INTO approval_authority.request_groups AS g (namespace, backend, key, outcome, rule, method, route, action, target,
-    names, request_count, first_time, last_time)
-SELECT $1, $2, n.key, n.outcome, n.rule, n.method, n.route, n.action, n.target, n.names, n.request_count, n.first_time, n.last_time
-FROM unnest($3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[], $10::jsonb[], $11::bigint[],
-    $12::timestamptz[], $13::timestamptz[])
-    AS n (key, outcome, rule, method, route, action, target, names, request_count, first_time, last_time)
-ON CONFLICT (namespace, backend, key) DO UPDATE SET names = excluded.names, request_count = g.request_count + excluded.request_count,
-    first_time = least(g.first_time, excluded.first_time), last_time = greatest(g.last_time, excluded.last_time)";
+INSERT /* add_request_groups() */ INTO approval_authority.request_groups AS g (
+    namespace, backend, key, outcome, rule, method, route, action, target, names, request_count,
+    first_time, last_time
+)
+SELECT $1, $2, n.key, n.outcome, n.rule, n.method, n.route, n.action, n.target, n.names,
+    n.request_count, n.first_time, n.last_time
+FROM unnest(
+    $3::bytea[], $4::text[], $5::text[], $6::text[], $7::text[], $8::text[], $9::text[],
+    $10::jsonb[], $11::bigint[], $12::timestamptz[], $13::timestamptz[]
+) AS n (
+    key, outcome, rule, method, route, action, target, names, request_count, first_time, last_time
+)
+ON CONFLICT (namespace, backend, key) DO UPDATE
+SET names = excluded.names, request_count = g.request_count + excluded.request_count,
+    first_time = least(g.first_time, excluded.first_time),
+    last_time = greatest(g.last_time, excluded.last_time)";
 
 /// Groups of gated routes stay, and otherwise the newest. That way made-up paths cannot make a
 /// route look unused, and are replaced by real requests once their sender stops.
 const EVICT: &str = "\
 DELETE /* evict_request_groups() */ FROM approval_authority.request_groups AS g
 WHERE g.namespace = $1 AND g.backend = $2 AND g.key = ANY (ARRAY(
-    SELECT o.key FROM approval_authority.request_groups AS o WHERE o.namespace = $1 AND o.backend = $2 AND o.method <> ''
-    ORDER BY o.action = '' OR o.target <> '', o.last_time DESC, o.key OFFSET $3))
-RETURNING g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count, g.first_time, g.last_time";
+    SELECT o.key FROM approval_authority.request_groups AS o
+    WHERE o.namespace = $1 AND o.backend = $2 AND o.method <> ''
+    ORDER BY o.action = '' OR o.target <> '', o.last_time DESC, o.key OFFSET $3
+))
+RETURNING g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count,
+    g.first_time, g.last_time";
 
 const LIST: &str = "\
-SELECT /* request_groups() */ g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names, g.request_count, g.first_time, g.last_time
-FROM approval_authority.request_groups AS g WHERE g.namespace = $1 AND g.backend = $2 AND g.last_time >= $3";
+SELECT /* request_groups() */ g.outcome, g.rule, g.method, g.route, g.action, g.target, g.names,
+    g.request_count, g.first_time, g.last_time
+FROM approval_authority.request_groups AS g
+WHERE g.namespace = $1 AND g.backend = $2 AND g.last_time >= $3";
 
 const DELETE_OLD: &str = "\
-DELETE /* delete_old_request_groups() */ FROM approval_authority.request_groups AS g USING (
+DELETE /* delete_old_request_groups() */ FROM approval_authority.request_groups AS g
+USING (
     SELECT o.namespace, o.backend, o.key FROM approval_authority.request_groups AS o
-    WHERE o.last_time < (SELECT approval_authority.clock() - $1::bigint * interval '1 millisecond') FOR UPDATE SKIP LOCKED) AS old
+    WHERE o.last_time < (SELECT approval_authority.clock() - $1::bigint * interval '1 millisecond')
+    FOR UPDATE SKIP LOCKED
+) AS old
 WHERE g.namespace = old.namespace AND g.backend = old.backend AND g.key = old.key";
 
 impl Store {

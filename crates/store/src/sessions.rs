@@ -42,29 +42,36 @@ pub struct Session {
 
 /// Also returns whether the last use was over a minute ago.
 const FIND: &str = "\
-SELECT /* find_session() */ s.principal, s.groups, s.alias, s.may_approve, s.login_time, s.login_for, s.passkey,
-    s.create_time + $3 * interval '1 millisecond' AS expire_time, s.use_time < c.now - interval '1 minute' AS is_stale, c.now
+SELECT /* find_session() */ s.principal, s.groups, s.alias, s.may_approve, s.login_time,
+    s.login_for, s.passkey, s.create_time + $3 * interval '1 millisecond' AS expire_time,
+    s.use_time < c.now - interval '1 minute' AS is_stale, c.now
 FROM (SELECT approval_authority.clock() AS now) AS c
 JOIN approval_authority.sessions AS s ON s.key_hash = $1
-WHERE s.use_time > c.now - $2 * interval '1 millisecond' AND s.create_time > c.now - $3 * interval '1 millisecond'
+WHERE s.use_time > c.now - $2 * interval '1 millisecond'
+    AND s.create_time > c.now - $3 * interval '1 millisecond'
     AND (s.passkey IS NULL OR EXISTS (
         SELECT p.id FROM approval_authority.passkeys AS p
-        WHERE p.id = s.passkey AND p.principal = s.principal AND p.register_time IS NOT NULL AND p.remove_time IS NULL))";
+        WHERE p.id = s.passkey AND p.principal = s.principal AND p.register_time IS NOT NULL
+            AND p.remove_time IS NULL
+    ))";
 
 const USE: &str = "\
-UPDATE /* use_session() */ approval_authority.sessions SET use_time = approval_authority.clock() WHERE key_hash = $1";
+UPDATE /* use_session() */ approval_authority.sessions SET use_time = approval_authority.clock()
+WHERE key_hash = $1";
 
 const INSERT: &str = "\
-INSERT /* begin_session() */ INTO approval_authority.sessions (key_hash, principal, groups, alias, may_approve, login_time, login_for,
-    passkey, use_time)
+INSERT /* begin_session() */ INTO approval_authority.sessions
+    (key_hash, principal, groups, alias, may_approve, login_time, login_for, passkey, use_time)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8, approval_authority.clock())";
 
 const DELETE: &str = "\
 DELETE /* end_session() */ FROM approval_authority.sessions WHERE key_hash = $1";
 
 const DELETE_EXPIRED: &str = "\
-DELETE /* delete_expired_sessions() */ FROM approval_authority.sessions AS s USING (SELECT approval_authority.clock() AS now) AS c
-WHERE s.use_time <= c.now - $1 * interval '1 millisecond' OR s.create_time <= c.now - $2 * interval '1 millisecond'";
+DELETE /* delete_expired_sessions() */ FROM approval_authority.sessions AS s
+USING (SELECT approval_authority.clock() AS now) AS c
+WHERE s.use_time <= c.now - $1 * interval '1 millisecond'
+    OR s.create_time <= c.now - $2 * interval '1 millisecond'";
 
 impl Store {
     /// The session of a key, if it has not expired, and the database's time. `is_use` resets the

@@ -31,7 +31,8 @@ WITH /* ancestors() */ RECURSIVE above (id, parent_id) AS (
     CROSS JOIN LATERAL (
         SELECT w.id, w.parent_id FROM approval_authority.workspaces AS w
         WHERE w.namespace = $1 AND w.id = a.parent_id OFFSET 0
-    ) AS w)
+    ) AS w
+)
 SELECT a.id, a.parent_id FROM above AS a WHERE a.id IS NOT NULL AND a.parent_id IS NOT NULL";
 
 /// Some workspaces and their descendants, without tombstones. All descendants of a tombstone are
@@ -48,7 +49,8 @@ WITH /* live_ids() */ RECURSIVE below (id) AS (
     CROSS JOIN LATERAL (
         SELECT w.id FROM approval_authority.workspaces AS w
         WHERE w.namespace = $1 AND w.parent_id = b.id AND NOT w.is_deleted OFFSET 0
-    ) AS w)
+    ) AS w
+)
 SELECT b.id FROM below AS b LIMIT $3";
 
 impl Store {

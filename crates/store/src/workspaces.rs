@@ -45,7 +45,8 @@ WITH /* paths() */ RECURSIVE path (ordinal, namespace, id, parent_id, tags, leng
         SELECT w.id, w.parent_id, w.tags FROM approval_authority.workspaces AS w
         WHERE w.namespace = p.namespace AND w.id = p.parent_id OFFSET 0
     ) AS w
-    WHERE p.length <= $3::bigint)
+    WHERE p.length <= $3::bigint
+)
 SELECT p.ordinal, p.id, p.tags FROM path AS p WHERE p.length > 0 ORDER BY p.ordinal, p.length";
 
 /// Walks down the tree by an index, no further than `LIMIT` asks.
@@ -57,7 +58,8 @@ WITH /* subtrees() */ RECURSIVE below (id) AS (
     CROSS JOIN LATERAL (
         SELECT w.id FROM approval_authority.workspaces AS w
         WHERE w.namespace = $1 AND w.parent_id = b.id OFFSET 0
-    ) AS w)
+    ) AS w
+)
 SELECT b.id FROM below AS b LIMIT $3";
 
 const NAMES: &str = "\
@@ -68,14 +70,17 @@ CROSS JOIN LATERAL (
 ) AS w";
 
 const LIST: &str = "\
-SELECT /* list_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
+SELECT /* list_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags
+FROM approval_authority.workspaces AS w
 WHERE w.namespace = $1 AND w.id > $2 AND NOT w.is_deleted
 ORDER BY w.namespace, w.id LIMIT $3";
 
 const LIST_THESE: &str = "\
-SELECT /* list_these_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM unnest($2::text[]) AS q (id)
+SELECT /* list_these_workspaces() */ w.namespace, w.id, w.parent_id, w.display_name, w.tags
+FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags FROM approval_authority.workspaces AS w
+    SELECT w.namespace, w.id, w.parent_id, w.display_name, w.tags
+    FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w
 ORDER BY w.id";

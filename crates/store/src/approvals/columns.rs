@@ -268,12 +268,16 @@ pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
     format!(
         "CASE WHEN a.series_hash IS NOT NULL AND {state} IN ('PENDING', 'APPROVED') THEN (
         SELECT s.last_run FROM approval_authority.series AS s
-        WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash AND ({shows_run})) END AS last_run,
+        WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash
+            AND ({shows_run})
+    ) END AS last_run,
     CASE WHEN a.series_hash IS NOT NULL AND {state} = 'PENDING' THEN (
-        SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > coalesce((
+        SELECT max(r.restore_time) FROM approval_authority.restores AS r
+        WHERE r.restore_time > coalesce((
             SELECT (s.last_run ->> 'time')::timestamptz FROM approval_authority.series AS s
             WHERE s.namespace = a.namespace AND s.series_hash = a.series_hash
-        ), '-infinity')) END AS restore_time"
+        ), '-infinity')
+    ) END AS restore_time"
     )
 }
 
@@ -281,15 +285,18 @@ pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
 /// them.
 macro_rules! text_bytes {
     () => {
-        "octet_length(a.context) + octet_length(a.reason) + octet_length(a.additional_reasons::text)"
+        "octet_length(a.context) + octet_length(a.reason)
+    + octet_length(a.additional_reasons::text)"
     };
 }
 
 /// Erases the columns of `approvals AS a` that can identify a person, except the verdicts.
 macro_rules! erased {
     () => {
-        "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL, series_hash = NULL, budget_excess = NULL,
-    requested_by = 'erased:erased', requester_alias = NULL, on_behalf_of = '', reason = '', additional_reasons = '[]', consumed_key = NULL, close_reason = NULL,
+        "context = '{}', request_hash = decode(repeat('00', 32), 'hex'), denial_hash = NULL,
+    series_hash = NULL, budget_excess = NULL, requested_by = 'erased:erased',
+    requester_alias = NULL, on_behalf_of = '', reason = '', additional_reasons = '[]',
+    consumed_key = NULL, close_reason = NULL,
     consumed_by = CASE WHEN a.consumed_by IS NOT NULL THEN 'erased:erased' END,
     closed_by = CASE WHEN a.closed_by IS NOT NULL THEN 'erased:erased' END"
     };
@@ -319,7 +326,8 @@ WITH /* update_approvals() */ updated AS (
     UPDATE approval_authority.approvals AS a SET ({columns}) = ROW ({values})
     FROM (SELECT unnest($1::text[]), unnest($2::uuid[]), unnest($3::integer[]), {arrays})
         AS n (namespace, id, version_read, {columns})
-    WHERE a.namespace = n.namespace AND a.id = n.id AND a.version = n.version_read RETURNING a.id
+    WHERE a.namespace = n.namespace AND a.id = n.id AND a.version = n.version_read
+    RETURNING a.id
 )
 SELECT 1 / (count(*) = cardinality($2::uuid[]))::integer FROM updated"
     )

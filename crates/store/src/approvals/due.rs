@@ -31,18 +31,18 @@ WHERE o.namespace <> '*' AND o.wake_time <= $2 ORDER BY o.wake_time LIMIT $1";
 /// For a backlog: one index lookup for each namespace, in random order, so that busy namespaces do
 /// not delay the others.
 const DUE_BY_NAMESPACE: &str = "\
-SELECT /* due_by_namespace() */ d.namespace, d.approval_id FROM (
-    SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()
-) AS l
+SELECT /* due_by_namespace() */ d.namespace, d.approval_id
+FROM (SELECT l.namespace FROM approval_authority.logs AS l ORDER BY random()) AS l
 CROSS JOIN LATERAL (
     SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = l.namespace AND o.wake_time <= $3 ORDER BY o.namespace, o.wake_time LIMIT $1
-) AS d LIMIT $2";
+) AS d
+LIMIT $2";
 
 /// Sets when the deadlines job looks at some approvals again.
-pub(crate) const RESCHEDULE: &str =
-    "\
-UPDATE /* reschedule() */ approval_authority.open_approvals AS o SET wake_time = least(a.expire_time, a.escalate_time)
+pub(crate) const RESCHEDULE: &str = "\
+UPDATE /* reschedule() */ approval_authority.open_approvals AS o
+SET wake_time = least(a.expire_time, a.escalate_time)
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id
 WHERE o.namespace = q.namespace AND o.approval_id = q.id";
@@ -50,8 +50,8 @@ WHERE o.namespace = q.namespace AND o.approval_id = q.id";
 /// Counts in one chunk of the open approvals of all namespaces. Returns the last row of the chunk
 /// with the chunk's totals, or nothing if the chunk is empty.
 const COUNT_PENDING: &str = "\
-SELECT /* count_pending() */ o.namespace, o.approval_id, count(*) OVER () AS open_count, count(a.create_time) OVER () AS pending_count,
-    min(a.create_time) OVER () AS oldest_time
+SELECT /* count_pending() */ o.namespace, o.approval_id, count(*) OVER () AS open_count,
+    count(a.create_time) OVER () AS pending_count, min(a.create_time) OVER () AS oldest_time
 FROM (
     SELECT o.namespace, o.approval_id FROM approval_authority.open_approvals AS o
     WHERE (o.namespace, o.approval_id) > ($1, $2) ORDER BY o.namespace, o.approval_id LIMIT $3

@@ -9,17 +9,25 @@ use crate::{Connection, client::rows::column};
 /// The lifted denials that apply to `approvals AS a`, as JSON; null if there are none. They all
 /// predate the request, so reading them needs no lock.
 pub(super) const COLUMN: &str = "CASE WHEN a.self_approval AND a.state = 'PENDING' THEN (
-    SELECT jsonb_agg(jsonb_build_object('lifted_by', l.lifted_by, 'alias', l.alias, 'end_time', l.end_time))
+    SELECT jsonb_agg(
+        jsonb_build_object('lifted_by', l.lifted_by, 'alias', l.alias, 'end_time', l.end_time)
+    )
     FROM approval_authority.lifted_denials AS l
-    WHERE l.namespace = a.namespace AND l.denial_hash = coalesce(a.denial_hash, a.request_hash) AND l.end_time > a.create_time
+    WHERE l.namespace = a.namespace AND l.denial_hash = coalesce(a.denial_hash, a.request_hash)
+        AND l.end_time > a.create_time
 ) END AS lifted_denials";
 
 pub(crate) const INSERT: &str = "\
-INSERT /* insert_lifted_denials() */ INTO approval_authority.lifted_denials (namespace, denial_hash, approval_id, lifted_by, alias, end_time)
-SELECT n.namespace, (
-    SELECT coalesce(a.denial_hash, a.request_hash) FROM approval_authority.approvals AS a WHERE a.namespace = n.namespace AND a.id = n.id
-), n.id, n.lifted_by, n.alias, n.end_time
-FROM unnest($1::text[], $2::uuid[], $3::text[], $4::text[], $5::timestamptz[]) AS n (namespace, id, lifted_by, alias, end_time)";
+INSERT /* insert_lifted_denials() */ INTO approval_authority.lifted_denials
+    (namespace, denial_hash, approval_id, lifted_by, alias, end_time)
+SELECT n.namespace,
+    (
+        SELECT coalesce(a.denial_hash, a.request_hash) FROM approval_authority.approvals AS a
+        WHERE a.namespace = n.namespace AND a.id = n.id
+    ),
+    n.id, n.lifted_by, n.alias, n.end_time
+FROM unnest($1::text[], $2::uuid[], $3::text[], $4::text[], $5::timestamptz[])
+    AS n (namespace, id, lifted_by, alias, end_time)";
 
 /// Runs `INSERT`.
 pub(crate) async fn insert(

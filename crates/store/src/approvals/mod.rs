@@ -34,12 +34,18 @@ const CHUNK_SIZE: i64 = 1_000;
 
 /// Locks in the order of the parameter.
 const LOCK_IDS: &str = "\
-SELECT /* lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
-    SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE) AS a";
+SELECT /* lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id)
+CROSS JOIN LATERAL (
+    SELECT a.id FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE
+) AS a";
 
 const TRY_LOCK_IDS: &str = "\
-SELECT /* try_lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id) CROSS JOIN LATERAL (
-    SELECT a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE SKIP LOCKED) AS a";
+SELECT /* try_lock_ids() */ a.id FROM unnest($2::uuid[]) AS q (id)
+CROSS JOIN LATERAL (
+    SELECT a.id FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = q.id FOR UPDATE SKIP LOCKED
+) AS a";
 
 /// Locks approvals without reading them. Returns whether it has locked all.
 pub(crate) async fn lock_ids(
@@ -67,7 +73,8 @@ fn lock_statement(label: &str, locking: &str) -> String {
         "\
 SELECT {label} {approval}, {lifted} FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 CROSS JOIN LATERAL (
-    SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = q.id {locking}
+    SELECT {approval} FROM approval_authority.approvals AS a
+    WHERE a.namespace = q.namespace AND a.id = q.id {locking}
 ) AS a"
     )
 }
@@ -85,20 +92,23 @@ static READ: LazyLock<String> = LazyLock::new(|| {
     let lifted = lifted_denials::COLUMN;
     format!(
         "\
-SELECT /* read_approvals() */ {approval}, {lifted}, {series_status}, CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
-    SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
-        THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
-    FROM approval_authority.events AS e WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
-) END AS follow_up
+SELECT /* read_approvals() */ {approval}, {lifted}, {series_status},
+    CASE WHEN a.result IS NOT NULL OR a.state = 'DENIED' THEN (
+        SELECT CASE WHEN e.type IN ('RESULT_REPORTED', 'DENIAL_LIFTED')
+            THEN jsonb_build_object('actor', e.actor, 'time', e.event_time, 'note', e.note) END
+        FROM approval_authority.events AS e
+        WHERE e.namespace = a.namespace AND e.approval_id = a.id AND e.version = a.version
+    ) END AS follow_up
 FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
 JOIN approval_authority.approvals AS a ON a.namespace = q.namespace AND a.id = q.id"
     )
 });
 
 /// A chunk of the open approvals, and whether each has one of some verdicts.
-const APPROVED_BY: &str =
-    "\
-SELECT /* open_with_verdict() */ o.approval_id, a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match FROM (
+const APPROVED_BY: &str = "\
+SELECT /* open_with_verdict() */ o.approval_id,
+    a.state = ANY($5::text[]) AND a.verdicts @> ANY($4::jsonb[]) AS is_match
+FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
 ) AS o

@@ -22,13 +22,20 @@ use crate::{
 macro_rules! listed {
     ($with_names:literal) => {
         concat!(
-            "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, ",
- columns::text_bytes!(),
- " AS text_bytes, CASE WHEN ",
+            "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time,
+    a.consume_time, ",
+            columns::text_bytes!(),
+            " AS text_bytes, CASE WHEN ",
             $with_names,
-            " THEN concat_ws(chr(10), a.requested_by, a.requester_alias, a.on_behalf_of, a.closed_by, (
-        SELECT string_agg(concat_ws(chr(10), v.verdict ->> 'approver', v.verdict ->> 'alias'), chr(10)) FROM jsonb_array_elements(a.verdicts) AS v (verdict)
-    )) ELSE '' END AS names"
+            " THEN concat_ws(
+        chr(10), a.requested_by, a.requester_alias, a.on_behalf_of, a.closed_by,
+        (
+            SELECT string_agg(
+                concat_ws(chr(10), v.verdict ->> 'approver', v.verdict ->> 'alias'), chr(10)
+            )
+            FROM jsonb_array_elements(a.verdicts) AS v (verdict)
+        )
+    ) ELSE '' END AS names"
         )
     };
 }
@@ -43,14 +50,18 @@ WHERE a.namespace = $1 AND a.id < $2 AND a.id >= $5 ORDER BY a.namespace DESC, a
 
 const OF_OPEN: &str = concat!(
     "\
-SELECT /* newest_open_approvals() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT /* newest_open_approvals() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
+    a.create_time, a.consume_time, a.text_bytes, a.names
+FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5 ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
+    WHERE o.namespace = $1 AND o.approval_id < $2 AND o.approval_id >= $5
+    ORDER BY o.namespace DESC, o.approval_id DESC LIMIT $3
 ) AS o
 CROSS JOIN LATERAL (
     SELECT ",
     listed!("$4"),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
+    " FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
 ) AS a
 ORDER BY a.id DESC"
 );
@@ -59,7 +70,9 @@ ORDER BY a.id DESC"
 /// `max_pending` keeps them few.
 const OPEN_OF_WORKSPACES: &str = concat!(
     "\
-SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.action, a.state,
+    a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names
+FROM (
     SELECT o.approval_id FROM unnest($4::text[]) AS w (workspace_id)
     CROSS JOIN LATERAL (
         SELECT o.approval_id FROM approval_authority.open_approvals AS o
@@ -70,7 +83,8 @@ SELECT /* newest_open_approvals_of_workspaces() */ a.id, a.workspace_id, a.actio
 CROSS JOIN LATERAL (
     SELECT ",
     listed!("$5"),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
+    " FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = o.approval_id OFFSET 0
 ) AS a
 ORDER BY a.id DESC"
 );
@@ -89,9 +103,13 @@ WITH /* newest_approvals_of_workspaces() */ heads AS MATERIALIZED (
     ) AS c
     ORDER BY c.id DESC LIMIT $3
 ), oldest AS MATERIALIZED (
-    SELECT greatest((SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $3 - 1 LIMIT 1), $6::uuid) AS id
+    SELECT greatest(
+        (SELECT h.id FROM heads AS h ORDER BY h.id DESC OFFSET $3 - 1 LIMIT 1), $6::uuid
+    ) AS id
 )
-SELECT c.id, c.workspace_id, c.action, c.state, c.on_behalf_of, c.create_time, c.consume_time, c.text_bytes, c.names FROM heads AS h
+SELECT c.id, c.workspace_id, c.action, c.state, c.on_behalf_of, c.create_time, c.consume_time,
+    c.text_bytes, c.names
+FROM heads AS h
 CROSS JOIN oldest AS o
 CROSS JOIN LATERAL (
     SELECT ",
@@ -106,18 +124,23 @@ ORDER BY c.id DESC LIMIT $3"
 /// This scans the index entry of each run in the period, but reads no other table for them.
 const RAN_IN: &str = concat!(
     "\
-SELECT /* newest_that_ran() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time, a.consume_time, a.text_bytes, a.names FROM (
+SELECT /* newest_that_ran() */ a.id, a.workspace_id, a.action, a.state, a.on_behalf_of,
+    a.create_time, a.consume_time, a.text_bytes, a.names
+FROM (
     SELECT e.approval_id FROM (
         SELECT e.approval_id FROM approval_authority.events AS e
-        WHERE e.namespace = $1 AND e.type = 'CONSUMED' AND e.consume_time >= coalesce($5::timestamptz, '-infinity')
+        WHERE e.namespace = $1 AND e.type = 'CONSUMED'
+            AND e.consume_time >= coalesce($5::timestamptz, '-infinity')
             AND e.consume_time < coalesce($6::timestamptz, 'infinity') AND e.approval_id < $2
         ORDER BY e.namespace, e.consume_time OFFSET 0
-    ) AS e ORDER BY e.approval_id DESC LIMIT $3
+    ) AS e
+    ORDER BY e.approval_id DESC LIMIT $3
 ) AS e
 CROSS JOIN LATERAL (
     SELECT ",
     listed!("$4"),
-    " FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = e.approval_id OFFSET 0
+    " FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = e.approval_id OFFSET 0
 ) AS a
 ORDER BY a.id DESC"
 );

@@ -28,10 +28,13 @@ const CHUNK_SIZE: i64 = 1_000;
 /// Events record which ancestors an approval was escalated to. The first event is always addressed
 /// to its own workspace.
 const PENDING: &str = "\
-SELECT /* pending_approvals() */ a.id, a.state = 'PENDING' AS is_pending, a.workspace_id, a.requested_by, CASE WHEN $4 AND a.version > 1 THEN ARRAY(
-    SELECT e.workspace_id FROM approval_authority.events AS e
-    WHERE e.namespace = $1 AND e.approval_id = a.id
-    ORDER BY e.namespace, e.approval_id, e.version) ELSE '{}' END AS addressed_to
+SELECT /* pending_approvals() */ a.id, a.state = 'PENDING' AS is_pending, a.workspace_id,
+    a.requested_by,
+    CASE WHEN $4 AND a.version > 1 THEN ARRAY(
+        SELECT e.workspace_id FROM approval_authority.events AS e
+        WHERE e.namespace = $1 AND e.approval_id = a.id
+        ORDER BY e.namespace, e.approval_id, e.version
+    ) ELSE '{}' END AS addressed_to
 FROM (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.approval_id > $2 ORDER BY o.namespace, o.approval_id LIMIT $3
@@ -54,7 +57,8 @@ static AS_OF: LazyLock<String> = LazyLock::new(|| {
 SELECT /* approvals_as_of() */ {approval_after_event}
 FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
 CROSS JOIN LATERAL (
-    SELECT {beside_event} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
+    SELECT {beside_event} FROM approval_authority.approvals AS a
+    WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
 ) AS a
 CROSS JOIN LATERAL (
     SELECT e.event_time, e.actor, e.note, {copied}
@@ -91,10 +95,12 @@ WITH /* namespaces_with_pending() */ RECURSIVE found (namespace) AS (
         SELECT o.namespace FROM approval_authority.open_approvals AS o
         CROSS JOIN LATERAL (
             SELECT a.state FROM approval_authority.approvals AS a
-            WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING' OFFSET 0
+            WHERE a.namespace = o.namespace AND a.id = o.approval_id AND a.state = 'PENDING'
+            OFFSET 0
         ) AS a
         WHERE o.namespace > f.namespace ORDER BY o.namespace, o.approval_id LIMIT 1
-    ) AS n)
+    ) AS n
+)
 SELECT f.namespace FROM found AS f WHERE f.namespace <> '*' LIMIT $1";
 
 impl Store {

@@ -18,36 +18,50 @@ use crate::{
 
 /// The earlier runs of each operation, with an approval or on a budget.
 const EARLIER_RUNS: &str = "\
-SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result, (
+SELECT /* earlier_runs() */ q.ordinal, r.run_time, r.result,
+    (
         SELECT count(*)::integer FROM (
             SELECT a.id FROM approval_authority.approvals AS a
             WHERE a.request_hash = q.request_hash AND a.namespace = $1
                 AND a.consume_time > (SELECT approval_authority.clock() - interval '24 hours')
             ORDER BY a.consume_time DESC LIMIT 100
-        ) AS recent) AS recent_count, (
+        ) AS recent
+    ) AS recent_count,
+    (
         SELECT max(c.close_time) FROM (
             SELECT a.close_time FROM approval_authority.approvals AS a
-            WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.cancellation = '{\"cause\": \"RESTORE\"}'
-        ) AS c WHERE c.close_time > coalesce(r.run_time, '-infinity')) AS restore_time
+            WHERE a.request_hash = q.request_hash AND a.namespace = $1
+                AND a.cancellation = '{\"cause\": \"RESTORE\"}'
+        ) AS c
+        WHERE c.close_time > coalesce(r.run_time, '-infinity')
+    ) AS restore_time
 FROM unnest($2::bytea[]) WITH ORDINALITY AS q (request_hash, ordinal)
 LEFT JOIN LATERAL (
-    (SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
+    (
+        SELECT a.consume_time AS run_time, a.result FROM approval_authority.approvals AS a
         WHERE a.request_hash = q.request_hash AND a.namespace = $1 AND a.consume_time IS NOT NULL
-        ORDER BY a.consume_time DESC LIMIT 1)
+        ORDER BY a.consume_time DESC LIMIT 1
+    )
     UNION ALL
-    (SELECT u.use_time, NULL FROM approval_authority.budget_uses AS u
-        WHERE u.request_hash = q.request_hash AND u.namespace = $1 ORDER BY u.use_time DESC LIMIT 1)
+    (
+        SELECT u.use_time, NULL FROM approval_authority.budget_uses AS u
+        WHERE u.request_hash = q.request_hash AND u.namespace = $1 ORDER BY u.use_time DESC LIMIT 1
+    )
     ORDER BY run_time DESC LIMIT 1
 ) AS r ON true";
 
 /// The last approval of an action in a workspace, whether or not it was used. `max_pending` keeps
 /// the open approvals of a workspace few.
 const LAST_APPROVED: &str = "\
-(SELECT /* last_approved_before() */ a.id FROM approval_authority.approvals AS a
-    WHERE a.workspace_id = $2 AND a.action = $3 AND a.namespace = $1 AND a.id < $4 AND a.consumed_by IS NOT NULL
-    ORDER BY a.id DESC LIMIT 1)
+(
+    SELECT /* last_approved_before() */ a.id FROM approval_authority.approvals AS a
+    WHERE a.workspace_id = $2 AND a.action = $3 AND a.namespace = $1 AND a.id < $4
+        AND a.consumed_by IS NOT NULL
+    ORDER BY a.id DESC LIMIT 1
+)
 UNION ALL
-(SELECT a.id FROM (
+(
+    SELECT a.id FROM (
         SELECT o.approval_id, o.action FROM approval_authority.open_approvals AS o
         WHERE o.namespace = $1 AND o.workspace_id = $2 OFFSET 0
     ) AS o
@@ -55,7 +69,8 @@ UNION ALL
         SELECT a.id FROM approval_authority.approvals AS a
         WHERE a.namespace = $1 AND a.id = o.approval_id AND a.state = 'APPROVED' OFFSET 0
     ) AS a
-    WHERE o.action = $3 AND o.approval_id < $4)
+    WHERE o.action = $3 AND o.approval_id < $4
+)
 ORDER BY id DESC LIMIT 1";
 
 /// A requester's previous request for an action in a workspace. It stops at the first match. No

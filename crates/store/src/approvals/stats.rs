@@ -34,17 +34,28 @@ const MAX_ROWS: usize = 1_000_000;
 /// Approvals and budget uses, newest first. A budget use has no state. Its action is in its event,
 /// and null once retention has deleted that.
 const CHUNK: &str = "\
-SELECT /* stats() */ r.id, r.workspace_id, r.time, coalesce(r.action, (
-        SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = r.revision
-    )) AS action, r.state, r.decide_time, r.result
-FROM ((
-        SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision, a.state, a.decide_time, a.result
+SELECT /* stats() */ r.id, r.workspace_id, r.time,
+    coalesce(r.action, (
+        SELECT e.budget_use ->> 'action' FROM approval_authority.events AS e
+        WHERE e.namespace = $1 AND e.revision = r.revision
+    )) AS action,
+    r.state, r.decide_time, r.result
+FROM (
+    (
+        SELECT a.id, a.workspace_id, a.create_time AS time, a.action, NULL::bigint AS revision,
+            a.state, a.decide_time, a.result
         FROM approval_authority.approvals AS a
-        WHERE a.namespace = $1 AND a.id >= $2 AND a.id < $3 ORDER BY a.namespace DESC, a.id DESC LIMIT $4
-    ) UNION ALL (
-        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL FROM approval_authority.budget_uses AS u
-        WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3 ORDER BY u.namespace DESC, u.id DESC LIMIT $4
-    ) ORDER BY id DESC LIMIT $4
+        WHERE a.namespace = $1 AND a.id >= $2 AND a.id < $3
+        ORDER BY a.namespace DESC, a.id DESC LIMIT $4
+    )
+    UNION ALL
+    (
+        SELECT u.id, u.workspace_id, u.use_time, NULL, u.revision, NULL, NULL, NULL
+        FROM approval_authority.budget_uses AS u
+        WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3
+        ORDER BY u.namespace DESC, u.id DESC LIMIT $4
+    )
+    ORDER BY id DESC LIMIT $4
 ) AS r
 ORDER BY r.id DESC";
 

@@ -22,15 +22,20 @@ use crate::{
 macro_rules! listed_uses {
     ($label:literal, $uses:literal) => {
         concat!(
-            "SELECT ", $label, "
-    u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state, e.event_time AS create_time, e.event_time AS consume_time,
-    octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes, coalesce(e.requester, '') AS on_behalf_of,
+            "SELECT ",
+            $label,
+            "
+    u.id, e.workspace_id, e.budget_use ->> 'action' AS action, NULL::text AS state,
+    e.event_time AS create_time, e.event_time AS consume_time,
+    octet_length(e.budget_use ->> 'context') + coalesce(octet_length(e.note), 0) AS text_bytes,
+    coalesce(e.requester, '') AS on_behalf_of,
     CASE WHEN $5 THEN concat_ws(chr(10), e.actor, e.requester) ELSE '' END AS names
 FROM (",
             $uses,
             ") AS u
 CROSS JOIN LATERAL (
-    SELECT e.workspace_id, e.budget_use, e.event_time, e.note, e.actor, e.requester FROM approval_authority.events AS e
+    SELECT e.workspace_id, e.budget_use, e.event_time, e.note, e.actor, e.requester
+    FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
 ) AS e
 ORDER BY u.id DESC"
@@ -41,7 +46,8 @@ ORDER BY u.id DESC"
 const OF_ALL: &str = listed_uses!(
     "/* newest_uses() */",
     "SELECT u.id, u.revision FROM approval_authority.budget_uses AS u
-    WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3 ORDER BY u.namespace DESC, u.id DESC LIMIT $4"
+    WHERE u.namespace = $1 AND u.id >= $2 AND u.id < $3
+    ORDER BY u.namespace DESC, u.id DESC LIMIT $4"
 );
 
 const OF_WORKSPACES: &str = listed_uses!(
@@ -59,10 +65,12 @@ const READ: &str = "\
 SELECT /* read_uses() */ e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
 FROM unnest($2::uuid[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = q.id OFFSET 0
+    SELECT u.revision FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = $1 AND u.id = q.id OFFSET 0
 ) AS u
 CROSS JOIN LATERAL (
-    SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use FROM approval_authority.events AS e
+    SELECT e.workspace_id, e.actor, e.requester, e.note, e.event_time, e.budget_use
+    FROM approval_authority.events AS e
     WHERE e.namespace = $1 AND e.revision = u.revision OFFSET 0
 ) AS e
 ORDER BY q.id DESC";

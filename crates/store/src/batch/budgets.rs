@@ -20,33 +20,47 @@ use crate::{
 /// the first and the last use in the window. Uses from the future also count, because after a
 /// failover, the clock can be behind.
 const USAGES: &str = "\
-SELECT /* usages() */ coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
+SELECT /* usages() */
+    coalesce(newest.total_amount - oldest.total_amount + oldest.amount, 0)::text AS sum,
     coalesce(newest.total_calls - oldest.total_calls + 1, 0)::integer AS calls, oldest.use_time,
-    (SELECT max(r.restore_time) FROM approval_authority.restores AS r WHERE r.restore_time > w.begin_time AND NOT r.budgets_released) AS restore_time
-FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[]) WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
-CROSS JOIN LATERAL (SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time) AS w
+    (
+        SELECT max(r.restore_time) FROM approval_authority.restores AS r
+        WHERE r.restore_time > w.begin_time AND NOT r.budgets_released
+    ) AS restore_time
+FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[])
+    WITH ORDINALITY AS q (namespace, principal, budget, within_ms, ordinal)
+CROSS JOIN LATERAL (
+    SELECT $5::timestamptz - q.within_ms * interval '1 millisecond' AS begin_time
+) AS w
 LEFT JOIN LATERAL (
-    SELECT u.total_amount, u.total_calls, u.amount, u.use_time FROM approval_authority.budget_uses AS u
-    WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal AND u.use_time > w.begin_time
+    SELECT u.total_amount, u.total_calls, u.amount, u.use_time
+    FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal
+        AND u.use_time > w.begin_time
     ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision LIMIT 1
 ) AS oldest ON true
 LEFT JOIN LATERAL (
     SELECT u.total_amount, u.total_calls FROM approval_authority.budget_uses AS u
     WHERE u.namespace = q.namespace AND u.budget = q.budget AND u.principal = q.principal
-    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC LIMIT 1
+    ORDER BY u.namespace DESC, u.budget DESC, u.principal DESC, u.use_time DESC, u.revision DESC
+    LIMIT 1
 ) AS newest ON true
 ORDER BY q.ordinal";
 
 /// Ends the blocks of operations that have consumed an approval.
 pub(super) const END_BLOCKS: &str = "\
-DELETE /* end_budget_blocks() */ FROM approval_authority.budget_blocks AS b USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
+DELETE /* end_budget_blocks() */ FROM approval_authority.budget_blocks AS b
+USING unnest($1::text[], $2::bytea[]) AS n (namespace, denial_hash)
 WHERE b.namespace = n.namespace AND b.denial_hash = n.denial_hash";
 
 /// Never shortens a block.
 pub(super) const START_BLOCKS: &str = "\
-INSERT /* start_budget_blocks() */ INTO approval_authority.budget_blocks AS b (namespace, denial_hash, start_time)
-SELECT n.namespace, n.denial_hash, n.start_time FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
-ON CONFLICT (namespace, denial_hash) DO UPDATE SET start_time = greatest(b.start_time, excluded.start_time)";
+INSERT /* start_budget_blocks() */ INTO approval_authority.budget_blocks AS b
+    (namespace, denial_hash, start_time)
+SELECT n.namespace, n.denial_hash, n.start_time
+FROM unnest($1::text[], $2::bytea[], $3::timestamptz[]) AS n (namespace, denial_hash, start_time)
+ON CONFLICT (namespace, denial_hash) DO UPDATE
+SET start_time = greatest(b.start_time, excluded.start_time)";
 
 /// Identifies one running total.
 type Account<'a> = (&'a Namespace, &'a Principal, &'a Budget);

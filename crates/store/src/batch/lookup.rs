@@ -34,39 +34,57 @@ pub(super) static LOOKUP: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
         "\
-SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now, current_setting('synchronous_standby_names') <> '' AS has_standby,
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops,
+SELECT /* look_up() */ q.ordinal, f.part, approval_authority.clock() AS now,
+    current_setting('synchronous_standby_names') <> '' AS has_standby,
+    EXISTS (
+        SELECT s.id FROM approval_authority.stops AS s
+        WHERE s.namespace = q.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
+    ) AS has_stops,
     f.time, f.is_same_operation, {approval}
-FROM unnest($1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[])
-    WITH ORDINALITY AS q (namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named, ordinal)
+FROM unnest(
+    $1::text[], $2::text[], $3::bytea[], $4::text[], $5::text[], $6::text[], $7::bytea[], $8::uuid[]
+) WITH ORDINALITY AS q (
+    namespace, workspace_id, request_hash, requested_by, on_behalf_of, key, denial_hash, named,
+    ordinal
+)
 CROSS JOIN LATERAL (
-    SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time, NULL::boolean AS is_same_operation
+    SELECT 'open' AS part, o.approval_id AS id, NULL::timestamptz AS time,
+        NULL::boolean AS is_same_operation
     FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id AND o.request_hash = q.request_hash
-        AND o.requested_by = q.requested_by AND o.on_behalf_of = q.on_behalf_of
+    WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
+        AND o.request_hash = q.request_hash AND o.requested_by = q.requested_by
+        AND o.on_behalf_of = q.on_behalf_of
     UNION ALL
-    (SELECT 'denial', d.approval_id, NULL, NULL FROM approval_authority.denials AS d
+    (
+        SELECT 'denial', d.approval_id, NULL, NULL FROM approval_authority.denials AS d
         WHERE d.namespace = q.namespace AND d.denial_hash = q.denial_hash
-        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1)
+        ORDER BY d.namespace DESC, d.denial_hash DESC, d.cooldown_end DESC LIMIT 1
+    )
     UNION ALL
     SELECT 'key', k.id, NULL, NULL FROM approval_authority.approvals AS k
-    WHERE q.key IS NOT NULL AND k.namespace = q.namespace AND k.requested_by = q.requested_by AND k.consumed_key = q.key
+    WHERE q.key IS NOT NULL AND k.namespace = q.namespace AND k.requested_by = q.requested_by
+        AND k.consumed_key = q.key
     UNION ALL
     SELECT 'named', q.named, NULL, NULL WHERE q.named IS NOT NULL
     UNION ALL
-    SELECT 'use', NULL, u.use_time, u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
+    SELECT 'use', NULL, u.use_time,
+        u.request_hash = q.request_hash AND coalesce(u.on_behalf_of, '') = q.on_behalf_of
     FROM approval_authority.budget_uses AS u
-    WHERE q.key IS NOT NULL AND u.namespace = q.namespace AND u.principal = q.requested_by AND u.key = q.key
+    WHERE q.key IS NOT NULL AND u.namespace = q.namespace AND u.principal = q.requested_by
+        AND u.key = q.key
     UNION ALL
     SELECT 'block', NULL, b.start_time, NULL FROM approval_authority.budget_blocks AS b
     WHERE b.namespace = q.namespace AND b.denial_hash = q.denial_hash
     UNION ALL
-    SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'cutoff' END, NULL, coalesce(w.replay_cutoff, 'epoch'), NULL
+    SELECT CASE WHEN w.is_deleted THEN 'deleted' ELSE 'cutoff' END, NULL,
+        coalesce(w.replay_cutoff, 'epoch'), NULL
     FROM approval_authority.workspaces AS w
-    WHERE w.namespace = q.namespace AND w.id = q.workspace_id AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
+    WHERE w.namespace = q.namespace AND w.id = q.workspace_id
+        AND (w.is_deleted OR w.replay_cutoff IS NOT NULL)
 ) AS f
 LEFT JOIN LATERAL (
-    SELECT {approval} FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
+    SELECT {approval} FROM approval_authority.approvals AS a
+    WHERE a.namespace = q.namespace AND a.id = f.id OFFSET 0
 ) AS a ON true
 WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
     )
@@ -79,42 +97,56 @@ WHERE a.id IS NOT NULL OR f.time IS NOT NULL"
 /// The states are read only if so many approvals are open that the limit may be reached. For an
 /// unlisted action, `listed` has the names of the listed ones, separated by spaces.
 pub(super) const REQUEST_COUNTS: &str = "\
-SELECT /* request_counts() */ q.ordinal, (
-        SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = q.workspace_id
-    ) AS parent_id, (
+SELECT /* request_counts() */ q.ordinal,
+    (
+        SELECT w.parent_id FROM approval_authority.workspaces AS w
+        WHERE w.namespace = q.namespace AND w.id = q.workspace_id
+    ) AS parent_id,
+    (
         SELECT CASE WHEN open.count < q.few THEN open.count ELSE (
             SELECT count(*) FROM (
                 SELECT p.state FROM approval_authority.open_approvals AS o
                 CROSS JOIN LATERAL (
                     SELECT p.state FROM approval_authority.approvals AS p
-                    WHERE p.namespace = o.namespace AND p.id = o.approval_id AND p.state = 'PENDING' AND p.expire_time > i.now OFFSET 0
+                    WHERE p.namespace = o.namespace AND p.id = o.approval_id AND p.state = 'PENDING'
+                        AND p.expire_time > i.now
+                    OFFSET 0
                 ) AS p
                 WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
-                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
-                LIMIT q.max_pending) AS counted
-        ) END FROM (
+                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action
+                        ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
+                LIMIT q.max_pending
+            ) AS counted
+        ) END
+        FROM (
             SELECT count(*) AS count FROM (
                 SELECT o.namespace FROM approval_authority.open_approvals AS o
                 WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
-                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
-                LIMIT q.few) AS counted
+                    AND CASE WHEN q.listed IS NULL THEN o.action = q.action
+                        ELSE o.action <> ALL (string_to_array(q.listed, ' ')) END
+                LIMIT q.few
+            ) AS counted
         ) AS open
-    ) AS pending, (
+    ) AS pending,
+    (
         SELECT count(*) FROM (
             SELECT d.approval_id FROM approval_authority.denials AS d
-            WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id AND d.action = q.action
-                AND d.deny_time > i.now - interval '24 hours' LIMIT 1000) AS counted
+            WHERE d.namespace = q.namespace AND d.workspace_id = q.workspace_id
+                AND d.action = q.action AND d.deny_time > i.now - interval '24 hours'
+            LIMIT 1000
+        ) AS counted
     ) AS recent_denials
 FROM (SELECT approval_authority.clock() AS now) AS i
-CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[]) WITH ORDINALITY
-    AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
+CROSS JOIN unnest($1::text[], $2::text[], $3::text[], $4::bigint[], $5::bigint[], $6::text[])
+    WITH ORDINALITY AS q (namespace, workspace_id, action, max_pending, few, listed, ordinal)";
 
 /// The denial that cancelled a duplicate.
 static DENIAL: LazyLock<String> = LazyLock::new(|| {
     let approval = columns::all();
     format!(
         "\
-SELECT /* add_denials_of_named() */ {approval} FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2"
+SELECT /* add_denials_of_named() */ {approval} FROM approval_authority.approvals AS a
+WHERE a.namespace = $1 AND a.id = $2"
     )
 });
 

@@ -13,14 +13,18 @@ use crate::{Lease, StoreError, approvals, client::rows::column};
 /// three hashes. A denial hash is stored only if it differs from the request hash.
 const RELATED: &str = "\
 SELECT /* related_approvals() */ q.namespace, o.approval_id
-FROM unnest($1::text[], $2::text[], $3::bytea[], $4::bytea[], $5::bytea[]) AS q (namespace, workspace_id, request_hash, denial_hash, series_hash)
+FROM unnest($1::text[], $2::text[], $3::bytea[], $4::bytea[], $5::bytea[])
+    AS q (namespace, workspace_id, request_hash, denial_hash, series_hash)
 CROSS JOIN LATERAL (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
-    WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id AND o.request_hash = q.request_hash
+    WHERE o.namespace = q.namespace AND o.workspace_id = q.workspace_id
+        AND o.request_hash = q.request_hash
     UNION ALL
-    SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = q.namespace AND o.denial_hash = q.denial_hash
+    SELECT o.approval_id FROM approval_authority.open_approvals AS o
+    WHERE o.namespace = q.namespace AND o.denial_hash = q.denial_hash
     UNION ALL
-    SELECT o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = q.namespace AND o.series_hash = q.series_hash
+    SELECT o.approval_id FROM approval_authority.open_approvals AS o
+    WHERE o.namespace = q.namespace AND o.series_hash = q.series_hash
     OFFSET 0
 ) AS o";
 

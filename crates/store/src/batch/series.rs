@@ -19,12 +19,20 @@ use crate::{
 
 /// Returns a row for each operation.
 const READ: &str = "\
-SELECT /* read_series() */ (SELECT s.last_run FROM approval_authority.series AS s WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash) AS last_run,
+SELECT /* read_series() */
+    (
+        SELECT s.last_run FROM approval_authority.series AS s
+        WHERE s.namespace = q.namespace AND s.series_hash = q.series_hash
+    ) AS last_run,
     f.request_time, f.request_hash, f.preceding_run, f.update_time
-FROM unnest($1::text[], $2::bytea[], $3::bytea[]) WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
+FROM unnest($1::text[], $2::bytea[], $3::bytea[])
+    WITH ORDINALITY AS q (namespace, series_hash, denial_hash, ordinal)
 LEFT JOIN LATERAL (
-    SELECT f.request_time, f.request_hash, f.preceding_run, f.update_time FROM approval_authority.first_requests AS f
-    WHERE f.namespace = q.namespace AND f.series_hash = q.series_hash AND f.denial_hash = q.denial_hash OFFSET 0
+    SELECT f.request_time, f.request_hash, f.preceding_run, f.update_time
+    FROM approval_authority.first_requests AS f
+    WHERE f.namespace = q.namespace AND f.series_hash = q.series_hash
+        AND f.denial_hash = q.denial_hash
+    OFFSET 0
 ) AS f ON true
 ORDER BY q.ordinal";
 
@@ -35,21 +43,30 @@ WITH /* write_series() */ runs AS (
     INSERT INTO approval_authority.series (namespace, series_hash, last_run, run_time)
     SELECT n.namespace, n.series_hash, n.last_run, (n.last_run ->> 'time')::timestamptz
     FROM unnest($1::text[], $2::bytea[], $3::jsonb[]) AS n (namespace, series_hash, last_run)
-    ON CONFLICT (namespace, series_hash) DO UPDATE SET last_run = excluded.last_run, run_time = excluded.run_time
+    ON CONFLICT (namespace, series_hash) DO UPDATE
+    SET last_run = excluded.last_run, run_time = excluded.run_time
 ), changed AS (
-    SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.request_hash, n.preceding_run, n.update_time
-    FROM unnest($4::text[], $5::bytea[], $6::bytea[], $7::timestamptz[], $8::bytea[], $9::timestamptz[], $10::timestamptz[])
-        AS n (namespace, series_hash, denial_hash, request_time, request_hash, preceding_run, update_time)
+    SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.request_hash,
+        n.preceding_run, n.update_time
+    FROM unnest(
+        $4::text[], $5::bytea[], $6::bytea[], $7::timestamptz[], $8::bytea[], $9::timestamptz[],
+        $10::timestamptz[]
+    ) AS n (
+        namespace, series_hash, denial_hash, request_time, request_hash, preceding_run, update_time
+    )
 ), deleted AS (
     DELETE FROM approval_authority.first_requests AS f USING changed AS n
-    WHERE n.request_time IS NULL AND f.namespace = n.namespace AND f.series_hash = n.series_hash AND f.denial_hash = n.denial_hash
+    WHERE n.request_time IS NULL AND f.namespace = n.namespace AND f.series_hash = n.series_hash
+        AND f.denial_hash = n.denial_hash
 )
-INSERT INTO approval_authority.first_requests (namespace, series_hash, denial_hash, request_time, request_hash, preceding_run, update_time)
-SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.request_hash, n.preceding_run, n.update_time FROM changed AS n
-WHERE n.request_time IS NOT NULL
+INSERT INTO approval_authority.first_requests
+    (namespace, series_hash, denial_hash, request_time, request_hash, preceding_run, update_time)
+SELECT n.namespace, n.series_hash, n.denial_hash, n.request_time, n.request_hash, n.preceding_run,
+    n.update_time
+FROM changed AS n WHERE n.request_time IS NOT NULL
 ON CONFLICT (namespace, series_hash, denial_hash) DO UPDATE
-SET request_time = excluded.request_time, request_hash = excluded.request_hash, preceding_run = excluded.preceding_run,
-    update_time = excluded.update_time";
+SET request_time = excluded.request_time, request_hash = excluded.request_hash,
+    preceding_run = excluded.preceding_run, update_time = excluded.update_time";
 
 /// Reads series with the first requests for some operations, which are named by their denial hash.
 /// The result is exact while the logs are locked.

@@ -100,7 +100,9 @@ async fn is_pooled(store: &Store, client: &Client) -> Result<bool, StoreError> {
 fn missing_settings() -> String {
     let needed = SETTINGS.map(|(name, value)| format!("('{name}', '{value}')")).join(", ");
     format!(
-        "SELECT /* missing_settings() */ string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ') AS value
+        "SELECT /* missing_settings() */
+            string_agg(format('ALTER ROLE %I SET %s = %s', current_user, n.name, n.value), '; ')
+                AS value
         FROM (VALUES {needed}) AS n (name, value)
         JOIN pg_catalog.pg_settings AS s ON s.name = n.name AND s.reset_val <> n.value"
     )

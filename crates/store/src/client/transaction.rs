@@ -30,8 +30,9 @@ const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED; \
 /// Writes to the WAL, so that COMMIT waits for the synchronous standby. Without one there is
 /// nothing to wait for.
 const CONFIRM: &str = "\
-SELECT /* confirm() */ CASE WHEN current_setting('synchronous_standby_names') <> ''
-    THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END,
+SELECT /* confirm() */
+    CASE WHEN current_setting('synchronous_standby_names') <> ''
+        THEN pg_logical_emit_message(true, 'approval_authority', ''::text) END,
     current_setting('transaction_read_only') AS read_only";
 
 /// For reads that have to see one snapshot.

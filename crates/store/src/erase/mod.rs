@@ -34,11 +34,15 @@ pub enum NotErased {
 
 /// Makes the servers drop their cached events.
 const COUNT_ERASURE: &str = "\
-UPDATE /* begin_erasure() */ approval_authority.logs SET erasures = erasures + 1 WHERE namespace = $1";
+UPDATE /* begin_erasure() */ approval_authority.logs SET erasures = erasures + 1
+WHERE namespace = $1";
 
 /// Also returns whether the approval still affects a decision, and whether it was erased.
 const LOCK: &str = "\
-SELECT /* lock_to_erase() */ a.state IN ('PENDING', 'APPROVED') OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force, a.erase_time IS NOT NULL AS is_erased
+SELECT /* lock_to_erase() */
+    a.state IN ('PENDING', 'APPROVED')
+        OR coalesce(a.cooldown_end > approval_authority.clock(), false) AS is_in_force,
+    a.erase_time IS NOT NULL AS is_erased
 FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id = $2 FOR UPDATE";
 
 /// Finds a lifted denial whose cooldown would not have ended yet. Not a part of `LOCK`, whose
@@ -52,8 +56,10 @@ macro_rules! erased_verdicts {
     ($verdicts:literal) => {
         concat!(
             "(
-        SELECT coalesce(jsonb_agg(jsonb_build_object('approver', 'erased:' || v.place, 'decision', v.verdict -> 'decision',
-            'reason', '', 'time', v.verdict -> 'time') ORDER BY v.place), '[]')
+        SELECT coalesce(jsonb_agg(jsonb_build_object(
+            'approver', 'erased:' || v.place, 'decision', v.verdict -> 'decision', 'reason', '',
+            'time', v.verdict -> 'time'
+        ) ORDER BY v.place), '[]')
         FROM jsonb_array_elements(",
             $verdicts,
             ") WITH ORDINALITY AS v (verdict, place))"
@@ -78,7 +84,10 @@ WHERE e.namespace = $1 AND e.revision = n.revision"
 /// Keeps the workspace, the action, the state and the times.
 const ERASE_APPROVAL: &str = concat!(
     "\
-WITH /* erase_approval() */ lifted AS (DELETE FROM approval_authority.lifted_denials AS l WHERE l.namespace = $1 AND l.approval_id = ANY ($2))
+WITH /* erase_approval() */ lifted AS (
+    DELETE FROM approval_authority.lifted_denials AS l
+    WHERE l.namespace = $1 AND l.approval_id = ANY ($2)
+)
 UPDATE approval_authority.approvals AS a
 SET erase_time = approval_authority.clock(), ",
     columns::erased!(),
@@ -101,16 +110,23 @@ FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2 FO
 /// name its use, so it is found by its hash. All parts see the use as it was.
 const ERASE_USE: &str = "\
 WITH /* erase_use() */ used AS (
-    SELECT u.revision, u.request_hash FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
+    SELECT u.revision, u.request_hash FROM approval_authority.budget_uses AS u
+    WHERE u.namespace = $1 AND u.id = $2
 ), erased_event AS (
-    UPDATE approval_authority.events AS e SET salt = NULL, private_hash = $3, requester = NULL, note = NULL,
-        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32), 'erase_time', approval_authority.clock())
+    UPDATE approval_authority.events AS e
+    SET salt = NULL, private_hash = $3, requester = NULL, note = NULL,
+        budget_use = e.budget_use || jsonb_build_object(
+            'context', '{}'::text, 'request_hash', repeat('00', 32),
+            'erase_time', approval_authority.clock()
+        )
     FROM used WHERE e.namespace = $1 AND e.revision = used.revision
 ), erased_run AS (
     UPDATE approval_authority.series AS s SET last_run = s.last_run - 'title' FROM used
-    WHERE s.namespace = $1 AND s.last_run ->> 'approval_id' IS NULL AND s.last_run ->> 'operation' = encode(used.request_hash, 'hex')
+    WHERE s.namespace = $1 AND s.last_run ->> 'approval_id' IS NULL
+        AND s.last_run ->> 'operation' = encode(used.request_hash, 'hex')
 )
-UPDATE approval_authority.budget_uses AS u SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
+UPDATE approval_authority.budget_uses AS u
+SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
 WHERE u.namespace = $1 AND u.id = $2";
 
 impl Store {

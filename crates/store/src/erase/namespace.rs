@@ -18,22 +18,33 @@ const CHUNK_SIZE: i64 = 100;
 
 /// A budget use can outlive its event.
 const CONTENTS: &str = "\
-SELECT /* contents_to_erase() */ (SELECT count(*) FROM approval_authority.approvals AS a WHERE a.namespace = $1) AS approvals,
-    (SELECT count(*) FROM approval_authority.open_approvals AS o WHERE o.namespace = $1) AS open_approvals,
-    (SELECT count(*) FROM approval_authority.budget_uses AS u WHERE u.namespace = $1) AS budget_uses,
+SELECT /* contents_to_erase() */
+    (SELECT count(*) FROM approval_authority.approvals AS a WHERE a.namespace = $1) AS approvals,
+    (SELECT count(*) FROM approval_authority.open_approvals AS o WHERE o.namespace = $1)
+        AS open_approvals,
+    (SELECT count(*) FROM approval_authority.budget_uses AS u WHERE u.namespace = $1)
+        AS budget_uses,
     (SELECT count(*) FROM approval_authority.workspaces AS w WHERE w.namespace = $1) AS workspaces,
     (SELECT count(*) FROM approval_authority.stops AS s WHERE s.namespace = $1) AS stops,
-    least(l.floor_revision + 1, (SELECT min(u.revision) FROM approval_authority.budget_uses AS u WHERE u.namespace = $1)) AS first_revision,
-    greatest(l.floor_revision, (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = $1)) AS last_revision
+    least(
+        l.floor_revision + 1,
+        (SELECT min(u.revision) FROM approval_authority.budget_uses AS u WHERE u.namespace = $1)
+    ) AS first_revision,
+    greatest(
+        l.floor_revision,
+        (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = $1)
+    ) AS last_revision
 FROM approval_authority.logs AS l WHERE l.namespace = $1";
 
 const LOCK_APPROVALS: &str = "\
-SELECT /* erase_approvals_after() */ a.id FROM approval_authority.approvals AS a WHERE a.namespace = $1 AND a.id > $2 ORDER BY a.namespace, a.id LIMIT $3 FOR UPDATE";
+SELECT /* erase_approvals_after() */ a.id FROM approval_authority.approvals AS a
+WHERE a.namespace = $1 AND a.id > $2 ORDER BY a.namespace, a.id LIMIT $3 FOR UPDATE";
 
 /// Follows `UPDATE`. A stop without a requester would apply to everybody, so it gets a placeholder.
 macro_rules! erase_stops {
     () => {
-        "approval_authority.stops AS s SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
+        "approval_authority.stops AS s
+SET stopped_by = 'erased:erased', reason = '', aliases = '{}',
     requester = CASE WHEN s.requester IS NOT NULL THEN 'erased:erased' END
 WHERE s.namespace = $1 AND s.stopped_by <> 'erased:erased' AND s.resume_time IS NOT NULL"
     };
@@ -44,19 +55,27 @@ const ERASE_PLAIN_EVENTS: &str = concat!(
     "\
 WITH /* erase_plain_events() */ erased_events AS (
     UPDATE approval_authority.events AS e
-    SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL, stop_aliases = NULL,
+    SET salt = NULL, private_hash = n.private_hash, note = NULL, passkeys = NULL,
+        stop_aliases = NULL,
         actor = CASE WHEN e.type = 'BUDGET_USED' THEN e.actor ELSE 'erased:erased' END,
-        requester = CASE WHEN e.type <> 'BUDGET_USED' AND e.requester IS NOT NULL THEN 'erased:erased' END,
-        budget_use = e.budget_use || jsonb_build_object('context', '{}'::text, 'request_hash', repeat('00', 32),
-            'erase_time', coalesce(e.budget_use -> 'erase_time', to_jsonb(approval_authority.clock())))
+        requester = CASE WHEN e.type <> 'BUDGET_USED' AND e.requester IS NOT NULL
+            THEN 'erased:erased' END,
+        budget_use = e.budget_use || jsonb_build_object(
+            'context', '{}'::text, 'request_hash', repeat('00', 32),
+            'erase_time',
+                coalesce(e.budget_use -> 'erase_time', to_jsonb(approval_authority.clock()))
+        )
     FROM unnest($4::bigint[], $5::bytea[]) AS n (revision, private_hash)
     WHERE e.namespace = $1 AND e.revision = n.revision AND e.revision BETWEEN $2 AND $3
     RETURNING e.stop_id
 ), erased_uses AS (
-    UPDATE approval_authority.budget_uses AS u SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
+    UPDATE approval_authority.budget_uses AS u
+    SET on_behalf_of = NULL, request_hash = decode(repeat('00', 32), 'hex')
     WHERE u.namespace = $1 AND u.revision BETWEEN $2 AND $3
 )
-UPDATE ", erase_stops!(), " AND s.id IN (SELECT e.stop_id FROM erased_events AS e)"
+UPDATE ",
+    erase_stops!(),
+    " AND s.id IN (SELECT e.stop_id FROM erased_events AS e)"
 );
 
 /// Updates or deletes up to 1,000 of a namespace's rows that meet a condition.

@@ -22,7 +22,8 @@ const CHUNK_SIZE: i64 = 4_000;
 /// Creates empty trees.
 const BEGIN: &str = "\
 INSERT /* begin_trees() */ INTO approval_authority.trees (namespace, epoch, size, root)
-SELECT n.namespace, n.epoch, 0, $3 FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch) ON CONFLICT DO NOTHING";
+SELECT n.namespace, n.epoch, 0, $3 FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch)
+ON CONFLICT DO NOTHING";
 
 const LOCK: &str = "\
 SELECT /* lock_trees() */ n.ordinal, t.size, l.floor_revision
@@ -42,27 +43,33 @@ SELECT /* read_leaves() */ n.ordinal, e.revision, e.leaf_hash
 FROM unnest($1::text[], $2::bigint[]) WITH ORDINALITY AS n (namespace, revision, ordinal)
 CROSS JOIN LATERAL (
     SELECT e.revision, e.leaf_hash FROM approval_authority.events AS e
-    WHERE e.namespace = n.namespace AND e.revision > n.revision ORDER BY e.namespace, e.revision LIMIT $3
+    WHERE e.namespace = n.namespace AND e.revision > n.revision
+    ORDER BY e.namespace, e.revision LIMIT $3
 ) AS e
 ORDER BY e.revision";
 
 /// Inserts new tiles, and replaces those that have grown.
 const STORE_TILES: &str = "\
-INSERT /* store_tiles() */ INTO approval_authority.tree_tiles (namespace, epoch, level, position, hashes)
+INSERT /* store_tiles() */ INTO approval_authority.tree_tiles
+    (namespace, epoch, level, position, hashes)
 SELECT n.namespace, n.epoch, n.level, n.position, n.hashes
-FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[], $5::bytea[]) AS n (namespace, epoch, level, position, hashes)
+FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[], $5::bytea[])
+    AS n (namespace, epoch, level, position, hashes)
 ON CONFLICT (namespace, epoch, level, position) DO UPDATE SET hashes = excluded.hashes";
 
 /// Changes only the trees that still have the size that was read.
 const GROW: &str = "\
 UPDATE /* store_roots() */ approval_authority.trees AS t SET size = n.size, root = n.root
-FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::bytea[], $5::bigint[]) AS n (namespace, epoch, size, root, old_size)
+FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::bytea[], $5::bigint[])
+    AS n (namespace, epoch, size, root, old_size)
 WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.size = n.old_size";
 
 /// Never replaces a later checkpoint.
 const PUBLISH: &str = "\
-UPDATE /* publish_checkpoints() */ approval_authority.trees AS t SET signed_size = n.size, checkpoint = n.checkpoint
-FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::text[]) AS n (namespace, epoch, size, checkpoint)
+UPDATE /* publish_checkpoints() */ approval_authority.trees AS t
+SET signed_size = n.size, checkpoint = n.checkpoint
+FROM unnest($1::text[], $2::uuid[], $3::bigint[], $4::text[])
+    AS n (namespace, epoch, size, checkpoint)
 WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.signed_size <= n.size";
 
 /// The result of appending to one tree.

@@ -29,8 +29,14 @@ use crate::{
 
 /// The events of the approvals in a range of ids.
 pub(crate) const EVENTS: &str = "\
-SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash, coalesce(e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester, e.budget_use::text, e.stop_aliases::text) AS foreign_value, e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time,
-    e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys, e.event_time, e.stale_time, e.cancellation, e.batch_id
+SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash,
+    coalesce(
+        e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester,
+        e.budget_use::text, e.stop_aliases::text
+    ) AS foreign_value,
+    e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time, e.decide_time,
+    e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys,
+    e.event_time, e.stale_time, e.cancellation, e.batch_id
 FROM approval_authority.events AS e
 WHERE e.namespace = $1 AND e.approval_id >= $2 AND e.approval_id <= $3
 ORDER BY e.namespace, e.approval_id, e.version";
@@ -38,10 +44,13 @@ ORDER BY e.namespace, e.approval_id, e.version";
 /// The columns of `events AS e` that `plain_event` reads.
 macro_rules! plain_columns {
     () => {
-        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.tags, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor, e.batch_id,
-    e.salt, e.private_hash, e.leaf_hash,
-    num_nonnulls(e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by, e.cooldown_end, e.result,
-        e.stale_time, e.cancellation) AS approval_value_count"
+        "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.tags, e.stop_id,
+    e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor,
+    e.batch_id, e.salt, e.private_hash, e.leaf_hash,
+    num_nonnulls(
+        e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
+        e.cooldown_end, e.result, e.stale_time, e.cancellation
+    ) AS approval_value_count"
     };
 }
 
@@ -59,7 +68,8 @@ pub(crate) const PLAIN_EVENTS_BETWEEN: &str = concat!(
 SELECT /* plain_events_to_erase() */ ",
     plain_columns!(),
     "
-FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
+FROM approval_authority.events AS e
+WHERE e.namespace = $1 AND e.revision BETWEEN $2 AND $3 AND e.state IS NULL"
 );
 
 pub(crate) const USE_EVENT: &str = concat!(
@@ -67,8 +77,10 @@ pub(crate) const USE_EVENT: &str = concat!(
 SELECT /* event_of_use() */ ",
     plain_columns!(),
     "
-FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = (
-    SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2)"
+FROM approval_authority.events AS e
+WHERE e.namespace = $1 AND e.revision = (
+    SELECT u.revision FROM approval_authority.budget_uses AS u WHERE u.namespace = $1 AND u.id = $2
+)"
 );
 
 /// Approvals from a given id onwards.

@@ -44,9 +44,12 @@ SELECT /* share_snapshot() */ pg_catalog.pg_export_snapshot() AS snapshot";
 
 /// The last deleted revision, the newest revision, the time, and the time of the oldest event.
 const ENDS: &str = "\
-SELECT /* ends() */ l.floor_revision, coalesce(e.revision, l.floor_revision) AS head, approval_authority.clock() AS now, (
+SELECT /* ends() */ l.floor_revision, coalesce(e.revision, l.floor_revision) AS head,
+    approval_authority.clock() AS now,
+    (
         SELECT o.event_time FROM approval_authority.events AS o
-        WHERE o.namespace = l.namespace AND o.revision > l.floor_revision ORDER BY o.namespace, o.revision LIMIT 1
+        WHERE o.namespace = l.namespace AND o.revision > l.floor_revision
+        ORDER BY o.namespace, o.revision LIMIT 1
     ) AS oldest_time
 FROM approval_authority.logs AS l
 LEFT JOIN LATERAL (

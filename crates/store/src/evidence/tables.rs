@@ -12,22 +12,26 @@ use tokio_postgres::Client;
 use crate::{StoreError, client::rows::Columns};
 
 const STOPS: &str = "\
-SELECT /* stops_to_check() */ s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
+SELECT /* stops_to_check() */ s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
+    s.stop_time, s.resume_time, s.is_swept
 FROM approval_authority.stops AS s WHERE s.namespace = $1";
 
 const DENIALS: &str = "\
-SELECT /* denials_to_check() */ d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash, d.workspace_id, d.action, d.deny_time, d.cooldown_end
+SELECT /* denials_to_check() */ d.approval_id, encode(d.denial_hash, 'hex') AS denial_hash,
+    d.workspace_id, d.action, d.deny_time, d.cooldown_end
 FROM approval_authority.denials AS d WHERE d.namespace = $1";
 
 /// In the order of their running totals.
 const USES: &str = "\
-SELECT /* uses_to_check() */ u.revision, u.id, u.workspace_id, u.principal, u.budget, u.amount::text, u.use_time, u.end_time, u.key,
-    encode(u.request_hash, 'hex') AS request_hash, u.on_behalf_of, u.total_amount::text, u.total_calls
+SELECT /* uses_to_check() */ u.revision, u.id, u.workspace_id, u.principal, u.budget,
+    u.amount::text, u.use_time, u.end_time, u.key, encode(u.request_hash, 'hex') AS request_hash,
+    u.on_behalf_of, u.total_amount::text, u.total_calls
 FROM approval_authority.budget_uses AS u WHERE u.namespace = $1
 ORDER BY u.namespace, u.budget, u.principal, u.use_time, u.revision";
 
 const WORKSPACES: &str = "\
-SELECT /* workspaces_to_check() */ w.id, w.tags, w.revision FROM approval_authority.workspaces AS w WHERE w.namespace = $1";
+SELECT /* workspaces_to_check() */ w.id, w.tags, w.revision FROM approval_authority.workspaces AS w
+WHERE w.namespace = $1";
 
 type ReadRow = fn(Columns<'_>) -> Result<TableRow, StoreError>;
 

@@ -51,7 +51,8 @@ pub struct TreeRoot {
 const TREES: &str = "\
 SELECT /* trees_of() */ l.namespace, l.epoch, coalesce(t.size, 0) AS size, t.checkpoint,
     coalesce(e.revision, l.floor_revision) AS head
-FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l))) AS n (namespace)
+FROM unnest(coalesce($1::text[], ARRAY(SELECT l.namespace FROM approval_authority.logs AS l)))
+    AS n (namespace)
 JOIN approval_authority.logs AS l ON l.namespace = n.namespace
 LEFT JOIN approval_authority.trees AS t ON t.namespace = l.namespace AND t.epoch = l.epoch
 LEFT JOIN LATERAL (
@@ -62,10 +63,13 @@ ORDER BY l.namespace";
 
 const TILES: &str = "\
 SELECT /* read_tiles() */ n.ordinal, t.hashes
-FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[]) WITH ORDINALITY AS n (namespace, epoch, level, position, ordinal)
+FROM unnest($1::text[], $2::uuid[], $3::integer[], $4::bigint[])
+    WITH ORDINALITY AS n (namespace, epoch, level, position, ordinal)
 CROSS JOIN LATERAL (
     SELECT t.hashes FROM approval_authority.tree_tiles AS t
-    WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.level = n.level AND t.position = n.position OFFSET 0
+    WHERE t.namespace = n.namespace AND t.epoch = n.epoch AND t.level = n.level
+        AND t.position = n.position
+    OFFSET 0
 ) AS t";
 
 impl Store {

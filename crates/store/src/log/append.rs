@@ -27,24 +27,30 @@ use crate::{
 
 /// `unnest` is faster in the select list than in `FROM`, where PostgreSQL first copies each array.
 pub(crate) const APPEND: &str = "\
-INSERT /* append_events() */ INTO approval_authority.events (batch_id,
-    namespace, revision, type, workspace_id,
-    actor, note, event_time, salt,
-    leaf_hash, approval_id, version, state,
-    verdicts, expire_time, decide_time, consume_time,
-    consumed_by, cooldown_end, result, stale_time,
-    parent_id, moved_from, stop_id, requester,
-    budget_use, stop_aliases, passkeys, cancellation,
-    move_paths, tags)
+INSERT /* append_events() */ INTO approval_authority.events (
+    batch_id,
+    namespace, revision, type,
+    workspace_id, actor, note,
+    event_time, salt, leaf_hash,
+    approval_id, version, state,
+    verdicts, expire_time, decide_time,
+    consume_time, consumed_by, cooldown_end,
+    result, stale_time, parent_id,
+    moved_from, stop_id, requester,
+    budget_use, stop_aliases, passkeys,
+    cancellation, move_paths, tags
+)
 SELECT $1,
-    unnest($2::text[]), unnest($3::bigint[]), unnest($4::text[]), unnest($5::text[]),
-    unnest($6::text[]), unnest($7::text[]), unnest($8::timestamptz[]), unnest($9::bytea[]),
-    unnest($10::bytea[]), unnest($11::uuid[]), unnest($12::integer[]), unnest($13::text[]),
-    unnest($14::jsonb[]), unnest($15::timestamptz[]), unnest($16::timestamptz[]), unnest($17::timestamptz[]),
-    unnest($18::text[]), unnest($19::timestamptz[]), unnest($20::text[]), unnest($21::timestamptz[]),
-    unnest($22::text[]), unnest($23::text[]), unnest($24::uuid[]), unnest($25::text[]),
-    unnest($26::jsonb[]), unnest($27::jsonb[]), unnest($28::jsonb[]), unnest($29::jsonb[]),
-    unnest($30::jsonb[]), unnest($31::jsonb[])";
+    unnest($2::text[]), unnest($3::bigint[]), unnest($4::text[]),
+    unnest($5::text[]), unnest($6::text[]), unnest($7::text[]),
+    unnest($8::timestamptz[]), unnest($9::bytea[]), unnest($10::bytea[]),
+    unnest($11::uuid[]), unnest($12::integer[]), unnest($13::text[]),
+    unnest($14::jsonb[]), unnest($15::timestamptz[]), unnest($16::timestamptz[]),
+    unnest($17::timestamptz[]), unnest($18::text[]), unnest($19::timestamptz[]),
+    unnest($20::text[]), unnest($21::timestamptz[]), unnest($22::text[]),
+    unnest($23::text[]), unnest($24::uuid[]), unnest($25::text[]),
+    unnest($26::jsonb[]), unnest($27::jsonb[]), unnest($28::jsonb[]),
+    unnest($29::jsonb[]), unnest($30::jsonb[]), unnest($31::jsonb[])";
 
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {

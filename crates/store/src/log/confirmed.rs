@@ -21,13 +21,21 @@ macro_rules! missing_event {
     () => {
         "(
     SELECT min(c.ordinal)
-    FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS c (namespace, revision, tag, ordinal)
+    FROM unnest($1::text[], $2::bigint[], $3::bigint[])
+        WITH ORDINALITY AS c (namespace, revision, tag, ordinal)
     WHERE NOT coalesce(
-        (SELECT substring(uuid_send(e.batch_id) FOR 8) = int8send(c.tag)
-            FROM approval_authority.events AS e WHERE e.namespace = c.namespace AND e.revision = c.revision),
-        (SELECT f.floor_revision > c.revision OR f.floor_revision = c.revision AND f.floor_tag = c.tag
-            FROM approval_authority.logs AS f WHERE f.namespace = c.namespace),
-        c.revision = 0)
+        (
+            SELECT substring(uuid_send(e.batch_id) FOR 8) = int8send(c.tag)
+            FROM approval_authority.events AS e
+            WHERE e.namespace = c.namespace AND e.revision = c.revision
+        ),
+        (
+            SELECT f.floor_revision > c.revision
+                OR f.floor_revision = c.revision AND f.floor_tag = c.tag
+            FROM approval_authority.logs AS f WHERE f.namespace = c.namespace
+        ),
+        c.revision = 0
+    )
 ) AS missing"
     };
 }

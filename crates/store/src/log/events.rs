@@ -110,15 +110,18 @@ static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     let copied = columns::copied_to_event();
     format!(
         "\
-SELECT /* read_pages() */ q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to, e.parent_id, e.moved_from, e.actor, e.note,
-    e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, {approval_after_event}
-FROM unnest($1::text[], $2::bigint[], $3::bigint[]) WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
+SELECT /* read_pages() */ q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to,
+    e.parent_id, e.moved_from, e.actor, e.note, e.event_time, e.stop_id, e.requester, e.budget_use,
+    e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, {approval_after_event}
+FROM unnest($1::text[], $2::bigint[], $3::bigint[])
+    WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
 CROSS JOIN LATERAL (
-    SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note,
-        e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags, e.approval_id,
-        {copied}
+    SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor,
+        e.note, e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys,
+        e.move_paths, e.tags, e.approval_id, {copied}
     FROM approval_authority.events AS e
-    WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size OFFSET 0
+    WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size
+    OFFSET 0
 ) AS e
 LEFT JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a

@@ -34,7 +34,8 @@ const VERIFY: &str = concat!("SELECT /* verify_event() */ ", missing_event!());
 /// Whether a restore explains the loss.
 const STATUS: &str = concat!(
     "\
-SELECT /* report_loss() */ (SELECT l.epoch FROM approval_authority.logs AS l WHERE l.namespace = $1) AS epoch, ",
+SELECT /* report_loss() */
+    (SELECT l.epoch FROM approval_authority.logs AS l WHERE l.namespace = $1) AS epoch, ",
     history_status!()
 );
 

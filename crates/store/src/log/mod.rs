@@ -63,20 +63,24 @@ pub struct Position {
 /// transaction at a time appends to a log. Later statements get the usual timeout, even if this one
 /// has had a shorter one.
 pub(super) const LOCK: &str = "\
-SELECT /* lock_logs() */ l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+SELECT /* lock_logs() */ l.namespace, current_setting('fsync') AS fsync,
+    current_setting('synchronous_commit') AS synchronous_commit,
     EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history,
     set_config('statement_timeout', '5s', true)
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
-    SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE
+    SELECT l.namespace FROM approval_authority.log_locks AS l
+    WHERE l.namespace = q.namespace FOR UPDATE
 ) AS l";
 
 pub(super) const TRY_LOCK: &str = "\
-SELECT /* try_lock_logs() */ l.namespace, current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+SELECT /* try_lock_logs() */ l.namespace, current_setting('fsync') AS fsync,
+    current_setting('synchronous_commit') AS synchronous_commit,
     EXISTS (SELECT h.begin_time FROM approval_authority.new_history AS h) AS has_unfinished_history
 FROM unnest($1::text[]) AS q (namespace)
 CROSS JOIN LATERAL (
-    SELECT l.namespace FROM approval_authority.log_locks AS l WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
+    SELECT l.namespace FROM approval_authority.log_locks AS l
+    WHERE l.namespace = q.namespace FOR UPDATE SKIP LOCKED
 ) AS l";
 
 /// The last revision of each log, the time, and whether anything is stopped. The statement begins
@@ -85,7 +89,10 @@ pub(super) const HEADS_AND_TIME: &str = concat!(
     "\
 SELECT /* heads_and_time() */ l.namespace, l.epoch, l.floor_revision, l.floor_tag, l.floor_time,
     e.revision, e.batch_id, l.erasures, approval_authority.clock() AS now,
-    EXISTS (SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = l.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)) AS has_stops, ",
+    EXISTS (
+        SELECT s.id FROM approval_authority.stops AS s
+        WHERE s.namespace = l.namespace AND (s.resume_time IS NULL OR NOT s.is_swept)
+    ) AS has_stops, ",
     missing_event!(),
     "
 FROM unnest($4::text[]) AS q (namespace)
@@ -125,10 +132,12 @@ impl Log {
 
 /// The epoch and the two ends of each log.
 const LOGS: &str = "\
-SELECT /* logs() */ q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision, e.batch_id, l.erasures
+SELECT /* logs() */ q.ordinal, l.epoch, l.floor_revision, l.floor_tag, l.floor_time, e.revision,
+    e.batch_id, l.erasures
 FROM unnest($1::text[]) WITH ORDINALITY AS q (namespace, ordinal)
 CROSS JOIN LATERAL (
-    SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, l.erasures FROM approval_authority.logs AS l
+    SELECT l.epoch, l.floor_revision, l.floor_tag, l.floor_time, l.erasures
+    FROM approval_authority.logs AS l
     WHERE l.namespace = q.namespace OFFSET 0
 ) AS l
 LEFT JOIN LATERAL (
@@ -138,11 +147,13 @@ LEFT JOIN LATERAL (
 
 /// Which transaction wrote a revision.
 pub(super) const EVENT_AT: &str = "\
-SELECT /* event_at() */ e.batch_id FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.revision = $2";
+SELECT /* event_at() */ e.batch_id FROM approval_authority.events AS e
+WHERE e.namespace = $1 AND e.revision = $2";
 
 const CREATE_LOGS: &str = "\
 INSERT /* create_logs() */ INTO approval_authority.logs (namespace, epoch)
-SELECT n.namespace, n.epoch FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch) ON CONFLICT DO NOTHING";
+SELECT n.namespace, n.epoch FROM unnest($1::text[], $2::uuid[]) AS n (namespace, epoch)
+ON CONFLICT DO NOTHING";
 
 const CREATE_LOG_LOCKS: &str = "\
 INSERT /* create_log_locks() */ INTO approval_authority.log_locks (namespace)
@@ -299,11 +310,13 @@ const NAMESPACES: &str = "\
 SELECT /* namespaces() */ l.namespace FROM approval_authority.logs AS l ORDER BY l.namespace";
 
 const OPEN: &str = "\
-SELECT /* open_before_epoch() */ o.namespace, o.approval_id FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
+SELECT /* open_before_epoch() */ o.namespace, o.approval_id
+FROM approval_authority.open_approvals AS o WHERE o.namespace = ANY ($1::text[]) LIMIT 500";
 
 /// Invalidates all existing cursors of some logs.
 const NEW_EPOCH: &str = "\
-UPDATE /* begin_epochs() */ approval_authority.logs SET epoch = gen_random_uuid() WHERE namespace = ANY ($1::text[])";
+UPDATE /* begin_epochs() */ approval_authority.logs SET epoch = gen_random_uuid()
+WHERE namespace = ANY ($1::text[])";
 
 impl Store {
     /// All namespaces that have a log.

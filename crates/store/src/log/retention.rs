@@ -31,12 +31,12 @@ const SYSTEM_CLOCK: &str = "\
 SELECT /* check_clock() */ clock_timestamp() AS system_time";
 
 /// The namespaces whose oldest event is from before a time, or that are due for another visit.
-const WITH_OLD_EVENTS: &str =
-    "\
+const WITH_OLD_EVENTS: &str = "\
 SELECT /* logs_to_prune() */ l.namespace FROM approval_authority.logs AS l
 LEFT JOIN LATERAL (
     SELECT e.event_time FROM approval_authority.events AS e
-    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
+    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e ON true
 WHERE e.event_time < $1 OR l.revisit_time <= $2";
 
@@ -54,10 +54,12 @@ const BLOCKING_DENIAL: &str = "\
 SELECT /* blocking_denial() */ d.approval_id, d.cooldown_end FROM approval_authority.logs AS l
 CROSS JOIN LATERAL (
     SELECT e.approval_id, e.event_time FROM approval_authority.events AS e
-    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision ORDER BY e.namespace, e.revision LIMIT 1
+    WHERE e.namespace = l.namespace AND e.revision > l.floor_revision
+    ORDER BY e.namespace, e.revision LIMIT 1
 ) AS e
 CROSS JOIN LATERAL (
-    SELECT d.approval_id, d.cooldown_end FROM approval_authority.denials AS d WHERE d.namespace = l.namespace AND d.approval_id = e.approval_id OFFSET 0
+    SELECT d.approval_id, d.cooldown_end FROM approval_authority.denials AS d
+    WHERE d.namespace = l.namespace AND d.approval_id = e.approval_id OFFSET 0
 ) AS d
 WHERE l.namespace = $1 AND d.cooldown_end > approval_authority.clock()
     AND e.event_time < approval_authority.clock() - $2::bigint * interval '1 millisecond'";

@@ -36,7 +36,8 @@ const MAX_RETRIES: usize = 5;
 
 /// Whether the server's commits are durable.
 const CHECK_SERVER: &str = "\
-SELECT /* check_server() */ current_setting('fsync') AS fsync, current_setting('synchronous_commit') AS synchronous_commit,
+SELECT /* check_server() */ current_setting('fsync') AS fsync,
+    current_setting('synchronous_commit') AS synchronous_commit,
     current_setting('server_version_num')::integer AS version, pg_is_in_recovery() AS is_standby,
     current_setting('transaction_read_only')::boolean AS is_read_only";
 
@@ -49,20 +50,25 @@ WHERE n.nspname = 'approval_authority' AND c.relname = 'schema_compatibility'";
 /// Creates the schema, unless an administrator has. `IF NOT EXISTS` would need the privilege to
 /// create schemas even then.
 pub const CREATE_SCHEMA: &str = "DO $$ BEGIN
-    IF pg_catalog.to_regnamespace('approval_authority') IS NULL THEN CREATE SCHEMA approval_authority; END IF;
+    IF pg_catalog.to_regnamespace('approval_authority') IS NULL THEN
+        CREATE SCHEMA approval_authority;
+    END IF;
 END $$";
 
 /// Whether there are neither our tables nor anybody else's.
 const IS_EMPTY: &str = "\
-SELECT /* is_empty() */ NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
+SELECT /* is_empty() */
+    NOT EXISTS (SELECT t.relid FROM pg_catalog.pg_stat_user_tables AS t) AS is_empty";
 
 /// The server version that each migration requires.
 const COMPATIBILITY: &str = "\
-SELECT /* compatibility() */ c.migration, c.oldest_server FROM approval_authority.schema_compatibility AS c";
+SELECT /* compatibility() */ c.migration, c.oldest_server
+FROM approval_authority.schema_compatibility AS c";
 
 /// The migrations that the database has, named like their files.
 const APPLIED: &str = "\
-SELECT /* migrations() */ h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum FROM approval_authority.schema_history AS h";
+SELECT /* migrations() */ h.version, format('V%s__%s', h.version, h.name) AS name, h.checksum
+FROM approval_authority.schema_history AS h";
 
 /// The oldest PostgreSQL that is supported, in the format of `server_version_num`.
 const MIN_POSTGRES_VERSION: i32 = 150_000;

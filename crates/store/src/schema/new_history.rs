@@ -25,11 +25,13 @@ const SET_LOCK_TIMEOUT: &str = "SET lock_timeout = '3s'";
 
 /// The servers that the operator has to stop.
 const HOLDERS: &str = "\
-SELECT /* holders_of_the_server_lock() */ format('%s as %s, pid %s', a.application_name, a.usename, a.pid) AS holder
+SELECT /* holders_of_the_server_lock() */
+    format('%s as %s, pid %s', a.application_name, a.usename, a.pid) AS holder
 FROM pg_catalog.pg_locks AS l
 JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = current_database()
 JOIN pg_catalog.pg_stat_activity AS a ON a.pid = l.pid
-WHERE l.locktype = 'advisory' AND l.classid = 0 AND l.objid = $1::bigint::oid AND l.objsubid = 1 AND l.granted
+WHERE l.locktype = 'advisory' AND l.classid = 0 AND l.objid = $1::bigint::oid AND l.objsubid = 1
+    AND l.granted
 ORDER BY a.pid";
 
 /// Makes the servers stop writing. Budgets count as used up from the marker's time, so an older
@@ -37,7 +39,9 @@ ORDER BY a.pid";
 const MARK: &str = "\
 INSERT /* mark_new_history() */ INTO approval_authority.new_history AS h DEFAULT VALUES
 ON CONFLICT (id) DO UPDATE SET begin_time = excluded.begin_time
-WHERE NOT EXISTS (SELECT r.restore_time FROM approval_authority.restores AS r WHERE r.restore_time = h.begin_time)";
+WHERE NOT EXISTS (
+    SELECT r.restore_time FROM approval_authority.restores AS r WHERE r.restore_time = h.begin_time
+)";
 
 /// Sets the marker in the transaction that loads a dump.
 pub const MARK_LOADED_DUMP: &str = "DELETE FROM approval_authority.new_history;
@@ -49,7 +53,12 @@ const RECORD: &str = "\
 INSERT /* record_restore() */ INTO approval_authority.restores (restore_time, revisions)
 SELECT h.begin_time, (
     SELECT coalesce(jsonb_object_agg(l.namespace, coalesce(
-        (SELECT max(e.revision) FROM approval_authority.events AS e WHERE e.namespace = l.namespace), l.floor_revision)), '{}')
+        (
+            SELECT max(e.revision) FROM approval_authority.events AS e
+            WHERE e.namespace = l.namespace
+        ),
+        l.floor_revision
+    )), '{}')
     FROM approval_authority.logs AS l
 )
 FROM approval_authority.new_history AS h
@@ -65,14 +74,21 @@ UPDATE /* release_budgets() */ approval_authority.restores SET budgets_released 
 
 /// Returns the oldest restore first.
 const RESTORED_REVISIONS: &str = "\
-SELECT /* restored_revisions() */ coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision FROM approval_authority.restores AS r ORDER BY r.restore_time";
+SELECT /* restored_revisions() */ coalesce((r.revisions ->> $1::text)::bigint, 0) AS revision
+FROM approval_authority.restores AS r ORDER BY r.restore_time";
 
 const LAST_RESTORED_EVENT_TIME: &str = "\
-SELECT /* last_restored_event_time() */ max((SELECT e.event_time FROM approval_authority.events AS e WHERE e.namespace = l.key AND e.revision = l.value::bigint)) AS event_time
-FROM jsonb_each_text((SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1)) AS l";
+SELECT /* last_restored_event_time() */ max((
+    SELECT e.event_time FROM approval_authority.events AS e
+    WHERE e.namespace = l.key AND e.revision = l.value::bigint
+)) AS event_time
+FROM jsonb_each_text((
+    SELECT r.revisions FROM approval_authority.restores AS r ORDER BY r.restore_time DESC LIMIT 1
+)) AS l";
 
 pub(super) const UNFINISHED: &str = "\
-SELECT /* has_unfinished_history() */ count(*) > 0 AS is_unfinished FROM approval_authority.new_history AS h";
+SELECT /* has_unfinished_history() */ count(*) > 0 AS is_unfinished
+FROM approval_authority.new_history AS h";
 
 /// A database that no server uses, while its namespaces are given new histories.
 pub struct NewHistory {

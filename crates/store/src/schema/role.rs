@@ -11,14 +11,17 @@ pub const ROLE: &str = "approval_authority_service";
 const GRANTS: &str = include_str!("../../../../migrations/grants.sql");
 
 const ROLE_EXISTS: &str = "\
-SELECT /* role_exists() */ count(*) > 0 AS has_role FROM pg_catalog.pg_roles AS r WHERE r.rolname = 'approval_authority_service'";
+SELECT /* role_exists() */ count(*) > 0 AS has_role FROM pg_catalog.pg_roles AS r
+WHERE r.rolname = 'approval_authority_service'";
 
 const CREATE_ROLE: &str = "CREATE ROLE approval_authority_service NOLOGIN";
 
 /// Whether this login can append events, and whether it can change them.
 const PRIVILEGES: &str = "\
-SELECT /* privileges() */ current_user::text AS login, has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(e.oid, 'INSERT') AS may_append,
-    has_any_column_privilege(e.oid, 'UPDATE') OR has_table_privilege(e.oid, 'DELETE, TRUNCATE, TRIGGER') AS may_rewrite
+SELECT /* privileges() */ current_user::text AS login,
+    has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(e.oid, 'INSERT') AS may_append,
+    has_any_column_privilege(e.oid, 'UPDATE')
+        OR has_table_privilege(e.oid, 'DELETE, TRUNCATE, TRIGGER') AS may_rewrite
 FROM pg_catalog.pg_namespace AS n
 JOIN pg_catalog.pg_class AS e ON e.relnamespace = n.oid AND e.relname = 'events'
 WHERE n.nspname = 'approval_authority'";
@@ -26,10 +29,12 @@ WHERE n.nspname = 'approval_authority'";
 /// Checks the privilege for the function that `confirm` calls. The function's signature depends on
 /// the version of PostgreSQL.
 const MISSING_GRANT: &str = "\
-SELECT /* missing_grant() */ format('GRANT EXECUTE ON FUNCTION %s TO approval_authority_service', p.oid::regprocedure) AS statement
+SELECT /* missing_grant() */
+    format('GRANT EXECUTE ON FUNCTION %s TO approval_authority_service', p.oid::regprocedure)
+        AS statement
 FROM pg_catalog.pg_proc AS p
-WHERE p.pronamespace = 'pg_catalog'::regnamespace AND p.proname = 'pg_logical_emit_message' AND p.proargtypes[2] = 'text'::regtype
-    AND NOT has_function_privilege(p.oid, 'EXECUTE')";
+WHERE p.pronamespace = 'pg_catalog'::regnamespace AND p.proname = 'pg_logical_emit_message'
+    AND p.proargtypes[2] = 'text'::regtype AND NOT has_function_privilege(p.oid, 'EXECUTE')";
 
 /// The privileges of a login on the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,7 +18,8 @@ use crate::{
 /// One statement, so that the stops belong to exactly the version that it returns.
 const CHANGES: &str = concat!(
     "\
-SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known, current_setting('transaction_read_only') AS read_only, s.is_swept, ",
+SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known,
+    current_setting('transaction_read_only') AS read_only, s.is_swept, ",
     stop!(),
     ", ",
     history_status!(),
@@ -26,16 +27,24 @@ SELECT /* read_stop_changes() */ v.number, v.tag, k.is_known, current_setting('t
     missing_event!(),
     "
 FROM (
-    SELECT EXISTS (SELECT c.number FROM approval_authority.stop_changes AS c WHERE c.number = $4 AND c.tag = $5) AS is_known OFFSET 0
+    SELECT EXISTS (
+        SELECT c.number FROM approval_authority.stop_changes AS c WHERE c.number = $4 AND c.tag = $5
+    ) AS is_known
+    OFFSET 0
 ) AS k
-LEFT JOIN (SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDER BY c.number DESC LIMIT 1) AS v ON true
+LEFT JOIN (
+    SELECT c.number, c.tag FROM approval_authority.stop_changes AS c ORDER BY c.number DESC LIMIT 1
+) AS v ON true
 LEFT JOIN LATERAL (
-    SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c WHERE k.is_known AND c.number > $4
+    SELECT c.namespace, c.stop_id FROM approval_authority.stop_changes AS c
+    WHERE k.is_known AND c.number > $4
     UNION
-    SELECT s.namespace, s.id FROM approval_authority.stops AS s WHERE NOT k.is_known AND (s.resume_time IS NULL OR NOT s.is_swept)
+    SELECT s.namespace, s.id FROM approval_authority.stops AS s
+    WHERE NOT k.is_known AND (s.resume_time IS NULL OR NOT s.is_swept)
 ) AS c ON true
 LEFT JOIN LATERAL (
-    SELECT s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time, s.is_swept
+    SELECT s.namespace, s.id, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
+        s.stop_time, s.resume_time, s.is_swept
     FROM approval_authority.stops AS s WHERE s.namespace = c.namespace AND s.id = c.stop_id OFFSET 0
 ) AS s ON true
 ORDER BY s.stop_time"

@@ -22,28 +22,40 @@ use crate::{
 macro_rules! of_workspaces {
     ($label:literal, $which:literal) => {
         concat!(
-            "WITH ", $label, " q AS MATERIALIZED (
+            "WITH ",
+            $label,
+            " q AS MATERIALIZED (
     SELECT q.ordinal, q.namespace, q.workspace_id, q.ignores_case, CASE WHEN EXISTS (
-        SELECT s.id FROM approval_authority.stops AS s WHERE s.namespace = q.namespace AND s.workspace_id <> '*' AND ",
+        SELECT s.id FROM approval_authority.stops AS s
+        WHERE s.namespace = q.namespace AND s.workspace_id <> '*' AND ",
             $which,
             " OFFSET 0
     ) THEN ARRAY(
         WITH RECURSIVE up (id) AS (
             SELECT q.workspace_id COLLATE \"C\"
             UNION
-            SELECT w.parent_id FROM up CROSS JOIN LATERAL (
-                SELECT w.parent_id FROM approval_authority.workspaces AS w WHERE w.namespace = q.namespace AND w.id = up.id OFFSET 0
-            ) AS w WHERE w.parent_id IS NOT NULL
-        ) SELECT up.id FROM up) END AS path
-    FROM unnest($1::text[], $2::text[], $3::boolean[]) WITH ORDINALITY AS q (namespace, workspace_id, ignores_case, ordinal))
+            SELECT w.parent_id FROM up
+            CROSS JOIN LATERAL (
+                SELECT w.parent_id FROM approval_authority.workspaces AS w
+                WHERE w.namespace = q.namespace AND w.id = up.id OFFSET 0
+            ) AS w
+            WHERE w.parent_id IS NOT NULL
+        )
+        SELECT up.id FROM up
+    ) END AS path
+    FROM unnest($1::text[], $2::text[], $3::boolean[])
+        WITH ORDINALITY AS q (namespace, workspace_id, ignores_case, ordinal)
+)
 SELECT m.ordinals, ",
             stop!(),
             "
 FROM approval_authority.stops AS s
 CROSS JOIN LATERAL (
     SELECT array_agg(q.ordinal) AS ordinals FROM q
-    WHERE q.namespace = s.namespace AND (s.workspace_id = '*' OR s.workspace_id = ANY (q.path)
-        OR (q.ignores_case AND lower(s.workspace_id) = lower(q.workspace_id COLLATE \"C\")))
+    WHERE q.namespace = s.namespace AND (
+        s.workspace_id = '*' OR s.workspace_id = ANY (q.path)
+        OR (q.ignores_case AND lower(s.workspace_id) = lower(q.workspace_id COLLATE \"C\"))
+    )
 ) AS m
 WHERE s.namespace = ANY ($1::text[]) AND m.ordinals IS NOT NULL AND ",
             $which

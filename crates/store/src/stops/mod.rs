@@ -27,8 +27,11 @@ const MAX_SCANNED_PAGES: usize = 20;
 
 macro_rules! stop {
     () => {
-        "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by, s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
-    ARRAY(SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)) AS users"
+        "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
+    s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
+    ARRAY(
+        SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)
+    ) AS users"
     };
 }
 
@@ -40,13 +43,15 @@ pub mod restore;
 /// When the newest approval was requested. After a failover, the clock of the new primary can be
 /// behind that of the old one. Ids sort by time.
 const NEWEST: &str = "\
-SELECT /* newest_approval() */ a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
+SELECT /* newest_approval() */ a.create_time FROM approval_authority.approvals AS a
+WHERE a.namespace = $1 ORDER BY a.namespace DESC, a.id DESC LIMIT 1";
 
 const ACTIVE: &str = concat!(
     "\
 SELECT /* active_stops_in() */ ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
+    " FROM approval_authority.stops AS s
+WHERE s.namespace = $1 AND s.resume_time IS NULL ORDER BY s.stop_time"
 );
 
 /// The active stops after a position.
@@ -55,7 +60,8 @@ const PAGE: &str = concat!(
 SELECT /* page_of_stops() */ ",
     stop!(),
     " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.stop_time, s.id) > (coalesce($2::timestamptz, '-infinity'), $3::uuid)
+WHERE s.namespace = $1 AND s.resume_time IS NULL
+    AND (s.stop_time, s.id) > (coalesce($2::timestamptz, '-infinity'), $3::uuid)
 ORDER BY s.stop_time, s.id LIMIT $4"
 );
 
@@ -63,10 +69,13 @@ const EFFECTIVE_OR_RECENT: &str = concat!(
     "\
 SELECT /* effective_or_recent_stops() */ ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND (s.resume_time IS NULL OR NOT s.is_swept)
-UNION ALL SELECT ",
+    " FROM approval_authority.stops AS s
+WHERE s.namespace = $1 AND (s.resume_time IS NULL OR NOT s.is_swept)
+UNION ALL
+SELECT ",
     stop!(),
-    " FROM approval_authority.stops AS s WHERE s.namespace = $1 AND s.resume_time IS NOT NULL AND s.is_swept AND s.stop_time >= $2
+    " FROM approval_authority.stops AS s
+WHERE s.namespace = $1 AND s.resume_time IS NOT NULL AND s.is_swept AND s.stop_time >= $2
 ORDER BY stop_time"
 );
 
@@ -76,12 +85,17 @@ const SAME: &str = concat!(
 SELECT /* same_stop() */ ",
     stop!(),
     " FROM approval_authority.stops AS s
-WHERE s.namespace = $1 AND s.resume_time IS NULL AND (s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
-    OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4 AND s.stopped_by = $5) LIMIT 1"
+WHERE s.namespace = $1 AND s.resume_time IS NULL AND (
+    s.id = 'ffffffff-ffff-ffff-ffff-ffffffffffff'
+    OR s.workspace_id = $2 AND s.requester IS NOT DISTINCT FROM $3 AND s.reason = $4
+        AND s.stopped_by = $5
+)
+LIMIT 1"
 );
 
 const INSERT: &str = "\
-INSERT /* insert_stop() */ INTO approval_authority.stops (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
+INSERT /* insert_stop() */ INTO approval_authority.stops
+    (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
 VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 
 /// The approvals that a stop has cancelled. Searches the newest events, because servers start
@@ -89,27 +103,34 @@ VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
 const ENDED: &str = "\
 SELECT /* ended_since() */ e.approval_id FROM (
     SELECT e.approval_id, e.type, e.cancellation FROM approval_authority.events AS e
-    WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000) AS e
+    WHERE e.namespace = $1 ORDER BY e.namespace DESC, e.revision DESC LIMIT 2000
+) AS e
 WHERE e.type = 'CANCELLED' AND e.cancellation ->> 'id' = $2::uuid::text";
 
 const REQUESTERS: &str = "\
-SELECT /* has_asked() */ a.id, a.requested_by, a.requester_alias, a.on_behalf_of FROM approval_authority.approvals AS a
+SELECT /* has_asked() */ a.id, a.requested_by, a.requester_alias, a.on_behalf_of
+FROM approval_authority.approvals AS a
 WHERE a.namespace = $1 AND a.id < $2 ORDER BY a.namespace DESC, a.id DESC LIMIT 500";
 
 /// The users of some budgets, newest first. The workspace is known until retention deletes the
 /// event.
 const BUDGET_USERS: &str = "\
 SELECT /* has_budget_use() */ u.revision, u.principal, u.on_behalf_of,
-    (SELECT e.workspace_id FROM approval_authority.events AS e WHERE e.namespace = u.namespace AND e.revision = u.revision) AS workspace_id
+    (
+        SELECT e.workspace_id FROM approval_authority.events AS e
+        WHERE e.namespace = u.namespace AND e.revision = u.revision
+    ) AS workspace_id
 FROM approval_authority.budget_uses AS u
 WHERE u.namespace = $1 AND u.revision < $2 ORDER BY u.namespace DESC, u.revision DESC LIMIT 500";
 
 const RESUME: &str = "\
-UPDATE /* resume_stop() */ approval_authority.stops SET resume_time = $3 WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
+UPDATE /* resume_stop() */ approval_authority.stops SET resume_time = $3
+WHERE namespace = $1 AND id = $2 AND resume_time IS NULL";
 
 /// Records that all older approvals are closed.
 const SWEPT: &str = "\
-UPDATE /* mark_stop_swept() */ approval_authority.stops SET is_swept = true WHERE namespace = $1 AND id = $2 AND NOT is_swept";
+UPDATE /* mark_stop_swept() */ approval_authority.stops SET is_swept = true
+WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 
 impl Store {
     /// The stops of a namespace that have not been resumed, oldest first.

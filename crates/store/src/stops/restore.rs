@@ -21,9 +21,13 @@ const MAX_LOCKED_LOGS: usize = 5;
 /// As with any stop, its time is not before that of the newest approval.
 const INSERT: &str = concat!(
     "\
-INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s (namespace, id, workspace_id, aliases, reason, stopped_by, is_swept, stop_time)
-SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true, greatest($4::timestamptz, (
-    SELECT a.create_time FROM approval_authority.approvals AS a WHERE a.namespace = q.namespace ORDER BY a.namespace DESC, a.id DESC LIMIT 1))
+INSERT /* stop_namespaces() */ INTO approval_authority.stops AS s
+    (namespace, id, workspace_id, aliases, reason, stopped_by, is_swept, stop_time)
+SELECT q.namespace, gen_random_uuid(), '*', '{}', $2::text, $3::text, true,
+    greatest($4::timestamptz, (
+        SELECT a.create_time FROM approval_authority.approvals AS a
+        WHERE a.namespace = q.namespace ORDER BY a.namespace DESC, a.id DESC LIMIT 1
+    ))
 FROM unnest($1::text[]) AS q (namespace)
 RETURNING ",
     stop!()
@@ -32,7 +36,8 @@ RETURNING ",
 const RESUME: &str = concat!(
     "\
 UPDATE /* resume_together() */ approval_authority.stops AS s SET resume_time = $3
-FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id) WHERE s.namespace = q.namespace AND s.id = q.id AND s.resume_time IS NULL
+FROM unnest($1::text[], $2::uuid[]) AS q (namespace, id)
+WHERE s.namespace = q.namespace AND s.id = q.id AND s.resume_time IS NULL
 RETURNING ",
     stop!()
 );

@@ -43,11 +43,14 @@ const MAX_ATTEMPTS: usize = 50;
 
 /// Each node gets the revision of its event, or 0.
 const WRITE_NODES: &str = "\
-INSERT /* write_workspace_nodes() */ INTO approval_authority.workspaces AS w (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
+INSERT /* write_workspace_nodes() */ INTO approval_authority.workspaces AS w
+    (namespace, id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
 SELECT $1, n.id, n.parent_id, n.display_name, n.is_deleted, n.replay_cutoff, n.revision, n.tags
-FROM unnest($2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[], $8::jsonb[])
-    AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
-ON CONFLICT (namespace, id) DO UPDATE SET parent_id = excluded.parent_id, display_name = excluded.display_name,
+FROM unnest(
+    $2::text[], $3::text[], $4::text[], $5::boolean[], $6::timestamptz[], $7::bigint[], $8::jsonb[]
+) AS n (id, parent_id, display_name, is_deleted, replay_cutoff, revision, tags)
+ON CONFLICT (namespace, id) DO UPDATE
+SET parent_id = excluded.parent_id, display_name = excluded.display_name,
     is_deleted = excluded.is_deleted, replay_cutoff = excluded.replay_cutoff,
     revision = greatest(w.revision, excluded.revision), tags = excluded.tags";
 

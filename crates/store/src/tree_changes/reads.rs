@@ -21,18 +21,22 @@ const MAX_SHARED_APPROVALS: usize = 32;
 
 /// Includes tombstones.
 const NODES: &str = "\
-SELECT /* add_nodes() */ w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM unnest($2::text[]) AS q (id)
+SELECT /* add_nodes() */ w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff
+FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
-    SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff FROM approval_authority.workspaces AS w
+    SELECT w.id, w.parent_id, w.display_name, w.tags, w.is_deleted, w.replay_cutoff
+    FROM approval_authority.workspaces AS w
     WHERE w.namespace = $1 AND w.id = q.id OFFSET 0
 ) AS w";
 
 const OPEN_APPROVALS: &str = "\
-SELECT /* open_approvals_in() */ q.id AS workspace_id, o.approval_id FROM unnest($2::text[]) AS q (id)
+SELECT /* open_approvals_in() */ q.id AS workspace_id, o.approval_id
+FROM unnest($2::text[]) AS q (id)
 CROSS JOIN LATERAL (
     SELECT o.approval_id FROM approval_authority.open_approvals AS o
     WHERE o.namespace = $1 AND o.workspace_id = q.id OFFSET 0
-) AS o LIMIT $3";
+) AS o
+LIMIT $3";
 
 pub(super) struct TreeReads {
     /// How many of the changes this covers, from the first.
