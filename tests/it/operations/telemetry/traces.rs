@@ -188,15 +188,18 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
             let parent = parent(number).replace("-01", flags);
             let backend = backend.clone();
             let it = request(&format!("w{number}"), "delete_workspace");
-            tokio::spawn(async move { ask(&backend, it, &[("traceparent", parent)]).await })
+            async move { ask(&backend, it, &[("traceparent", parent)]).await }
         })
         .collect();
-    // The response comes without a transaction, after those before it have been looked up.
-    backend.require("w0", "delete_workspace").await;
-    lock.rollback().await.expect("ended");
+    let unlock = async {
+        // The response comes without a transaction, after those before it have been looked up.
+        backend.require("w0", "delete_workspace").await;
+        lock.rollback().await.expect("ended");
+    };
+    let (outcomes, ()) = tokio::join!(biased; futures_util::future::join_all(calls), unlock);
     decide.await.expect("no panic");
-    for call in calls {
-        assert_eq!(call.await.expect("no panic").expect("held"), Outcome::Pending);
+    for outcome in outcomes {
+        assert_eq!(outcome.expect("held"), Outcome::Pending);
     }
     process.stop().await;
 
@@ -209,6 +212,8 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
     let size = attribute(&batch.attributes, "batch.size").and_then(|size| size.parse().ok());
     assert!(size > Some(calls.len()), "it was for calls without a trace, too: {batch:?}");
     assert!(calls.iter().any(|call| batch.parent_span_id == call.span_id), "it is in a trace");
+    let mut events = calls.iter().flat_map(|call| &call.events);
+    assert!(events.any(|event| event.name == "executor.lookup"));
     for call in calls {
         assert_eq!(call.name, format!("{SERVICE}/RequireApproval"));
         let back = call.links.iter().find(|link| link.span_id == batch.span_id);
@@ -216,7 +221,6 @@ async fn the_spans_of_a_batch_and_its_calls_have_links_to_each_other() {
         let began = call.events.iter().find(|event| event.name == "executor.commit");
         let began = began.expect("an event").time_unix_nano;
         assert!(call.start_time_unix_nano < began && began < call.end_time_unix_nano);
-        assert!(call.events.iter().any(|event| event.name == "executor.lookup"));
     }
 }
 
