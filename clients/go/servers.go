@@ -156,7 +156,7 @@ func (s *servers) call(
 		if details.hasOversizedHeaders() || !details.isTemporary && !slices.Contains(serverFailureCodes, details.code) {
 			return &Refused{details.reason, details.state, details.message}
 		}
-		// A later "nothing was changed" is true only of its own attempt.
+		// A later error describes only its own attempt.
 		if !isOutcomeUnknown {
 			outage = &Unavailable{Reason: details.reason, message: details.message}
 		}

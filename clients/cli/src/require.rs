@@ -123,7 +123,8 @@ impl Require {
         // A key that this command generated itself cannot have executed anything yet.
         let is_another_run = self.idempotency_key.is_some();
         let key = self.idempotency_key.unwrap_or_else(|| Uuid::new_v4().to_string());
-        let repeat = format!("retry with --idempotency-key {key}");
+        let repeat =
+            format!("an approval may have been used, so retry with --idempotency-key {key}");
         let response = match require(&authority, &mut validated, &key, wait).await {
             Ok(response) => response,
             Err(error) => {

@@ -142,7 +142,7 @@ impl Servers {
                 Ok(Err(status)) => status,
                 Err(_) => Status::deadline_exceeded("no answer in time"),
             };
-            // A later "nothing was changed" is true only of its own attempt.
+            // A later error describes only its own attempt.
             if reason(&status) == "OUTCOME_UNKNOWN" {
                 unknown_outcome = Some(status.clone());
             }

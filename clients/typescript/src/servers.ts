@@ -171,7 +171,7 @@ export class Servers {
         throw state ? new Closed(message, reason, state, options) : new Refused(message, reason, options);
       }
       const outage = new Unavailable(`the authority is unavailable: ${error.rawMessage}`, reason, options);
-      // A later "nothing was changed" is true only of its own attempt.
+      // A later error describes only its own attempt.
       if (reason === "OUTCOME_UNKNOWN") unknownOutcome = outage;
       server = (server + 1) % this.#urls.length;
       // Another server may be able to answer.

@@ -207,16 +207,16 @@ errors! {
     #[error("the parent is the workspace itself or one of its descendants")]
     WorkspaceCycle => InvalidArgument, "WORKSPACE_CYCLE";
     /// The database is unavailable; nothing was decided.
-    #[error("the database is unavailable; nothing was decided")]
+    #[error("the database is unavailable; this attempt changed nothing")]
     StoreUnavailable => Unavailable, "STORE_UNAVAILABLE";
     /// A used approval may be open again, so every operation is refused.
     #[error("the database has lost commits, or its restore is unfinished; an operator must stop all servers, run `approval-authority migrate --new-history`, and finish the runbook's steps under \"Restore\"")]
     NeedsNewHistory => Unavailable, "STORE_UNAVAILABLE";
     /// The database has no space left; nothing was decided.
-    #[error("the database is out of disk space; nothing was decided")]
+    #[error("the database is out of disk space; this attempt changed nothing")]
     StoreFull => Unavailable, "STORE_FULL";
     /// The call timed out before it began to commit, and never will.
-    #[error("the call timed out waiting for the database; nothing was changed")]
+    #[error("the call timed out waiting for the database; this attempt changed nothing")]
     TimedOut => Unavailable, "STORE_UNAVAILABLE";
     /// Like [`Error::TimedOut`], for a waiting call that had already created or joined a request.
     #[error("the call timed out waiting for the database; its request was recorded, but no approval was used")]
@@ -225,7 +225,7 @@ errors! {
     #[error("the database did not confirm the change; the outcome is unknown")]
     OutcomeUnknown => Unavailable, "OUTCOME_UNKNOWN";
     /// The policy and tokens were reloaded after the caller's permissions were checked.
-    #[error("the policy was reloaded during the call and nothing was changed; try again")]
+    #[error("the policy was reloaded during the call, so this attempt changed nothing; try again")]
     PolicyReloaded => Unavailable, "POLICY_RELOADED";
     /// The server is overloaded.
     #[error("the server is overloaded; try again later, or use another server")]

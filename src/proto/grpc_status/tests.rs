@@ -288,7 +288,7 @@ fn each_internal_error_has_its_own_trace_id() {
 fn unreachable_store_has_a_fixed_message() {
     assert_eq!(
         to_status(Error::StoreUnavailable).message(),
-        "the database is unavailable; nothing was decided"
+        "the database is unavailable; this attempt changed nothing"
     );
 }
 

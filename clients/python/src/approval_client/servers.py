@@ -183,7 +183,7 @@ class Attempts:
             # Errors about an approval include its state.
             raise Closed(message, reason, state) if state else Refused(message, reason)
         outage = Unavailable(f"the authority is unavailable: {details}", reason)
-        # A later "nothing was changed" is true only of its own attempt.
+        # A later error describes only its own attempt.
         if reason == "OUTCOME_UNKNOWN":
             self.unknown_outcome = outage
         self.failures += 1

@@ -83,7 +83,7 @@ async fn resume_that_is_cancelled_or_times_out_leaves_the_stop() {
     let deadline = Duration::from_millis(500);
     let (_, error) =
         fails_by_deadline(server.address, "alice", ("Resume", message), deadline).await;
-    assert!(error.ends_with("nothing was changed"), "{error}");
+    assert!(error.ends_with("this attempt changed nothing"), "{error}");
     holder.batch_execute("ROLLBACK").await.unwrap();
     resume(&alice, &stop_id).await.expect("the stop is still active");
 }

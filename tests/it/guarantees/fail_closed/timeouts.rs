@@ -69,7 +69,7 @@ async fn call_that_times_out_in_the_queue_never_takes_effect() {
     );
     for (reason, message) in <[_; 3]>::from(errors) {
         assert_eq!(reason, "STORE_UNAVAILABLE", "{message}");
-        assert!(message.ends_with("nothing was changed"), "{message}");
+        assert!(message.ends_with("this attempt changed nothing"), "{message}");
     }
 
     // These calls queue up behind the three, so the executor has dealt with those afterwards.

@@ -123,7 +123,7 @@ async fn failed_call_returns_an_error_and_changes_nothing() {
     scene.proxy.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::Lost]);
     let refused = backend.ask(attempt("w1")).await.expect_err("lost twice");
     assert_eq!(refusal(&refused), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-    assert!(refused.message().contains("nothing was decided"), "{refused:?}");
+    assert!(refused.message().contains("this attempt changed nothing"), "{refused:?}");
     assert_eq!(scene.times("CONSUMED", &approved).await, 0);
     let through = backend.ask(attempt("w1")).await.expect("let through");
     assert_let_through(&through, &approved, false);

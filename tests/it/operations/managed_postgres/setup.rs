@@ -39,7 +39,7 @@ async fn transaction_timeout_makes_the_database_unavailable() {
     let backend = server.caller("backend").await;
     let failed = backend.ask(request("w1", "delete_workspace")).await.unwrap_err();
     assert_eq!(refusal(&failed), (Code::Unavailable, "STORE_UNAVAILABLE".to_owned()));
-    assert_eq!(failed.message(), "the database is unavailable; nothing was decided");
+    assert_eq!(failed.message(), "the database is unavailable; this attempt changed nothing");
 }
 
 /// Creates a login with the database's name, because all tests share the roles. Returns its URL.

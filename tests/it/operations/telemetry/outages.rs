@@ -70,7 +70,10 @@ async fn full_disk_is_reported_to_callers_and_in_status() {
         CREATE TRIGGER fail BEFORE INSERT ON approval_authority.approvals EXECUTE FUNCTION public.fail()";
     database.connect().await.batch_execute(fill).await.expect("full");
     let refused = backend.ask(request("w1", "delete_workspace")).await.expect_err("full");
-    assert_eq!(refused.message(), "the database is out of disk space; nothing was decided");
+    assert_eq!(
+        refused.message(),
+        "the database is out of disk space; this attempt changed nothing"
+    );
     assert!(warns().await);
 
     let free = "DROP TRIGGER fail ON approval_authority.approvals";
