@@ -90,7 +90,11 @@ impl Programs {
 fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| cannot_run(command))?;
     if !status.success() {
-        bail!("{} failed with {status}", command.get_program().display());
+        bail!(
+            "{} failed with {status}; if it is older than the database, set PG_BIN to the \
+             directory of a matching version",
+            command.get_program().display()
+        );
     }
     Ok(())
 }
