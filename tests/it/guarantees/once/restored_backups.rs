@@ -65,6 +65,8 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     let backend = server.caller("backend").await;
     assert_eq!(backend.require("w1", "delete_workspace").await.outcome(), Outcome::Approved);
 
+    // Most backups are older than an approval lasts.
+    restored.move_clock("2 hours").await;
     let printed = new_history(&restored).await;
     assert!(
         printed.contains("a new history in every namespace; open approvals cancelled: 2\n"),

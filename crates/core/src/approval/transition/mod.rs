@@ -46,7 +46,10 @@ pub fn apply(
     people: &People,
     now: Timestamp,
 ) -> Transition<Approval> {
-    if approval.has_expired(now) {
+    // A restored approval may have been used before it ran out, and only its cancellation warns
+    // approvers and callers of that.
+    let is_restore = matches!(command, Command::Cancel { cause: CancelCause::Restore, .. });
+    if approval.has_expired(now) && !is_restore {
         let expired = expire(approval, now);
         let after = apply(&expired.approval, last_run, command, path, people, now);
         let events = [vec![expired], after.events].concat();

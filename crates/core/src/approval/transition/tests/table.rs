@@ -10,7 +10,7 @@ fn commands() -> [Command; 8] {
         revoke("alice"),
         lift("alice"),
         report("backend", OperationResult::Succeeded),
-        Command::Cancel { cause: CancelCause::Restore, by: None },
+        Command::Cancel { cause: CancelCause::WorkspaceMoved, by: None },
         Command::Recount,
     ]
 }
@@ -116,6 +116,16 @@ fn cancellation_records_its_cause_and_blocks_budgets_unless_a_restore_found_it_p
         let event = outcome.only_event();
         assert_eq!((event.approval.cancellation(), event.reason()), (Some(cause), None));
         assert_eq!(crate::approval::budget::block_start(event).is_some(), blocks, "{event:?}");
+    }
+}
+
+#[test]
+fn restore_cancels_an_approval_that_is_overdue_in_the_backup() {
+    let restore = Command::Cancel { cause: CancelCause::Restore, by: None };
+    for approval in [State::Pending, State::Approved].map(Approval::example_in) {
+        let outcome =
+            apply(&approval, None, &restore, &[], &People::default(), approval.deadline());
+        assert_eq!(outcome.only_event().approval.cancellation(), Some(CancelCause::Restore));
     }
 }
 
