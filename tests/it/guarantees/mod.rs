@@ -8,7 +8,7 @@ mod exactly_this_operation;
 pub mod fail_closed;
 pub mod history;
 mod lifted_denials;
-mod managed_database;
+mod managed_postgres;
 mod no_self_approval;
 pub mod nothing_is_lost;
 mod once;
