@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::Result;
+use anyhow::{Result, anyhow};
 use approval_core::error::Error;
 use approval_store::{
     Store, StoreConfig,
@@ -19,7 +19,7 @@ pub(super) struct OwnerStore {
 }
 
 /// Connects lazily, so an error means that the settings are invalid.
-pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
+pub(super) fn open_store(config: &Config) -> Result<Store> {
     open(config, config.database.url.clone(), config.database.url_file.clone())
 }
 
@@ -51,7 +51,7 @@ impl OwnerStore {
     }
 }
 
-fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store, Error> {
+fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store> {
     let database = &config.database;
     let store = Store::new(&StoreConfig {
         url,
@@ -60,6 +60,25 @@ fn open(config: &Config, url: String, url_file: Option<PathBuf>) -> Result<Store
         notify_url_file: database.notify_url_file.clone(),
         ca: database.ca.clone(),
         pool_size: database.pool_size,
-    })?;
+    })
+    .map_err(invalid_settings)?;
     Ok(if config.evidence.is_some() { store.with_leaves() } else { store })
+}
+
+/// Names the settings, without the usual words about a request.
+fn invalid_settings(error: Error) -> anyhow::Error {
+    let Error::Invalid(violations) = error else { return error.into() };
+    let each = violations.iter().map(|it| format!("{} {}", it.field, it.description));
+    anyhow!(each.collect::<Vec<_>>().join("; "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_url_is_reported_as_a_setting() {
+        let error = Store::new(&StoreConfig::new("dbname=approvals".to_owned(), 1)).err().unwrap();
+        assert_eq!(invalid_settings(error).to_string(), "database.url has no host");
+    }
 }
