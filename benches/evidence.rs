@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
+use approval_evidence::{checkpoint::Checkpoint, note::PrivateKey};
 use approval_store::{Store, StoreConfig};
 use jiff::Timestamp;
 use tokio::task::JoinHandle;

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use approval_core::evidence::note::PrivateKey;
+use approval_evidence::note::PrivateKey;
 use aws_lc_rs::{
     rand::SystemRandom,
     rsa::KeySize,

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, path::Path, time::Duration};
 
-use approval_core::evidence::note::PrivateKey;
+use approval_evidence::note::PrivateKey;
 use axum::{Router, body::Bytes};
 use futures_util::{StreamExt, stream};
 use tokio::net::TcpListener;

@@ -13,7 +13,8 @@ use approval_api::{
     names::{Action, Namespace},
 };
 use approval_command::files::{self, write_private};
-use approval_core::evidence::{
+use approval_display::record::parse_time;
+use approval_evidence::{
     VerifyError,
     checkpoint::Checkpoint,
     note::{PrivateKey, PublicKey},
@@ -21,7 +22,6 @@ use approval_core::evidence::{
     passkey::{PasskeyList, Requirements},
     receipt::Receipt,
 };
-use approval_display::record::parse_time;
 use approval_store::{Store, evidence::trees::Tree};
 use jiff::Timestamp;
 use uuid::Uuid;

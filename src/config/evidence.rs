@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use approval_core::evidence::note::PrivateKey;
+use approval_evidence::note::PrivateKey;
 use serde::Deserialize;
 
 use super::ConfigError;

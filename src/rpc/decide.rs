@@ -10,9 +10,9 @@ use approval_api::{
 use approval_core::{
     approval::{Decision, signature::Signature},
     error::Error,
-    evidence::passkey::Statement,
 };
 use approval_engine::auth::Caller;
+use approval_evidence::passkey::Statement;
 use jiff::Timestamp;
 use uuid::Uuid;
 

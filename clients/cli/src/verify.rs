@@ -7,9 +7,7 @@ use std::{
 };
 
 use approval_api::escape::Sentence;
-use approval_core::evidence::{
-    VerifyError, note::PublicKey, passkey::PasskeyList, receipt::Receipt,
-};
+use approval_evidence::{VerifyError, note::PublicKey, passkey::PasskeyList, receipt::Receipt};
 use clap::Args;
 
 use crate::output::{plain, print_stderr};

@@ -5,7 +5,6 @@
 //! |---|---|
 //! | [`approval`] | what a command or the time does to approvals. [`approval::batch::decide`] is the entry |
 //! | `model` | the plain types below those rules, which [`approval`] re-exports |
-//! | [`evidence`] | proofs that nobody has changed an event: leaves, trees, checkpoints, receipts |
 //! | [`stats`] | counts of requests and times to a decision, per day and per action |
 //! | [`traffic`] | counts of the requests that proxies ask about |
 //! | [`error`] | the errors that callers get |
@@ -14,7 +13,6 @@
 
 pub mod approval;
 pub mod error;
-pub mod evidence;
 mod model;
 pub mod stats;
 #[cfg(any(test, feature = "test-util"))]

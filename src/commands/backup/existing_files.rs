@@ -10,8 +10,8 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use approval_core::evidence::note::{PrivateKey, PublicKey};
 use approval_engine::background::checkpoint_file::epochs_in;
+use approval_evidence::note::{PrivateKey, PublicKey};
 
 use super::{
     archive::{Archive, SavedFile},

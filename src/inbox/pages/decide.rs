@@ -6,10 +6,10 @@ use approval_api::proto;
 use approval_core::{
     approval::{Decision, State as ApprovalState},
     error::Error,
-    evidence::passkey::Statement,
 };
 use approval_display as display;
 use approval_engine::auth::permissions::Rpc;
+use approval_evidence::passkey::Statement;
 use askama::Template;
 use axum::{
     extract::State,

@@ -4,13 +4,14 @@
 //! Before `passkeys.js` submits such a form to `/PATH`, it posts the same fields to
 //! `/challenge/PATH`, opens the browser's prompt, and adds the answer to the form.
 
-use approval_api::escape::exact;
-use approval_store::passkeys::MAX_NAME_CHARS;
 use std::sync::Arc;
 
+use approval_api::escape::exact;
 use approval_api::names::Principal;
-use approval_core::{approval::signature::Signature, evidence::passkey::Statement};
+use approval_core::approval::signature::Signature;
 use approval_engine::auth::{Caller, Identity};
+use approval_evidence::passkey::Statement;
+use approval_store::passkeys::MAX_NAME_CHARS;
 use approval_store::{passkeys::PasskeyState, sessions::LIFETIME};
 use askama::Template;
 use axum::{

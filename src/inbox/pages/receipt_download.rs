@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use approval_core::{error::Error, evidence::receipt::Receipt};
+use approval_core::error::Error;
 use approval_engine::auth::{Scope, permissions::Rpc};
+use approval_evidence::receipt::Receipt;
 use approval_store::StoreError;
 use axum::{
     extract::{Path, State},

@@ -8,8 +8,7 @@ use super::{
     transition::Command,
 };
 use crate::approval::people::target::{Target, significant_name};
-pub(crate) use crate::model::stop::EVERYWHERE;
-pub use crate::model::stop::{Stop, StopEvent, is_everywhere};
+pub use crate::model::stop::{EVERYWHERE, Stop, StopEvent, is_everywhere};
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
 /// issuer may have this name.

@@ -1,4 +1,4 @@
-//! A passkey's signature, as it is stored with a verdict. No rule reads it: `evidence::passkey`
+//! A passkey's signature, as it is stored with a verdict. No rule reads it: `approval-evidence`
 //! makes and verifies it.
 
 use base64::{Engine, engine::general_purpose::STANDARD};

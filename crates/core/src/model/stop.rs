@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use uuid::Uuid;
 
 /// The wildcard for all workspaces of a namespace.
-pub(crate) const EVERYWHERE: &str = "*";
+pub const EVERYWHERE: &str = "*";
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Stop {

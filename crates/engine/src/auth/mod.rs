@@ -29,7 +29,7 @@ pub mod permissions;
 mod scope;
 pub mod tokens;
 
-pub use approval_core::evidence::passkey::PASSKEYS;
+pub use approval_evidence::passkey::PASSKEYS;
 
 /// The maximum age of the login for a decision on an action with `confirm = "login"`.
 pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);

@@ -16,7 +16,7 @@ use std::{
 };
 
 use approval_api::names::Namespace;
-use approval_core::evidence::{checkpoint::Checkpoint, note::PublicKey, origin, tree::Hash};
+use approval_evidence::{checkpoint::Checkpoint, note::PublicKey, origin, tree::Hash};
 use approval_store::{
     Store, StoreError,
     evidence::trees::{Tree, TreeRoot},

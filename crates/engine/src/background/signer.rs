@@ -6,7 +6,7 @@
 use std::{collections::HashSet, io::ErrorKind, path::Path, sync::Arc, time::Duration};
 
 use approval_api::{names::Namespace, selector::Selector};
-use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
+use approval_evidence::{checkpoint::Checkpoint, note::PrivateKey, origin};
 use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
 use approval_store::{
     Store, StoreError,

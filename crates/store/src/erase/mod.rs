@@ -1,10 +1,8 @@
 //! Erases the personal data of an approval, a budget use or a namespace. The Merkle leaves stay.
 
 use approval_api::names::Namespace;
-use approval_core::{
-    approval::Approval,
-    evidence::{audit::StoredPlainEvent, leaf::Texts, tree::Hash},
-};
+use approval_core::approval::Approval;
+use approval_evidence::{audit::StoredPlainEvent, leaf::Texts, tree::Hash};
 use tokio_postgres::types::ToSql;
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@
 //! the signed checkpoint is added. So no two servers ever sign different roots for one size, and no
 //! failover can remove events that were signed.
 
-use approval_core::evidence::tree::{Frontier, Hash, Tiles, leaf_hash, root_of};
+use approval_evidence::tree::{Frontier, Hash, Tiles, leaf_hash, root_of};
 use tokio_postgres::{Row, types::ToSql};
 
 use super::trees::{Tree, TreeRoot, missing_tiles, read_tiles};

@@ -2,17 +2,13 @@
 
 use std::{borrow::Cow, sync::LazyLock};
 
-use approval_core::{
-    approval::{
-        Approval, CancelCause, Decision, EventKind, OperationResult, State, signature::Signature,
-    },
-    evidence::{
-        audit::{StoredEvent, StoredPlainEvent},
-        leaf::{
-            Hex, Leaf, LeafFormat, LeafTerms, PlainLeaf, Private, PrivateRequest, StoredVerdict,
-        },
-        tree::Hash,
-    },
+use approval_core::approval::{
+    Approval, CancelCause, Decision, EventKind, OperationResult, State, signature::Signature,
+};
+use approval_evidence::{
+    audit::{StoredEvent, StoredPlainEvent},
+    leaf::{Hex, Leaf, LeafFormat, LeafTerms, PlainLeaf, Private, PrivateRequest, StoredVerdict},
+    tree::Hash,
 };
 use serde::Deserialize;
 use tokio_postgres::{

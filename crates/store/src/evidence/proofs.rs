@@ -4,7 +4,7 @@
 use std::{pin::pin, sync::Arc};
 
 use approval_api::names::{Namespace, WorkspaceId};
-use approval_core::evidence::{
+use approval_evidence::{
     VerifyError,
     audit::{Audit, Log},
     checkpoint::{Checkpoint, InclusionProof},

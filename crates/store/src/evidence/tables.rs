@@ -2,7 +2,7 @@
 
 use std::pin::pin;
 
-use approval_core::evidence::{
+use approval_evidence::{
     audit::Audit,
     tables::{DenialRow, StopRow, TableRow, Totals, UseRow, WorkspaceRow},
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use approval_api::{names::Namespace, selector::Selector};
-use approval_core::evidence::{
+use approval_evidence::{
     checkpoint::Checkpoint,
     tree::{Hash, TileId, Tiles},
 };

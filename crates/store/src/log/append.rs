@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::names::Namespace;
-use approval_core::{
-    approval::{Approval, Entry, OperationResult},
-    evidence::{leaf::PlainLeaf, seal::Seal},
-};
+use approval_core::approval::{Approval, Entry, OperationResult};
+use approval_evidence::{leaf::PlainLeaf, seal::Seal};
 use jiff::Timestamp;
 use tokio_postgres::{
     Statement,

@@ -4,7 +4,7 @@
 //! expiry. The database records a challenge only after a registered passkey has answered it. So
 //! visitors can neither fill the database nor crowd out other people's challenges.
 
-use approval_core::evidence::passkey::{Statement, StatementGroup};
+use approval_evidence::passkey::{Statement, StatementGroup};
 use approval_store::{Store, sessions::KeyHash};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};

@@ -5,10 +5,8 @@
 
 use anyhow::anyhow;
 use approval_api::names::Principal;
-use approval_core::{
-    approval::signature::{Assertion, Base64, Signature},
-    evidence::passkey::{self, PasskeyList},
-};
+use approval_core::approval::signature::{Assertion, Base64, Signature};
+use approval_evidence::passkey::{self, PasskeyList};
 use approval_store::{
     Store, StoreError,
     passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},

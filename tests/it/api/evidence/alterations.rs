@@ -1,7 +1,7 @@
 //! Somebody who owns the database alters it. The audit reports every alteration.
 
 use approval_client::proto::StopRequest;
-use approval_core::evidence::VerifyError;
+use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use tokio_postgres::Client;
 

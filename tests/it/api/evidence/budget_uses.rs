@@ -1,7 +1,7 @@
 //! Receipts, erasure and audits of budget uses.
 
 use approval_client::proto::{Outcome, RequireApprovalRequest};
-use approval_core::evidence::VerifyError;
+use approval_evidence::VerifyError;
 
 use super::{Site, limits::erase};
 use crate::{

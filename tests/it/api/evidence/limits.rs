@@ -1,7 +1,7 @@
 //! Events whose data is gone: erased, deleted by retention, or written without proofs. The rest
 //! still verifies.
 
-use approval_core::evidence::VerifyError;
+use approval_evidence::VerifyError;
 
 use super::{CONFIG, Site, one_operation};
 use crate::{

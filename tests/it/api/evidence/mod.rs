@@ -19,9 +19,7 @@ use std::{
 
 use approval_api::names::Namespace;
 use approval_client::proto::{OperationResult, ReportResultRequest, RequireApprovalRequest};
-use approval_core::evidence::{
-    VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey,
-};
+use approval_evidence::{VerifyError, checkpoint::Checkpoint, counts::Counts, note::PublicKey};
 use approval_store::{Store, evidence::trees::Tree};
 use tempfile::TempDir;
 

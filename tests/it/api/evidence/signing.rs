@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
 use approval_client::proto::RequireApprovalRequest;
-use approval_core::evidence::{checkpoint::Checkpoint, counts::Counts};
+use approval_evidence::{checkpoint::Checkpoint, counts::Counts};
 use approval_store::evidence::growth::Growth;
 use futures_util::future::join_all;
 use nix::sys::signal::Signal;

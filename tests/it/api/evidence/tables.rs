@@ -4,7 +4,7 @@ use approval_api::names::Namespace;
 use approval_client::proto::{
     LiftDenialRequest, RequireApprovalRequest, ResumeRequest, StopRequest,
 };
-use approval_core::evidence::VerifyError;
+use approval_evidence::VerifyError;
 use approval_store::evidence::trees::Tree;
 use jiff::SignedDuration;
 

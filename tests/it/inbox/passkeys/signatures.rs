@@ -3,7 +3,7 @@
 use std::{fs, process::Output};
 
 use approval_client::proto::Outcome;
-use approval_core::evidence::{
+use approval_evidence::{
     checkpoint::{Checkpoint, InclusionProof},
     leaf::Texts,
     note::PrivateKey,

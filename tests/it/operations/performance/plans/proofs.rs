@@ -1,7 +1,7 @@
 //! The statements behind checkpoints and receipts.
 
 use approval_api::names::Namespace;
-use approval_core::evidence::{checkpoint::Checkpoint, note::PrivateKey};
+use approval_evidence::{checkpoint::Checkpoint, note::PrivateKey};
 use approval_store::{Store, evidence::growth::Growth};
 
 /// A log is signed twice, and a receipt is asked for.

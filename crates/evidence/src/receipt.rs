@@ -5,6 +5,7 @@ use approval_api::{
     digest::{Context, RequestHash},
     names::{Action, WorkspaceId},
 };
+use approval_core::approval::budget::BudgetUseEvent;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
@@ -21,7 +22,6 @@ use super::{
     tree::leaf_hash,
     use_leaf::VerifiedUse,
 };
-use crate::approval::budget::BudgetUseEvent;
 
 /// The value of a receipt's first field.
 const FORMAT: &str = "approval-authority-receipt/1";

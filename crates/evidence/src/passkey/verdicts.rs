@@ -6,30 +6,28 @@ use approval_api::{
     digest::RequestHash,
     escape::{Sentence, quoted},
 };
+use approval_core::approval::{Decision, EventKind, State, signature::Signature};
 use jiff::Timestamp;
 use uuid::Uuid;
 
 use super::{PasskeyList, Statement, verify};
 use crate::{
-    approval::{Decision, EventKind, State, signature::Signature},
-    evidence::{
-        VerifyError,
-        leaf::{Leaf, Private, StoredVerdict},
-    },
+    VerifyError,
+    leaf::{Leaf, Private, StoredVerdict},
 };
 
 /// The request that the verdicts must be for.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::evidence) struct Subject<'a> {
-    pub(in crate::evidence) namespace: &'a str,
+pub(crate) struct Subject<'a> {
+    pub(crate) namespace: &'a str,
     /// Computed from the workspace, the action and the context. The recorded hash proves nothing.
-    pub(in crate::evidence) request_hash: RequestHash,
-    pub(in crate::evidence) deny_cooldown_ms: i64,
+    pub(crate) request_hash: RequestHash,
+    pub(crate) deny_cooldown_ms: i64,
 }
 
 /// What is known about the origin of a verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::evidence) enum Proof {
+pub(crate) enum Proof {
     Unsigned,
     /// Without the context, nothing ties the signature to the operation.
     NoContext,
@@ -48,17 +46,17 @@ pub(in crate::evidence) enum Proof {
 
 /// A verdict that the previous event did not have.
 #[derive(Debug)]
-pub(in crate::evidence) struct NewVerdict<'a> {
-    pub(in crate::evidence) verdict: &'a StoredVerdict<'a>,
+pub(crate) struct NewVerdict<'a> {
+    pub(crate) verdict: &'a StoredVerdict<'a>,
     /// When it entered the log, in microseconds since 1970.
-    pub(in crate::evidence) time: i64,
-    pub(in crate::evidence) proof: Result<Proof, VerifyError>,
+    pub(crate) time: i64,
+    pub(crate) proof: Result<Proof, VerifyError>,
 }
 
 /// Follows the events of one approval. Each event repeats all verdicts, and a forger can put one
 /// anywhere, so every difference from the previous event is checked.
 #[derive(Debug)]
-pub(in crate::evidence) struct Verdicts<'a> {
+pub(crate) struct Verdicts<'a> {
     /// `None`: the context is unknown.
     subject: Option<Subject<'a>>,
     passkeys: Option<&'a PasskeyList>,
@@ -69,19 +67,12 @@ pub(in crate::evidence) struct Verdicts<'a> {
 }
 
 impl<'a> Verdicts<'a> {
-    pub(in crate::evidence) fn new(
-        subject: Option<Subject<'a>>,
-        passkeys: Option<&'a PasskeyList>,
-    ) -> Self {
+    pub(crate) fn new(subject: Option<Subject<'a>>, passkeys: Option<&'a PasskeyList>) -> Self {
         Self { subject, passkeys, previous: Default::default(), statements: BTreeSet::new() }
     }
 
     /// Adds the next event whose private part is known, and checks its new verdicts.
-    pub(in crate::evidence) fn add(
-        &mut self,
-        leaf: &Leaf<'_>,
-        private: &'a Private<'a>,
-    ) -> Vec<NewVerdict<'a>> {
+    pub(crate) fn add(&mut self, leaf: &Leaf<'_>, private: &'a Private<'a>) -> Vec<NewVerdict<'a>> {
         let (version, earlier) = self.previous;
         self.previous = (leaf.version, private.verdicts.as_slice());
         // After a gap, the verdict may be from an event that retention has deleted.
@@ -137,7 +128,7 @@ impl<'a> Verdicts<'a> {
 }
 
 /// Whether an event is somebody's decision. Its last verdict is then new, and its actor's.
-pub(in crate::evidence) fn decides(leaf: &Leaf<'_>) -> bool {
+pub(crate) fn decides(leaf: &Leaf<'_>) -> bool {
     matches!(leaf.r#type, EventKind::Reviewed | EventKind::Approved | EventKind::Denied)
 }
 
@@ -185,7 +176,7 @@ fn difference(
 
 impl Proof {
     /// The line about a verdict in a receipt's text.
-    pub(in crate::evidence) fn describe(&self, verdict: &StoredVerdict<'_>) -> String {
+    pub(crate) fn describe(&self, verdict: &StoredVerdict<'_>) -> String {
         let what = match verdict.decision {
             Decision::Approve => "approval",
             Decision::Deny => "denial",

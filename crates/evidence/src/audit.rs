@@ -4,6 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use approval_api::names::{Principal, Text, WorkspaceId};
+use approval_core::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
 use jiff::Timestamp;
 use serde_json::json;
 
@@ -17,7 +18,6 @@ use super::{
     tree::{self, Hash, TILE_WIDTH, root_of},
     use_leaf,
 };
-use crate::approval::{Approval, ApprovalStatus, Decision, EventKind, State};
 
 /// An event as stored in the database. The first event of an approval holds the request, which is
 /// stored with the approval.

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 
 use approval_api::escape::{Sentence, Visible, quoted};
+use approval_core::approval::budget::{Amount, BudgetUseEvent};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -14,7 +15,6 @@ use super::{
     leaf::{Hex, LeafFormat, PlainLeaf, Salt, Texts},
     tree::Hash,
 };
-use crate::approval::budget::{Amount, BudgetUseEvent};
 
 /// The public part. Times are microseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,6 +1,7 @@
 //! The public keys of passkeys, and the file in which they are exported.
 
 use approval_api::names::Principal;
+use approval_core::approval::signature::Base64;
 use aws_lc_rs::{
     encoding::{AsDer, PublicKeyX509Der},
     rsa::PublicKeyComponents,
@@ -9,8 +10,6 @@ use aws_lc_rs::{
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
-
-use crate::approval::signature::Base64;
 
 /// The value of the file's first field.
 const FORMAT: &str = "approval-authority-passkeys/1";

@@ -1,7 +1,8 @@
 //! The states of an approval, replayed from its events.
 
+use approval_core::approval::State;
+
 use super::leaf::Leaf;
-use crate::approval::State;
 
 /// The events of one approval so far.
 #[derive(Debug, Default)]

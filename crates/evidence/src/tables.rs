@@ -7,6 +7,12 @@
 use std::collections::BTreeMap;
 
 use approval_api::names::OnBehalfOf;
+use approval_core::approval::{
+    Approval,
+    budget::Amount,
+    stop::{EVERYWHERE, Stop, StopEvent},
+    workspace::{Tags, WorkspaceEventKind},
+};
 use bigdecimal::BigDecimal;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -14,12 +20,6 @@ use serde_json::json;
 use uuid::Uuid;
 
 use super::leaf::PlainLeaf;
-use crate::approval::{
-    Approval,
-    budget::Amount,
-    stop::{EVERYWHERE, Stop, StopEvent},
-    workspace::{Tags, WorkspaceEventKind},
-};
 
 const ADDED: &str = "was added: it has no event";
 

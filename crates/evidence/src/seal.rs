@@ -1,5 +1,6 @@
 //! The salt and the leaf hash that are stored with each new event.
 
+use approval_core::approval::Entry;
 use uuid::Uuid;
 
 use super::{
@@ -8,7 +9,6 @@ use super::{
     tree::Hash,
     use_leaf,
 };
-use crate::approval::Entry;
 
 /// Why events cannot be sealed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -9,18 +9,18 @@
 use std::borrow::Cow;
 
 use approval_api::names::{Alias, IdempotencyKey, OnBehalfOf, Principal, Text};
+use approval_core::approval::{
+    CancelCause, Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
+    budget::{BudgetUseEvent, Excess, Use},
+    signature::Signature,
+    workspace::Tags,
+};
 use jiff::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
 
 use super::tree::{Hash, leaf_hash};
-use crate::approval::{
-    CancelCause, Decision, Entry, Event, EventKind, OperationResult, Request, State, Verdict,
-    budget::{BudgetUseEvent, Excess, Use},
-    signature::Signature,
-    workspace::Tags,
-};
 
 /// The prefix that replaces an erased name.
 pub const ERASED: &str = "erased:";

@@ -7,6 +7,7 @@ use approval_api::{
     escape::quoted,
     names::{Action, WorkspaceId},
 };
+use approval_core::approval::{Approval, EventKind, Operation, budget::Use};
 use jiff::Timestamp;
 
 use super::{
@@ -14,12 +15,9 @@ use super::{
     verdicts::{NewVerdict, Proof, Subject, Verdicts},
 };
 use crate::{
-    approval::{Approval, EventKind, Operation, budget::Use},
-    evidence::{
-        VerifyError,
-        counts::Counts,
-        leaf::{Leaf, PlainLeaf, Private},
-    },
+    VerifyError,
+    counts::Counts,
+    leaf::{Leaf, PlainLeaf, Private},
 };
 
 /// How many findings of each kind an audit names. It counts the others.
@@ -61,7 +59,7 @@ impl Requirements {
 /// The verdicts that an audit has found to be forged so far. A forged event stays in the log, so
 /// reporting only the first would hide every later one.
 #[derive(Debug)]
-pub(in crate::evidence) struct VerdictAudit {
+pub(crate) struct VerdictAudit {
     requirements: Arc<Requirements>,
     /// A revision, and what is wrong with it.
     forged: Vec<(u64, String)>,
@@ -70,18 +68,18 @@ pub(in crate::evidence) struct VerdictAudit {
 }
 
 impl VerdictAudit {
-    pub(in crate::evidence) fn new(requirements: Arc<Requirements>) -> Self {
+    pub(crate) fn new(requirements: Arc<Requirements>) -> Self {
         Self { requirements, forged: Vec::new(), unconfirmed: Vec::new() }
     }
 
     /// Merges another reader's results.
-    pub(in crate::evidence) fn add_part(&mut self, part: Self) {
+    pub(crate) fn add_part(&mut self, part: Self) {
         self.forged.extend(part.forged);
         self.unconfirmed.extend(part.unconfirmed);
     }
 
     /// Checks the verdicts in all events of an approval, oldest first, each with its revision.
-    pub(in crate::evidence) fn check<'a>(
+    pub(crate) fn check<'a>(
         &mut self,
         approval: &Approval,
         events: impl Iterator<Item = (u64, &'a Leaf<'a>, &'a Private<'a>)> + Clone,
@@ -143,7 +141,7 @@ impl VerdictAudit {
 
     /// Checks an event if it is a budget use. The gate replays a use to a call with the same hash
     /// and idempotency key, so a forged one lets an operation pass without any verdict.
-    pub(in crate::evidence) fn check_use(&mut self, revision: u64, event: &PlainLeaf<'_>) {
+    pub(crate) fn check_use(&mut self, revision: u64, event: &PlainLeaf<'_>) {
         let Some(used) = event.budget_use.as_deref() else { return };
         let Use { id, action, context, budget, request_hash, .. } = used;
         // No call matches the hash of an erased use.
@@ -170,7 +168,7 @@ impl VerdictAudit {
     }
 
     /// Reports all findings. `altered` is from the rest of the audit, and comes first.
-    pub(in crate::evidence) fn finish(self, altered: Option<String>) -> Result<(), VerifyError> {
+    pub(crate) fn finish(self, altered: Option<String>) -> Result<(), VerifyError> {
         let mut findings: Vec<String> = altered.into_iter().chain(newest(self.forged)).collect();
         let is_altered = !findings.is_empty();
         if !self.unconfirmed.is_empty() {

@@ -1,4 +1,5 @@
-//! Tamper evidence for events: leaves, the tree over them, signed checkpoints and receipts. No I/O.
+//! Tamper evidence for events: leaves, the tree over them, signed checkpoints and receipts. Like
+//! the core, this crate has no async runtime, no I/O and no clock.
 //!
 //! - Each event has a [`leaf`]: a document with its complete content. Its hash is stored together
 //!   with the event.

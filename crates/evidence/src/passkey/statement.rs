@@ -4,6 +4,10 @@ use approval_api::{
     digest::RequestHash,
     names::{Namespace, Principal, Text},
 };
+use approval_core::approval::{
+    Decision,
+    signature::{Assertion, Base64, Signature},
+};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -11,14 +15,8 @@ use uuid::Uuid;
 
 use super::keys::is_signed_by;
 use crate::{
-    approval::{
-        Decision,
-        signature::{Assertion, Base64, Signature},
-    },
-    evidence::{
-        leaf::Hex,
-        tree::{Frontier, Hash, Tiles, leaf_hash, root_from_proof},
-    },
+    leaf::Hex,
+    tree::{Frontier, Hash, Tiles, leaf_hash, root_from_proof},
 };
 
 /// The first field of a statement, and the prefix of its challenge. All other challenges are 32

@@ -6,15 +6,15 @@
 use std::fmt;
 
 use approval_api::escape::{Sentence, Visible, quoted};
+use approval_core::approval::{
+    CancelCause, Decision, EventKind, OperationResult,
+    budget::{Excess, ExcessCause},
+};
 use jiff::{SignedDuration, Timestamp};
 
 use super::{
     leaf::{Leaf, LeafTerms, Private, PrivateRequest, StoredVerdict},
     receipt::{LIMITS, VerifiedReceipt},
-};
-use crate::approval::{
-    CancelCause, Decision, EventKind, OperationResult,
-    budget::{Excess, ExcessCause},
 };
 
 /// Replaces a name that was erased or removed from the file. The proofs cannot tell which.

@@ -1,6 +1,7 @@
 //! The leaf of an event about a stop or a workspace. Its people and its reason are in a private
 //! part, which can be erased only together with the whole namespace.
 
+use approval_core::approval::workspace::Tags;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 use uuid::Uuid;
@@ -9,7 +10,6 @@ use super::{
     leaf::{ERASED, Hex, LeafFormat, PlainLeaf, Salt, Texts},
     tree::Hash,
 };
-use crate::approval::workspace::Tags;
 
 #[derive(Serialize)]
 struct ChangeLeaf<'a> {

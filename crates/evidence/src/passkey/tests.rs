@@ -2,17 +2,15 @@
 //! rules that they cannot show.
 
 use approval_api::names::Action;
+use approval_core::approval::signature::Signature;
 use jiff::Timestamp;
 use serde_json::Value;
 
 use super::*;
-use crate::{
-    approval::signature::Signature,
-    evidence::{VerifyError, leaf::Private, note::PublicKey, receipt::Receipt},
-};
+use crate::{VerifyError, leaf::Private, note::PublicKey, receipt::Receipt};
 
 fn vectors() -> Value {
-    serde_json::from_str(include_str!("../../../../../examples/receipts.json")).unwrap()
+    serde_json::from_str(include_str!("../../../../examples/receipts.json")).unwrap()
 }
 
 /// The signature of the first verdict in a test case.

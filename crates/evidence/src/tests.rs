@@ -7,6 +7,10 @@ use approval_api::{
     digest::Context,
     names::{Action, IdempotencyKey, Namespace, OnBehalfOf, Principal, Text, WorkspaceId},
 };
+use approval_core::approval::{
+    Approval, ApprovalStatus, Consumption, Decision, Event, EventKind, Operation, OperationResult,
+    Request, State, Verdict,
+};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use signed_note::{Note, StandardVerifier, VerifierList};
@@ -23,12 +27,8 @@ use super::{
     receipt::Receipt,
     tree::{Frontier, Hash, Tiles, leaf_hash, root_of},
 };
-use crate::approval::{
-    Approval, ApprovalStatus, Consumption, Decision, Event, EventKind, Operation, OperationResult,
-    Request, State, Verdict,
-};
 
-const VECTORS: &str = include_str!("../../../../examples/receipts.json");
+const VECTORS: &str = include_str!("../../../examples/receipts.json");
 
 /// Where the events of the approval are in the log of 700 leaves.
 const EVENT_INDICES: [u64; 4] = [3, 255, 256, 698];
@@ -79,7 +79,8 @@ fn events() -> Vec<Event> {
         excess: None,
         create_time: at(0),
     };
-    let mut status = ApprovalStatus { version: 1, ..ApprovalStatus::new(at(3600), None) };
+    let mut status =
+        ApprovalStatus { expire_time: at(3600), escalate_time: None, ..Approval::example().status };
     let request = Arc::new(request);
     let event = |kind, actor: &str, seconds, status: &ApprovalStatus| Event {
         kind,
