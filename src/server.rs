@@ -23,7 +23,7 @@ use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
 
 use crate::{
-    ext_authz::{AuthorizationService, Proxy, forward_auth},
+    ext_authz::{AuthorizationService, Proxy, forward_auth, reports::ReportService},
     inbox,
     notify::{Delays, EndpointGroup, Notifier},
     proto::{
@@ -209,8 +209,8 @@ fn services(
 ) -> MetricsService<Routes> {
     let call_limits = &auth_layer.call_limits;
     let workspaces = WorkspaceService { approvals: approvals.clone() };
-    let reports =
-        ReportServiceServer::new(approvals.clone()).max_decoding_message_size(MAX_REQUEST_BYTES);
+    let reports = ReportService { approvals: approvals.clone() };
+    let reports = ReportServiceServer::new(reports).max_decoding_message_size(MAX_REQUEST_BYTES);
     let approvals =
         ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES);
     let workspaces =

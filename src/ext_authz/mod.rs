@@ -22,7 +22,7 @@ use approval_engine::{
 };
 use approval_policy::{
     backend::{Backend, extensions::Extensions},
-    observe::Decision,
+    decision::Decision,
     routes::{
         BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
         Treatment, Wait,
@@ -59,6 +59,7 @@ mod backend;
 pub(crate) mod forward_auth;
 mod observe;
 mod other_headers;
+pub(crate) mod reports;
 mod response;
 mod stops;
 pub(crate) mod tool_calls;

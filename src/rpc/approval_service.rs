@@ -2,18 +2,15 @@
 
 use std::{pin::Pin, sync::Arc};
 
-use approval_api::{proto, proto::v1alpha};
+use approval_api::proto;
 use approval_core::error::Error;
 use approval_engine::call_state::CallState;
 use futures_util::Stream;
 use tonic::{Request, Response, Status};
 
-use super::{ApprovalService, read, require, traffic::list_observed_backends, watch};
+use super::{ApprovalService, read, require, watch};
 use crate::{
-    proto::{
-        approval_service_server, grpc_status::to_status,
-        v1alpha::report_service_server::ReportService,
-    },
+    proto::{approval_service_server, grpc_status::to_status},
     transport::deadline::{self, OnTimeout, run_unary, run_unary_with},
 };
 
@@ -46,14 +43,6 @@ const LIST_STOPS: Handler<proto::ListStopsRequest, proto::ListStopsResponse> =
     |service, caller, request| Box::pin(service.list_stops(caller, request));
 const STATUS: Handler<proto::GetStatusRequest, proto::GetStatusResponse> =
     |service, caller, request| Box::pin(service.status(caller, request));
-const STATS: Handler<v1alpha::GetStatsRequest, v1alpha::GetStatsResponse> =
-    |service, caller, request| Box::pin(service.stats(caller, request));
-const TRAFFIC_REPORT: Handler<v1alpha::GetTrafficRequest, v1alpha::GetTrafficResponse> =
-    |service, caller, request| Box::pin(service.traffic_report(caller, request));
-const OBSERVED_BACKENDS: Handler<
-    v1alpha::ListObservedBackendsRequest,
-    v1alpha::ListObservedBackendsResponse,
-> = |_, caller, request| Box::pin(async move { list_observed_backends(&caller, &request) });
 
 #[tonic::async_trait]
 impl approval_service_server::ApprovalService for Arc<ApprovalService> {
@@ -165,29 +154,5 @@ impl approval_service_server::ApprovalService for Arc<ApprovalService> {
         request: Request<proto::GetPolicyRequest>,
     ) -> Result<Response<proto::GetPolicyResponse>, Status> {
         Ok(Response::new(read::get_policy(request).map_err(to_status)?))
-    }
-}
-
-#[tonic::async_trait]
-impl ReportService for Arc<ApprovalService> {
-    async fn get_stats(
-        &self,
-        request: Request<v1alpha::GetStatsRequest>,
-    ) -> Result<Response<v1alpha::GetStatsResponse>, Status> {
-        run_unary(self, request, STATS).await
-    }
-
-    async fn get_traffic(
-        &self,
-        request: Request<v1alpha::GetTrafficRequest>,
-    ) -> Result<Response<v1alpha::GetTrafficResponse>, Status> {
-        run_unary(self, request, TRAFFIC_REPORT).await
-    }
-
-    async fn list_observed_backends(
-        &self,
-        request: Request<v1alpha::ListObservedBackendsRequest>,
-    ) -> Result<Response<v1alpha::ListObservedBackendsResponse>, Status> {
-        run_unary(self, request, OBSERVED_BACKENDS).await
     }
 }

@@ -26,7 +26,6 @@ mod scope;
 mod stats;
 mod status;
 pub(crate) mod stop;
-mod traffic;
 pub mod wait;
 pub(crate) mod watch;
 pub mod workspaces;

@@ -6,8 +6,9 @@
 //! | [`mod@file`] | reads `policy.toml` into a [`Policy`] |
 //! | [`condition`] | the CEL conditions of cases and refusals |
 //! | [`backend`], [`routes`] | turn an HTTP request or a tool call into an operation |
+//! | [`decision`] | what a backend does with a request, and what observe mode waives |
 //! | [`parse`] | decoders for TOML, gRPC and GraphQL |
-//! | [`observe`], [`draft`], [`lint`] | help to write a policy |
+//! | [`draft`], [`lint`] | help to write a policy |
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -31,6 +32,7 @@ mod binding_index;
 mod case;
 mod change;
 pub mod condition;
+pub mod decision;
 mod display_settings;
 pub mod draft;
 pub mod file;
@@ -39,7 +41,6 @@ mod group_pattern;
 mod invalid_value;
 pub mod lint;
 mod money;
-pub mod observe;
 pub mod parse;
 pub mod proxy_config;
 mod refusal;

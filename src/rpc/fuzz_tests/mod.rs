@@ -40,6 +40,7 @@ use tonic_types::StatusExt;
 
 use super::ApprovalService;
 use crate::{
+    ext_authz::reports::ReportService,
     proto::{
         DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         v1alpha::report_service_server::ReportServiceServer,
@@ -87,7 +88,7 @@ workspaces = ["*"]
 struct Harness {
     runtime: Runtime,
     approvals: AuthService<ApprovalServiceServer<Arc<ApprovalService>>>,
-    reports: AuthService<ReportServiceServer<Arc<ApprovalService>>>,
+    reports: AuthService<ReportServiceServer<ReportService>>,
     workspaces: AuthService<WorkspaceServiceServer<WorkspaceService>>,
     slot: ConnectionSlot,
 }
@@ -135,7 +136,8 @@ impl Harness {
             stops: Stops::new(&store, write_timeout),
             traffic: Traffic::new(store.clone()),
         });
-        let reports = auth.protect(ReportServiceServer::new(service.clone()));
+        let reports = ReportServiceServer::new(ReportService { approvals: service.clone() });
+        let reports = auth.protect(reports);
         let approvals = ApprovalServiceServer::new(service.clone());
         let workspaces = WorkspaceServiceServer::new(WorkspaceService { approvals: service });
         let approvals = auth.protect(approvals);

@@ -33,7 +33,7 @@ pub struct Backend {
     pub principals: Selector<Principal>,
     pub routes: Routes,
     /// The `wait` of the routes that don't set their own.
-    pub(super) wait: Wait,
+    pub wait: Wait,
     /// In observe mode, if anything is enforced: a copy of the routes and tools in which only the
     /// enforced ones are gated.
     pub(super) enforced: Option<Routes>,

@@ -5,11 +5,10 @@ use std::slice;
 use super::{
     Draft, DraftError, Options,
     output::{Writer, quote},
-    words,
 };
 use crate::{
     parse::grpc::{Descriptors, Method},
-    routes::Template,
+    routes::{Template, words},
 };
 
 const INTRODUCTION: &str = "\

@@ -25,7 +25,6 @@ mod secrets;
 #[cfg(test)]
 mod tests;
 mod tools;
-pub(super) mod words;
 
 /// Why no backend can be drafted. The message is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

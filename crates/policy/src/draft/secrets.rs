@@ -8,8 +8,10 @@ use std::{
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use super::words::{is_in, split};
-use crate::routes::is_secret_name;
+use crate::routes::{
+    is_secret_name,
+    words::{is_in, split},
+};
 
 /// Words that make a token a position in a list, or a request's id.
 const PAGING_WORDS: &str = "page paging pagination next previous prev continuation continue cursor \

@@ -5,12 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use approval_core::approval::case_fold::fold;
 use serde_json::Value;
 
-use super::{
-    Draft, DraftError, Options,
-    output::Writer,
-    secrets::SecretFinder,
-    words::{self, Wording},
-};
+use super::{Draft, DraftError, Options, output::Writer, secrets::SecretFinder};
+use crate::routes::words::{self, Wording};
 
 const INTRODUCTION: &str = "\
 # Tools with readOnlyHint pass, and the others are held. Before you enforce this, review each allowed

@@ -23,7 +23,6 @@ use self::{
         body::{Body, BodyKind},
         call::Call,
         form_fields::{Field, pairs},
-        path::Path,
         tool_call::ToolCall,
     },
 };
@@ -39,7 +38,8 @@ pub use self::{
         template::Template,
     },
     read::{
-        field_names::{field_names, header_names},
+        field_names::{field_names, header_names, is_name},
+        path::Path,
         request::{
             BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias,
         },
@@ -61,6 +61,7 @@ pub(crate) mod read;
 #[cfg(test)]
 mod tests;
 mod wait;
+pub mod words;
 
 /// The context field that holds what the approval is bound to, besides the fields that a
 /// route names.

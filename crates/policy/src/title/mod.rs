@@ -10,7 +10,7 @@ use approval_core::approval::Operation;
 use serde::Deserialize;
 use serde_json::Value;
 
-pub(crate) use self::request::RequestLine;
+pub use self::request::RequestLine;
 use self::shell::ShellField;
 pub use self::shell::ShellWarning;
 use super::{Policy, Rule, condition::shell_fields, context_fields, routes::REQUEST_FIELD};

@@ -33,10 +33,10 @@ const OMITTED: &str = "…";
 /// The request of an operation that a route or a tool has made. What it lacks is empty.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct RequestLine {
-    pub(crate) backend: String,
-    pub(crate) method: String,
-    pub(crate) path: String,
+pub struct RequestLine {
+    pub backend: String,
+    pub method: String,
+    pub path: String,
     query: String,
     /// The type and the top-level field of a GraphQL operation.
     field: String,
@@ -49,7 +49,8 @@ pub(crate) struct RequestLine {
 }
 
 impl RequestLine {
-    pub(crate) fn of(operation: &Operation) -> Option<Self> {
+    /// `None` if the operation did not come through a route or a tool.
+    pub fn of(operation: &Operation) -> Option<Self> {
         Self::deserialize(context_fields(operation).get(REQUEST_FIELD)?).ok()
     }
 

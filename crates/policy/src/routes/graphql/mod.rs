@@ -78,7 +78,7 @@ impl Graphql {
 
     /// The first rule for a name such as `query volumes`. Names that differ in case are different
     /// fields, so only a rule that gates or refuses ignores case.
-    pub(crate) fn rule(&self, name: &str) -> Option<&Tool> {
+    pub fn rule(&self, name: &str) -> Option<&Tool> {
         self.rules.iter().find(|rule| {
             if rule.is_guarded() {
                 glob_matches(&rule.tool, name)

@@ -4,8 +4,9 @@ use serde_json::json;
 
 use super::*;
 use crate::{
-    Requirement, draft, file,
-    observe::Decision,
+    Requirement,
+    decision::Decision,
+    draft, file,
     routes::{BodySent, Settings},
 };
 

@@ -8,8 +8,8 @@ use super::*;
 use crate::{
     Policy,
     backend::Backend,
+    decision::Decision,
     file,
-    observe::Decision,
     parse::grpc::tests::{SHOP, delimited, frame, gzip, order, varint},
     routes::{GatedRequest, Settings, Treatment},
 };

@@ -51,7 +51,7 @@ impl Routes {
         fallbacks_last(self.routes.iter().collect())
     }
 
-    pub(crate) fn add_route(&mut self, route: Route) {
+    pub fn add_route(&mut self, route: Route) {
         let index = &mut self.index;
         let at = self.routes.len();
         // Other literals can be equal to a segment although they fold differently.
@@ -73,7 +73,7 @@ impl Routes {
         self.routes.push(route);
     }
 
-    pub(crate) fn add_tool(&mut self, tool: Tool) {
+    pub fn add_tool(&mut self, tool: Tool) {
         let index = &mut self.index;
         let at = self.tools.len();
         let name = fold(&tool.tool);
@@ -100,7 +100,7 @@ impl Routes {
     }
 
     /// The first tool that matches a name.
-    pub(crate) fn find_tool(&self, name: &str) -> Option<&Tool> {
+    pub fn find_tool(&self, name: &str) -> Option<&Tool> {
         let matches = |at: &&usize| glob_matches(&self.tools[**at].tool, name);
         let pattern = self.index.unindexed_tools.iter().find(matches);
         let first = self.index.tools_by_name.get(&fold(name)).into_iter().chain(pattern).min()?;

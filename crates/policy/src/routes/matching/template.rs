@@ -64,7 +64,7 @@ enum SegmentKind {
 
 impl Template {
     /// Whether the template is for a method.
-    pub(crate) fn is_for(&self, method: &str) -> bool {
+    pub fn is_for(&self, method: &str) -> bool {
         // Frameworks route HEAD to the GET handler.
         let method = if method.eq_ignore_ascii_case("HEAD") { "GET" } else { method };
         self.method.eq_ignore_ascii_case(method)
@@ -76,12 +76,12 @@ impl Template {
     }
 
     /// The last fixed segment. Every form of the template that a backend may match contains it.
-    pub(crate) fn last_literal(&self) -> Option<&str> {
+    pub fn last_literal(&self) -> Option<&str> {
         literals(&self.path).last()
     }
 
     /// Whether a path matches the template exactly.
-    pub(crate) fn matches(&self, path: &Path<'_>) -> bool {
+    pub fn matches(&self, path: &Path<'_>) -> bool {
         let Some(segments) = &path.segments else {
             // Such a path is ambiguous, so only a catch-all template matches it.
             return self.method == "GET" && self.is_catch_all();
@@ -148,7 +148,7 @@ impl Template {
     }
 
     /// Whether a backend may match a path to this template.
-    pub(crate) fn is_in(&self, path: &Path<'_>) -> bool {
+    pub fn is_in(&self, path: &Path<'_>) -> bool {
         path.readings().any(|path| {
             let plain = path.with_plain_slashes(|_| false);
             plain.iter().chain([path]).any(|path| self.found_in(path).next().is_some())

@@ -41,7 +41,7 @@ fn names<'a>(all: impl Iterator<Item = &'a str>) -> Vec<String> {
     names.into_iter().take(MAX_NAMES).map(str::to_owned).collect()
 }
 
-pub(crate) fn is_name(text: &str) -> bool {
+pub fn is_name(text: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.[]".contains(&byte))
         && text.bytes().filter(u8::is_ascii_digit).count() <= MAX_NAME_DIGITS

@@ -16,7 +16,7 @@ const MAX_DECODE_ROUNDS: usize = 3;
 type Segments<'a> = Vec<Cow<'a, str>>;
 
 /// A path as the client sent it.
-pub(crate) struct Path<'a> {
+pub struct Path<'a> {
     pub(crate) written: &'a str,
     /// The segments, decoded once. `None`: backends disagree about them.
     pub(crate) segments: Option<Segments<'a>>,
@@ -26,7 +26,7 @@ pub(crate) struct Path<'a> {
 }
 
 impl<'a> Path<'a> {
-    pub(crate) fn read(written: &'a str) -> Self {
+    pub fn read(written: &'a str) -> Self {
         let read = segments(written).and_then(|first| Some((other_readings(&first)?, first)));
         let (others, segments) = read.unzip();
         let others = others.into_iter().flatten().map(|other| Self::reading(written, other));

@@ -1,4 +1,4 @@
-//! Observe mode, and the counts of a backend's requests in both modes.
+//! What a backend does with a request, and what observe mode waives.
 //!
 //! An observed backend makes the same decision as any other. [`Backend::decide`] also says whether
 //! that decision takes effect, and under which [`Group`] it is counted.
@@ -7,22 +7,21 @@ use approval_api::names::WorkspaceId;
 use approval_core::traffic::{Group, TrafficOutcome};
 
 pub use self::{
-    advice::Advice,
-    report::{ActionCount, Report, reports},
+    graphql::GRAPHQL,
+    group::{READS, TOOL_CALL},
+    path_template::{ID, example_path},
 };
 use crate::{
     backend::{Backend, Mode},
     routes::{BodySent, ClientRequest, HttpRequest, Refusal, Settings, Treatment},
 };
 
-mod advice;
 mod enforced;
+mod examples;
 mod graphql;
 mod group;
 mod grpc_method;
-mod held;
 mod path_template;
-mod report;
 #[cfg(test)]
 mod tests;
 

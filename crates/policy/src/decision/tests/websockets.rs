@@ -33,20 +33,6 @@ fn websocket_needs_its_route_or_a_backend_that_enforces_nothing() {
 }
 
 #[test]
-fn report_names_websockets_until_a_route_passes_them() {
-    let observed = policy(POLICY);
-    let group = decide_with(&observed, "GET /events/a", &[("upgrade", "websocket")], "").group;
-    assert_eq!(group.outcome, TrafficOutcome::WouldRefuse);
-    for (policy, expected) in
-        [(observed, "websocket = true"), (policy(&(POLICY.to_owned() + SOCKETS)), "now lists")]
-    {
-        let counts = vec![(group.clone(), once())];
-        let report = reports(&policy, vec![(backend(&policy), counts)], &[]).remove(0);
-        assert!(report.refusals[0].2.text.contains(expected), "{report:?}");
-    }
-}
-
-#[test]
 fn only_an_allowed_get_route_can_pass_websockets() {
     for text in [
         POLICY.replace("#delete", "websocket = true"),

@@ -5,8 +5,8 @@ use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 use super::group::OTHER;
 use crate::routes::{Refusal, Treatment, graphql::Judgement, read::field_names::is_name};
 
-/// The method of such a group.
-pub(super) const GRAPHQL: &str = "graphql";
+/// The method of a group of GraphQL operations.
+pub const GRAPHQL: &str = "graphql";
 
 impl Judgement<'_> {
     pub(super) fn group(&self) -> Group {

@@ -2,17 +2,10 @@
 
 use std::borrow::Cow;
 
-use crate::{
-    draft::words,
-    routes::{Routes, read::path::Path},
-};
+use crate::routes::{Routes, read::path::Path, words};
 
-/// Stands for a segment that is not kept.
-pub(super) const ID: &str = "{id}";
-
-/// Accompanies the offer to allow a template with an [`ID`], whose values are not stored.
-pub(super) const FIELD_WARNING: &str =
-    "A field matches any segment, so check that the API has no other operation of this form.";
+/// Stands for a segment that a group's path template does not keep.
+pub const ID: &str = "{id}";
 
 /// Stands for the segments after the first [`MAX_SEGMENTS`].
 const REST: &str = "{rest...}";
@@ -24,10 +17,6 @@ const MAX_WORD_BYTES: usize = 20;
 
 /// Maximum number of consecutive letters. Longer runs are rarely words, and can be tokens.
 const MAX_LETTERS: usize = 13;
-
-/// Words of paths on which the body chooses the operation.
-const DISPATCHER_WORDS: &str = "graphql gql rpc jsonrpc xmlrpc mcp batch bulk sql exec execute \
-                                eval command";
 
 impl Routes {
     /// The path with [`ID`] for each segment that no route names, unless it is a short lower-case
@@ -95,25 +84,7 @@ fn is_short_word(segment: &str) -> bool {
         || segment.len() <= MAX_WORD_BYTES && segment.split(['-', '_']).all(is_letters)
 }
 
-/// Whether an `allow` route for a path's template can be suggested, or why not.
-pub(super) fn check_is_harmless(method: &str, target: &str) -> Result<(), &'static str> {
-    let words = words::split(target);
-    // An extension, as in `{id}.json`, does not name the operation.
-    let last = target.rsplit('/').next().unwrap_or_default();
-    let ends_in_field = last.ends_with('}') || last.contains("}.");
-    if method == "DELETE" || words::is_destructive(&words) {
-        Err("It sounds destructive.")
-    } else if target == "/" || words.iter().any(|word| words::is_in(DISPATCHER_WORDS, word)) {
-        Err("This path may carry any operation.")
-    } else if ends_in_field || target.contains('%') {
-        // `POST /logs/{id}` would also allow `POST /logs/_delete_by_query`.
-        Err("A route with this field could also match other operations.")
-    } else {
-        Ok(())
-    }
-}
-
 /// A path that has this template.
-pub(super) fn example_path(template: &str) -> String {
+pub fn example_path(template: &str) -> String {
     template.replace(ID, "x1").replace(REST, "x1/x1")
 }

@@ -7,20 +7,21 @@ use approval_core::{
     approval::Operation,
     traffic::{Count, Group, TrafficOutcome},
 };
-
-use super::{
-    Advice,
-    advice::{literal_template, route_table},
-    graphql::GRAPHQL,
-    group::TOOL_CALL,
-    path_template::{FIELD_WARNING, ID, check_is_harmless, example_path},
-};
-use crate::{
+use approval_policy::{
     backend::Backend,
-    draft::words,
-    routes::{HttpRequest, Route, Routes, Settings, Template, read::path::Path},
+    decision::{GRAPHQL, ID, TOOL_CALL, example_path},
+    routes::{Path, Route, Routes, Template, words},
     title::RequestLine,
 };
+
+use super::{
+    advice::{Advice, literal_template, route_table},
+    harmless::check_is_harmless,
+};
+
+/// Accompanies the offer to allow a template with an [`ID`], whose values are not stored.
+pub(super) const FIELD_WARNING: &str =
+    "A field matches any segment, so check that the API has no other operation of this form.";
 
 /// Query fields that choose the operation, as in AWS and MediaWiki.
 const DISPATCHER_FIELDS: &str = "action op cmd command";
@@ -131,13 +132,5 @@ fn check_group_is_harmless(group: &Group, count: &Count) -> Result<(), &'static 
         Err("Its query seems to choose the operation.")
     } else {
         Ok(())
-    }
-}
-
-impl Routes {
-    fn allows(&self, method: &str, target: &str) -> bool {
-        let request = HttpRequest { method, target, ..HttpRequest::default() };
-        let settings = Settings::default();
-        self.parse(&request, &settings).route().is_ok_and(|route| !route.is_guarded())
     }
 }

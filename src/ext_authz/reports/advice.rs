@@ -7,19 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{names::Action, selector::Selector};
 use approval_core::traffic::{Group, RefusalRule};
-
-use super::{
-    group::READS,
-    path_template::{ID, check_is_harmless, example_path},
-};
-use crate::{
+use approval_policy::{
     Policy, Role,
     backend::Backend,
-    routes::{
-        GateRule, HttpRequest, Route, Routes, Settings, Source, Template, Tool,
-        read::{field_names::is_name, path::Path},
-    },
+    decision::{ID, READS, example_path},
+    routes::{GateRule, Path, Route, Routes, Source, Template, Tool, is_name},
 };
+
+use super::harmless::check_is_harmless;
 
 /// Maximum number of suggestions in one response. Each copies its backend's routes.
 const MAX_SUGGESTIONS: usize = 200;
@@ -34,11 +29,11 @@ const SUGGESTED_ABOVE: &str = "A suggestion above covers this.";
 const TOO_MANY: &str = "Too many suggestions: apply those above, reload, and look again.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Advice {
+pub(super) struct Advice {
     /// Sentences for the operator.
-    pub text: String,
+    pub(super) text: String,
     /// Tables to append to the policy file. Empty if none would help.
-    pub toml: String,
+    pub(super) toml: String,
 }
 
 impl Advice {
@@ -167,7 +162,7 @@ impl<'a> Adviser<'a> {
             });
         let warning = warning.unwrap_or_default();
 
-        if let Some((shorter, longer)) = longer_route(&backend.routes, method, &path)
+        if let Some((shorter, longer)) = backend.routes.longer_route(method, &path)
             && add_if_it_helps(routes, &longer, method, &example)
         {
             let keys = longer.gate.as_ref().map(|gate| gate_keys(backend, gate));
@@ -183,7 +178,7 @@ impl<'a> Adviser<'a> {
         let Some(request) = literal_template(method, &group.target) else {
             return Advice::text("No policy allows this: a route cannot name this request.");
         };
-        if let Some(enforced) = continued_leaf(backend, &request) {
+        if let Some(enforced) = backend.continued_leaf(&request) {
             return Advice::text(format!(
                 "A route for this path would let longer paths of the enforced route {enforced} \
                  pass. Add it by hand, and enforce a copy of that route that ends with {{name...}}."
@@ -203,7 +198,7 @@ impl<'a> Adviser<'a> {
                 return Advice::text("No route lists this.");
             };
             // Otherwise its requests would begin to pass while the backend is observed.
-            Some(GateRule { enforce: may_reach_enforced(backend, method, &example), ..gate })
+            Some(GateRule { enforce: backend.may_reach_enforced(method, &example), ..gate })
         };
         let route = Route { request, gate, refuse: None, websocket: false };
         if !add_if_it_helps(routes, &route, method, &example) {
@@ -249,7 +244,7 @@ impl<'a> Adviser<'a> {
         let Some(gate) = self.new_gate(backend, name).filter(|_| is_name(name)) else {
             return Advice::text("The policy does not list the tool. Its name is not stored.");
         };
-        let enforce = backend.enforced.as_ref().is_some_and(|only| only.may_be_gated_tool(name));
+        let enforce = backend.may_be_enforced_tool(name);
         let gate = GateRule { enforce, ..gate };
         routes.add_tool(Tool { tool: name.to_owned(), gate: Some(gate.clone()), refuse: None });
         let table = format!("{}tool = {}\n", header(backend, "tools"), string(&name));
@@ -326,42 +321,6 @@ fn for_read_with_body(backend: &Backend, group: &Group) -> Advice {
             .to_owned(),
         toml: table.unwrap_or_default().lines().map(|line| format!("# {line}\n")).collect(),
     }
-}
-
-/// The route whose last field may hold the rest of the path, and its copy with `{name...}`.
-fn longer_route<'r>(
-    routes: &'r Routes,
-    method: &str,
-    path: &Path<'_>,
-) -> Option<(&'r Template, Route)> {
-    let candidates = routes.candidates([path].into_iter(), [].into_iter());
-    let is_candidate = |route: &&Route| route.request.is_for(method) && route.refuse.is_none();
-    candidates.into_iter().filter(is_candidate).find_map(|route| {
-        let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
-        // `{name...}` also matches the path without the field.
-        let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
-        // A copy of an `allow` route must allow neither more writes nor every path.
-        let is_safe =
-            route.gate.is_some() || READS.contains(&method) && !request.matches(&Path::read("/"));
-        let longer = Route { request, gate: route.gate.clone(), refuse: None, websocket: false };
-        (has_field && is_safe && routes.is_leaf(&route.request)).then_some((&route.request, longer))
-    })
-}
-
-/// The enforced route whose last field would stop holding slashes once `request` is added.
-fn continued_leaf<'b>(backend: &'b Backend, request: &Template) -> Option<&'b Template> {
-    let enforced = backend.enforced.as_ref()?;
-    let gated = enforced.routes.iter().filter(|route| route.is_guarded());
-    gated.map(|route| &route.request).find(|gate| {
-        gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
-    })
-}
-
-/// Whether an observed backend may take a request for one of its enforced routes.
-fn may_reach_enforced(backend: &Backend, method: &str, target: &str) -> bool {
-    let request = HttpRequest { method, target, ..HttpRequest::default() };
-    let settings = Settings::default();
-    backend.enforced.as_ref().is_some_and(|only| only.parse(&request, &settings).may_reach_gate())
 }
 
 /// The template with a field for each `{id}`.

@@ -9,52 +9,55 @@ use approval_core::{
     approval::Operation,
     traffic::{Count, Group, TrafficOutcome},
 };
+use approval_policy::{
+    Policy,
+    backend::Backend,
+    decision::{READS, TOOL_CALL},
+};
 
 use super::{
     advice::{Advice, Adviser},
-    group::{READS, TOOL_CALL},
     held::Offers,
 };
-use crate::{Policy, backend::Backend};
 
 /// The counts of a backend, sorted for reading. Each list of groups is ordered by frequency,
 /// highest first.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub(super) struct Report {
     /// All counted requests.
-    pub requests: u64,
+    pub(super) requests: u64,
     /// Those in overflow groups.
-    pub ungrouped_requests: u64,
+    pub(super) ungrouped_requests: u64,
     /// Writes come before reads. Their TOML must be pasted in this order.
-    pub refusals: Vec<(Group, Count, Advice)>,
+    pub(super) refusals: Vec<(Group, Count, Advice)>,
     /// Requests that were held, or would have been. Their TOML is commented out.
-    pub held: Vec<(Group, Count, Advice)>,
+    pub(super) held: Vec<(Group, Count, Advice)>,
     /// The actions that need approval most often come first.
-    pub actions: Vec<(String, ActionCount)>,
+    pub(super) actions: Vec<(String, ActionCount)>,
     /// Writes and tool calls that only a wildcard allowed.
-    pub wildcard_writes: Vec<(Group, Count)>,
+    pub(super) wildcard_writes: Vec<(Group, Count)>,
     /// The gated routes and tools that no request matched, in the order of the policy.
-    pub unmatched: Vec<String>,
+    pub(super) unmatched: Vec<String>,
     /// All other groups.
-    pub other_groups: Vec<(Group, Count)>,
+    pub(super) other_groups: Vec<(Group, Count)>,
 }
 
 /// The requests for an action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ActionCount {
+pub(super) struct ActionCount {
     /// Held, or would have been. Each repetition of a request counts.
-    pub held: u64,
+    pub(super) held: u64,
     /// Would have been held only beyond a budget.
-    pub on_budget: u64,
+    pub(super) on_budget: u64,
     /// Allowed by a case or a budget.
-    pub exempt: u64,
-    pub approved: u64,
-    pub denied: u64,
+    pub(super) exempt: u64,
+    pub(super) approved: u64,
+    pub(super) denied: u64,
 }
 
 /// One report for each backend. The TOML of all of them can be appended to the policy together.
 /// No `allow` route is offered that would cover one of the `denied` operations.
-pub fn reports(
+pub(super) fn reports(
     policy: &Policy,
     backends: Vec<(&Backend, Vec<(Group, Count)>)>,
     denied: &[Operation],

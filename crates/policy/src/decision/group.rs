@@ -4,12 +4,12 @@ use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
 
 use super::path_template::example_path;
 use crate::routes::{
-    HttpRequest, ParsedRequest, Refusal, Route, Routes, Settings, Transport, Treatment,
+    ParsedRequest, Refusal, Route, Transport, Treatment,
     read::{field_names::is_name, tool_call::ToolCall},
 };
 
 /// The method of a group of tool calls.
-pub(super) const TOOL_CALL: &str = "tools/call";
+pub const TOOL_CALL: &str = "tools/call";
 
 /// The method of other lines of an MCP client.
 const MCP_MESSAGE: &str = "(mcp)";
@@ -18,24 +18,9 @@ const MCP_MESSAGE: &str = "(mcp)";
 pub(super) const OTHER: &str = "(other)";
 
 /// Methods that change nothing (RFC 9110, section 9.2.1), and Vault's `LIST`.
-pub(super) const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "LIST"];
+pub const READS: [&str; 4] = ["GET", "HEAD", "OPTIONS", "LIST"];
 
 const MAX_METHOD_BYTES: usize = 16;
-
-impl Routes {
-    /// Whether a request with this method and path would match a route.
-    pub(super) fn lists(&self, method: &str, target: &str) -> bool {
-        let request = HttpRequest { method, target, ..HttpRequest::default() };
-        let settings = Settings::default();
-        self.parse(&request, &settings).route().is_ok()
-    }
-
-    /// Whether a route would let a handshake with this path upgrade.
-    pub(super) fn lists_websocket(&self, target: &str) -> bool {
-        let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
-        self.parse(&request, &Settings::default()).has_websocket_route()
-    }
-}
 
 impl ParsedRequest<'_> {
     /// The group of the request, from the results of [`gating`](Self::gating).

@@ -1,15 +1,22 @@
 //! The `allow` routes that are offered for held requests.
 
-use approval_api::names::{BackendName, Principal};
+use approval_api::names::Principal;
 
 use super::*;
-use crate::draft::{Options, without_description};
 
+/// As `approvalctl policy draft` writes a backend, with a gated and a refused route.
 fn drafted() -> String {
-    let backend = BackendName::parse("git").expect("a name");
-    let options = Options { backend, workspace: None, self_approval: false };
-    without_description(&options).expect("a draft").text
-        + "[[backends.git.routes]]\nrequest = \"POST /keys/{id}/sign\"\naction = \"git_post\"\n\
+    let route = |method| format!("[[backends.git.routes]]\nrequest = \"{method} /{{rest...}}\"\n");
+    let mut text = "[backends.git]\nmode = \"observe\"\nwait = \"50s\"\n".to_owned();
+    for method in ["GET", "OPTIONS"] {
+        text += &format!("{}allow = true\n", route(method));
+    }
+    for method in ["POST", "PUT", "PATCH", "DELETE"] {
+        let action = format!("git_{}", method.to_lowercase());
+        text += &route(method);
+        text += &format!("action = \"{action}\"\nworkspace_id = \"git\"\n[actions.{action}]\n");
+    }
+    text + "[[backends.git.routes]]\nrequest = \"POST /keys/{id}/sign\"\naction = \"git_post\"\n\
            workspace_id = \"git\"\n\
            [[backends.git.routes]]\nrequest = \"DELETE /audit/log\"\nrefuse = \"never\"\n"
 }
@@ -80,7 +87,7 @@ fn offered_field_has_a_warning_and_opens_no_gated_route() {
                 action = \"git_post\"\nworkspace_id = \"git\"\n";
     let before = policy(&(drafted() + gate));
     let listed = report(&before, &before, &["POST /jobs/J1/run"]);
-    assert_eq!(listed.held[0].2.text, path_template::FIELD_WARNING);
+    assert_eq!(listed.held[0].2.text, FIELD_WARNING);
     let after = policy(&(drafted() + gate + &offered(&listed)));
     assert_eq!(decide(&after, "POST /jobs/J2/run").treatment, Treatment::Ungated);
     for name in ["prod", "PROD", "pr%6Fd", "prod.json", "prod%20", "prod;a", "a%2F..%2Fprod"] {

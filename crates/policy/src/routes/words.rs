@@ -27,7 +27,7 @@ const OUTPUT_WORDS: &str = "filename output save destination";
 const ENDINGS: &str = "s es d ed led ped red ing lation lations";
 
 /// `list` has words that are separated by spaces.
-pub(crate) fn is_in(list: &str, word: &str) -> bool {
+pub fn is_in(list: &str, word: &str) -> bool {
     list.split(' ').any(|listed| listed == word)
 }
 
@@ -44,7 +44,7 @@ fn is_write_verb(word: &str) -> bool {
 }
 
 /// The lower-case ASCII words of a name: `repoDeleteHTTPHook` has repo, delete, http and hook.
-pub(crate) fn split(name: &str) -> Vec<String> {
+pub fn split(name: &str) -> Vec<String> {
     let mut words = Vec::new();
     for part in name.split(|c: char| !c.is_ascii_alphanumeric()).filter(|part| !part.is_empty()) {
         let bytes = part.as_bytes();
@@ -65,7 +65,7 @@ pub(crate) fn split(name: &str) -> Vec<String> {
 
 /// Whether any of the words has a destructive verb, also as in `flushall` or `bulkdelete`. It errs
 /// towards yes.
-pub(crate) fn is_destructive(words: &[String]) -> bool {
+pub fn is_destructive(words: &[String]) -> bool {
     let mut verbs = DELETING_VERBS.split(' ').chain(OTHER_DESTRUCTIVE_VERBS.split(' '));
     verbs.any(|verb| words.iter().any(|word| word.starts_with(verb) || word.ends_with(verb)))
 }
@@ -82,18 +82,18 @@ fn is_destructive_compound(word: &str) -> bool {
 }
 
 /// Whether a name has a verb such as `search`, and no verb that writes, as `delete_by_query` has.
-pub(super) fn is_query(words: &[String]) -> bool {
+pub(crate) fn is_query(words: &[String]) -> bool {
     words.iter().any(|word| is_in(QUERY_VERBS, word))
         && !words.iter().any(|word| is_write_verb(word))
 }
 
 /// Whether an argument's name suggests a place that the tool writes to.
-pub(super) fn is_output(argument: &str) -> bool {
+pub(crate) fn is_output(argument: &str) -> bool {
     split(argument).iter().any(|word| is_in(OUTPUT_WORDS, word))
 }
 
 /// What a description says about an operation.
-pub(super) struct Wording {
+pub(crate) struct Wording {
     /// The words of the last fixed part of its path.
     path: Vec<String>,
     /// The first word of its summary, if that is a known verb.
@@ -104,7 +104,7 @@ pub(super) struct Wording {
 
 impl Wording {
     /// `method` is in upper case.
-    pub(super) fn new(method: &str, last_literal: &str, summary: &str, id: &str) -> Self {
+    pub(crate) fn new(method: &str, last_literal: &str, summary: &str, id: &str) -> Self {
         let first = split(summary.split_whitespace().next().unwrap_or_default()).into_iter().next();
         // "Revokes a token", "Searches the logs"
         let verb = first.and_then(|word| {
@@ -127,11 +127,11 @@ impl Wording {
     }
 
     /// Whether its summary, or else its id, has a verb that only reads.
-    pub(super) fn is_read(&self) -> bool {
+    pub(crate) fn is_read(&self) -> bool {
         self.verb.as_deref().or(self.id_verb()).is_some_and(is_read_verb)
     }
 
-    pub(super) fn is_write(&self) -> bool {
+    pub(crate) fn is_write(&self) -> bool {
         // Ids such as `getUsersDelete` are generated from the method and the path.
         let deletes = self.id.last().is_some_and(|word| is_in(DELETING_VERBS, word));
         // Elsewhere, a verb is often a noun, as in `deploy_keys_list`.
@@ -145,7 +145,7 @@ impl Wording {
     }
 
     /// Whether a `POST` sounds like a read.
-    pub(super) fn is_query(&self) -> bool {
+    pub(crate) fn is_query(&self) -> bool {
         let verb = self.verb.as_deref().or(self.id_verb());
         (is_query(&self.path) || verb.is_some_and(|verb| is_in(QUERY_VERBS, verb)))
             && !self.is_write()

@@ -12,13 +12,18 @@ use approval_engine::auth::Caller;
 use approval_policy::{
     Policy,
     backend::{Backend, Mode},
-    observe::{self, ActionCount, Advice, Report},
 };
 use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;
 
-use super::ApprovalService;
-use crate::proto::{convert, fields::FieldParser};
+use super::{
+    advice::Advice,
+    report::{self, ActionCount, Report},
+};
+use crate::{
+    proto::{convert, fields::FieldParser},
+    rpc::ApprovalService,
+};
 
 /// How many of the latest denials keep their requests from being suggested for an `allow` route.
 const MAX_DENIALS: usize = 1_000;
@@ -36,45 +41,42 @@ pub(super) fn list_observed_backends(
     Ok(v1alpha::ListObservedBackendsResponse { observed_backends })
 }
 
-impl ApprovalService {
-    pub(super) async fn traffic_report(
-        self: Arc<Self>,
-        caller: Caller,
-        request: v1alpha::GetTrafficRequest,
-    ) -> Result<v1alpha::GetTrafficResponse, Error> {
-        let (namespace, name, since) = FieldParser::run(|fields| {
-            let namespace = fields.namespace(&request.namespace);
-            let name =
-                fields.optional("backend", &request.backend, |name| BackendName::parse(name));
-            let since = fields.check("max_age", since(request.max_age));
-            Some((namespace?, name?, since?))
-        })?;
-        if !caller.is_allowed_for_all(&namespace) {
-            return Err(Error::RoleMissing);
-        }
-        // So that an operator sees the request that they have just sent.
-        self.traffic.store().await;
-        let store = self.store.for_reader(&caller.principal);
-        let policy = caller.policy.clone();
-        let is_wanted = |backend: &Backend| {
-            backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
-        };
-        let mut stored = Vec::new();
-        for (index, backend) in caller.policy.backends().iter().enumerate() {
-            if is_wanted(backend) {
-                let counts = store.request_groups(&namespace, backend.name.as_str(), since).await?;
-                stored.push((index, counts));
-            }
-        }
-        let filter = Filter { states: vec![State::Denied], ..Filter::default() };
-        let denied = store.approvals(&namespace, &filter, None, MAX_DENIALS).await?.approvals;
-        let denied: Vec<Operation> =
-            denied.iter().map(|approval| approval.request.operation.clone()).collect();
-        // Trying the suggestions against a large policy takes a while.
-        let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
-        caller.check_again()?;
-        Ok(v1alpha::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
+pub(super) async fn traffic_report(
+    service: Arc<ApprovalService>,
+    caller: Caller,
+    request: v1alpha::GetTrafficRequest,
+) -> Result<v1alpha::GetTrafficResponse, Error> {
+    let (namespace, name, since) = FieldParser::run(|fields| {
+        let namespace = fields.namespace(&request.namespace);
+        let name = fields.optional("backend", &request.backend, |name| BackendName::parse(name));
+        let since = fields.check("max_age", since(request.max_age));
+        Some((namespace?, name?, since?))
+    })?;
+    if !caller.is_allowed_for_all(&namespace) {
+        return Err(Error::RoleMissing);
     }
+    // So that an operator sees the request that they have just sent.
+    service.traffic.store().await;
+    let store = service.store.for_reader(&caller.principal);
+    let policy = caller.policy.clone();
+    let is_wanted = |backend: &Backend| {
+        backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
+    };
+    let mut stored = Vec::new();
+    for (index, backend) in caller.policy.backends().iter().enumerate() {
+        if is_wanted(backend) {
+            let counts = store.request_groups(&namespace, backend.name.as_str(), since).await?;
+            stored.push((index, counts));
+        }
+    }
+    let filter = Filter { states: vec![State::Denied], ..Filter::default() };
+    let denied = store.approvals(&namespace, &filter, None, MAX_DENIALS).await?.approvals;
+    let denied: Vec<Operation> =
+        denied.iter().map(|approval| approval.request.operation.clone()).collect();
+    // Trying the suggestions against a large policy takes a while.
+    let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
+    caller.check_again()?;
+    Ok(v1alpha::GetTrafficResponse { backends: backends.map_err(Error::internal)? })
 }
 
 fn since(max_age: Option<prost_types::Duration>) -> Result<Timestamp, String> {
@@ -93,7 +95,7 @@ fn reports(
     let all: Vec<&Backend> = policy.backends().iter().collect();
     let backends: Vec<&Backend> = stored.iter().map(|(index, _)| all[*index]).collect();
     let counts = stored.into_iter().map(|(_, counts)| counts);
-    let reports = observe::reports(policy, backends.iter().copied().zip(counts).collect(), denied);
+    let reports = report::reports(policy, backends.iter().copied().zip(counts).collect(), denied);
     backends.into_iter().zip(reports).map(|(backend, report)| traffic(backend, report)).collect()
 }
 
