@@ -24,6 +24,7 @@ mod ask;
 mod authority;
 mod change;
 mod check_call;
+mod draft;
 mod environment;
 mod exit;
 mod find;

@@ -18,6 +18,8 @@ use proptest::{
 };
 use serde_json::Value;
 
+pub mod grpc;
+
 /// How many more cases than proptest's default a test runs. Most take microseconds.
 const CASES_MULTIPLIER: u32 = 8;
 

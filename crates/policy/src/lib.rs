@@ -8,7 +8,7 @@
 //! | [`backend`], [`routes`] | turn an HTTP request or a tool call into an operation |
 //! | [`decision`] | what a backend does with a request, and what observe mode waives |
 //! | [`parse`] | decoders for TOML, gRPC and GraphQL |
-//! | [`draft`], [`lint`] | help to write a policy |
+//! | [`lint`] | finds cases that behave differently from what their author intended |
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,7 +34,6 @@ mod change;
 pub mod condition;
 pub mod decision;
 mod display_settings;
-pub mod draft;
 pub mod file;
 pub mod frequent;
 mod group_pattern;

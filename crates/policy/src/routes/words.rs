@@ -82,18 +82,18 @@ fn is_destructive_compound(word: &str) -> bool {
 }
 
 /// Whether a name has a verb such as `search`, and no verb that writes, as `delete_by_query` has.
-pub(crate) fn is_query(words: &[String]) -> bool {
+pub fn is_query(words: &[String]) -> bool {
     words.iter().any(|word| is_in(QUERY_VERBS, word))
         && !words.iter().any(|word| is_write_verb(word))
 }
 
 /// Whether an argument's name suggests a place that the tool writes to.
-pub(crate) fn is_output(argument: &str) -> bool {
+pub fn is_output(argument: &str) -> bool {
     split(argument).iter().any(|word| is_in(OUTPUT_WORDS, word))
 }
 
 /// What a description says about an operation.
-pub(crate) struct Wording {
+pub struct Wording {
     /// The words of the last fixed part of its path.
     path: Vec<String>,
     /// The first word of its summary, if that is a known verb.
@@ -104,7 +104,7 @@ pub(crate) struct Wording {
 
 impl Wording {
     /// `method` is in upper case.
-    pub(crate) fn new(method: &str, last_literal: &str, summary: &str, id: &str) -> Self {
+    pub fn new(method: &str, last_literal: &str, summary: &str, id: &str) -> Self {
         let first = split(summary.split_whitespace().next().unwrap_or_default()).into_iter().next();
         // "Revokes a token", "Searches the logs"
         let verb = first.and_then(|word| {
@@ -127,11 +127,11 @@ impl Wording {
     }
 
     /// Whether its summary, or else its id, has a verb that only reads.
-    pub(crate) fn is_read(&self) -> bool {
+    pub fn is_read(&self) -> bool {
         self.verb.as_deref().or(self.id_verb()).is_some_and(is_read_verb)
     }
 
-    pub(crate) fn is_write(&self) -> bool {
+    pub fn is_write(&self) -> bool {
         // Ids such as `getUsersDelete` are generated from the method and the path.
         let deletes = self.id.last().is_some_and(|word| is_in(DELETING_VERBS, word));
         // Elsewhere, a verb is often a noun, as in `deploy_keys_list`.
@@ -145,7 +145,7 @@ impl Wording {
     }
 
     /// Whether a `POST` sounds like a read.
-    pub(crate) fn is_query(&self) -> bool {
+    pub fn is_query(&self) -> bool {
         let verb = self.verb.as_deref().or(self.id_verb());
         (is_query(&self.path) || verb.is_some_and(|verb| is_in(QUERY_VERBS, verb)))
             && !self.is_write()

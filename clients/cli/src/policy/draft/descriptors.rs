@@ -4,13 +4,11 @@ use std::{fs, io, path::Path};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::escape::Sentence;
-use approval_policy::{
-    draft::{self, Draft, Options},
-    parse::grpc::Descriptors,
-};
+use approval_policy::parse::grpc::Descriptors;
 use http::HeaderMap;
 
 use super::reflection;
+use crate::draft::{self, Draft, Options};
 
 /// Fetched descriptors are saved as `BACKEND.binpb`, because the policy needs them in a file.
 pub(super) async fn draft(location: &str, headers: HeaderMap, options: &Options) -> Result<Draft> {

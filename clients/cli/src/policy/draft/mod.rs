@@ -8,7 +8,8 @@ use std::{
 
 use anyhow::{Context, Error, Result};
 use approval_api::names::{BackendName, WorkspaceId};
-use approval_policy::draft::{self, Draft, Options};
+
+use crate::draft::{self, Draft, Options};
 
 mod description;
 mod descriptors;

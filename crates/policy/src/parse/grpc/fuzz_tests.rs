@@ -1,10 +1,14 @@
-use approval_fuzz::{few_mutations, mutate, run};
+use approval_fuzz::{
+    few_mutations,
+    grpc::{delimited, frame, gzip, order, varint},
+    mutate, run,
+};
 use proptest::{collection::vec, prelude::*, sample::select};
 use prost_reflect::{DynamicMessage, prost::Message};
 
 use super::{
     Encoding, only_message,
-    tests::{ORDER, decoded, delimited, frame, gzip, order, varint},
+    tests::{ORDER, decoded},
 };
 
 /// Messages whose fields can repeat, nest, be unknown and have the wrong type.

@@ -20,6 +20,6 @@ mod fuzz_tests;
 mod message;
 mod redacted;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod well_known;
 mod wire;

@@ -1,54 +1,15 @@
-use std::{io::Write, sync::LazyLock};
+use std::sync::LazyLock;
 
 use approval_api::digest::sha256_hex;
-use flate2::{Compression, write::GzEncoder};
-use prost_reflect::{
-    DynamicMessage, MessageDescriptor,
-    prost::{Message, encoding::encode_varint},
-};
+use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
+use prost_reflect::MessageDescriptor;
 
 use super::*;
-
-/// The descriptor set of `shop.proto`.
-pub(crate) static SHOP: LazyLock<Vec<u8>> = LazyLock::new(|| {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/parse/grpc");
-    let mut compiler = protox::Compiler::new([directory]).unwrap();
-    compiler.include_imports(true).open_file("shop.proto").unwrap().encode_file_descriptor_set()
-});
 
 pub(super) static ORDER: LazyLock<MessageDescriptor> = LazyLock::new(|| {
     let descriptors = Descriptors::parse(&SHOP).expect("valid");
     descriptors.method("/shop.v1.Orders/Delete").expect("a method").input()
 });
-
-/// Encodes an order in protobuf's text format. Concatenate two to repeat a field.
-pub(crate) fn order(text: &str) -> Vec<u8> {
-    DynamicMessage::parse_text_format(ORDER.clone(), text).expect(text).encode_to_vec()
-}
-
-pub(crate) fn varint(field: u64, value: u64) -> Vec<u8> {
-    let mut record = Vec::new();
-    encode_varint(field << 3, &mut record);
-    encode_varint(value, &mut record);
-    record
-}
-
-pub(crate) fn delimited(field: u64, value: &[u8]) -> Vec<u8> {
-    let mut record = Vec::new();
-    encode_varint((field << 3) | 2, &mut record);
-    encode_varint(value.len() as u64, &mut record);
-    [&record[..], value].concat()
-}
-
-pub(crate) fn frame(flag: u8, message: &[u8]) -> Vec<u8> {
-    [&[flag][..], &(message.len() as u32).to_be_bytes()[..], message].concat()
-}
-
-pub(crate) fn gzip(message: &[u8]) -> Vec<u8> {
-    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
-    encoder.write_all(message).unwrap();
-    encoder.finish().unwrap()
-}
 
 pub(super) fn decoded(message: &[u8], read: &[&str]) -> Result<Decoded, String> {
     let read: Vec<Vec<String>> = read.iter().map(|path| names(path)).collect();

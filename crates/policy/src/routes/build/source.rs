@@ -217,7 +217,7 @@ impl Source {
     }
 
     /// The value, if it is the same for every request.
-    pub(crate) fn constant(&self) -> Option<&str> {
+    pub fn constant(&self) -> Option<&str> {
         let SourceKind::Text(pieces) = &self.kind else { return None };
         match &pieces[..] {
             [Piece::Plain(text)] => Some(text),

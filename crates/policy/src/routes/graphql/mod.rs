@@ -21,7 +21,10 @@ use super::{
         path::{glob_matches, glob_matches_exactly, is_same},
     },
 };
-use crate::parse::graphql::{Field, Masks, Operation, OperationType, Request};
+use crate::{
+    InvalidValue,
+    parse::graphql::{Field, Masks, Operation, OperationType, Request},
+};
 
 #[cfg(test)]
 mod tests;
@@ -50,23 +53,23 @@ pub struct Graphql {
 }
 
 impl Graphql {
-    /// An endpoint without rules. The error continues a sentence about the path.
-    pub(crate) fn new(path: &str) -> Result<Self, String> {
+    /// An endpoint without rules.
+    ///
+    /// # Errors
+    ///
+    /// If the path is invalid or has fields. The message continues a sentence about the path.
+    pub fn new(path: &str) -> Result<Self, InvalidValue> {
         if path.contains(['{', '}']) {
-            return Err("must not have fields".to_owned());
+            return Err("must not have fields".into());
         }
-        let endpoint =
-            Template::try_from(format!("POST {path}")).map_err(|error| error.to_string())?;
+        let endpoint = Template::try_from(format!("POST {path}"))?;
         let prefix = path.trim_end_matches('/');
         let mount = |method: &str| Template::try_from(format!("{method} {prefix}/{{rest...}}"));
         Ok(Self {
             endpoint,
             rules: Vec::new(),
             ignored_query: Vec::new(),
-            mounts: [
-                mount("POST").map_err(|error| error.to_string())?,
-                mount("GET").map_err(|error| error.to_string())?,
-            ],
+            mounts: [mount("POST")?, mount("GET")?],
         })
     }
 

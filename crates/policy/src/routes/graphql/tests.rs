@@ -1,4 +1,4 @@
-use approval_api::names::{BackendName, Principal};
+use approval_api::names::Principal;
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use serde_json::json;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     Requirement,
     decision::Decision,
-    draft, file,
+    file,
     routes::{BodySent, Settings},
 };
 
@@ -346,20 +346,6 @@ fn invalid_rules_are_reported() {
         let found = format!("{:?}", file::parse(&POLICY.replace(from, to)).err());
         assert!(found.contains(expected), "{to}: {found}");
     }
-}
-
-#[test]
-fn draft_allows_queries_and_holds_mutations() {
-    let backend = BackendName::parse("cloud").expect("valid");
-    let options = draft::Options { backend, workspace: None, self_approval: false };
-    let text = draft::for_graphql("/api/graphql", &options).expect("a draft").text;
-    let delete = "mutation { volumeDelete(volumeId: \"a\") }";
-    assert_eq!(outcome(post(&text, "{ volumes }")), "allowed");
-    assert_eq!(outcome(post(&text, delete)), "held as cloud_mutation");
-    let (_, example) = text.split_once("cases:\n").expect("an example");
-    let uncommented = text.replace(example, &example.replace("# ", ""));
-    assert_eq!(outcome(post(&uncommented, delete)), "held as cloud_volume_delete");
-    assert!(draft::for_graphql("graphql", &options).is_err());
 }
 
 #[test]

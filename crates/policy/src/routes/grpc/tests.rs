@@ -2,6 +2,7 @@ use std::io;
 
 use approval_api::names::Principal;
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
+use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
 use serde_json::{Value, json};
 
 use super::*;
@@ -10,7 +11,6 @@ use crate::{
     backend::Backend,
     decision::Decision,
     file,
-    parse::grpc::tests::{SHOP, delimited, frame, gzip, order, varint},
     routes::{GatedRequest, Settings, Treatment},
 };
 

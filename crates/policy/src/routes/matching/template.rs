@@ -190,7 +190,7 @@ impl Template {
     }
 
     /// Whether its path is just `/{name...}`.
-    pub(crate) fn is_catch_all(&self) -> bool {
+    pub fn is_catch_all(&self) -> bool {
         min_segments(&self.path) == 0 && has_rest(&self.path)
     }
 
@@ -225,7 +225,7 @@ impl Template {
     }
 
     /// Whether this template matches every request that the other matches.
-    pub(crate) fn includes(&self, other: &Self) -> bool {
+    pub fn includes(&self, other: &Self) -> bool {
         // A policy compares all pairs of routes, and this rules out most without parsing a path.
         let differs = |(own, other): (&Segment, &Segment)| {
             own.kind == SegmentKind::Fixed

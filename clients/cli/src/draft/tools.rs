@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use approval_core::approval::case_fold::fold;
+use approval_policy::routes::words::{self, Wording};
 use serde_json::Value;
 
 use super::{Draft, DraftError, Options, output::Writer, secrets::SecretFinder};
-use crate::routes::words::{self, Wording};
 
 const INTRODUCTION: &str = "\
 # Tools with readOnlyHint pass, and the others are held. Before you enforce this, review each allowed
@@ -23,7 +23,7 @@ const MAX_TOOLS: usize = 5_000;
 ///
 /// Fails if the options are invalid, if there are more than 5,000 tools, or if a policy can name
 /// none of them.
-pub fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, DraftError> {
+pub(crate) fn from_tools(tools: &[Value], options: &Options) -> Result<Draft, DraftError> {
     let mut draft = Writer::new(options, INTRODUCTION).map_err(DraftError)?;
     if tools.len() > MAX_TOOLS {
         return Err(DraftError(format!("the server has more than {MAX_TOOLS} tools")));

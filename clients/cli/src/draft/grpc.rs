@@ -2,13 +2,14 @@
 
 use std::slice;
 
+use approval_policy::{
+    parse::grpc::{Descriptors, Method},
+    routes::{Template, words},
+};
+
 use super::{
     Draft, DraftError, Options,
     output::{Writer, quote},
-};
-use crate::{
-    parse::grpc::{Descriptors, Method},
-    routes::{Template, words},
 };
 
 const INTRODUCTION: &str = "\
@@ -29,7 +30,7 @@ const REQUEST_ID: &str = "request_id";
 /// # Errors
 ///
 /// Fails if the options are invalid.
-pub fn from_descriptors(
+pub(crate) fn from_descriptors(
     descriptors: &Descriptors,
     file: &str,
     options: &Options,
@@ -81,13 +82,13 @@ fn sounds_like_read(method: &Method) -> bool {
 #[cfg(test)]
 mod tests {
     use approval_api::names::BackendName;
-
-    use super::*;
-    use crate::{
+    use approval_fuzz::grpc::{SHOP, frame, order};
+    use approval_policy::{
         file,
-        parse::grpc::tests::{SHOP, frame, order},
         routes::{HttpRequest, Settings, Treatment},
     };
+
+    use super::*;
 
     fn draft() -> Draft {
         let backend = BackendName::parse("shop").expect("a name");

@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use approval_policy::{
+    file,
+    routes::{HttpRequest, Settings, Template, Treatment},
+};
 use serde_json::Value;
 
 use super::{
@@ -9,10 +13,6 @@ use super::{
     openapi::{self, Operation},
     output::Writer,
     path::{RoutePath, Shape, may_overlap},
-};
-use crate::{
-    file,
-    routes::{HttpRequest, Settings, Template, Treatment},
 };
 
 const INTRODUCTION: &str = "\
@@ -45,7 +45,7 @@ struct Route<'a> {
 /// # Errors
 ///
 /// Fails if the options are invalid.
-pub fn without_description(options: &Options) -> Result<Draft, DraftError> {
+pub(crate) fn without_description(options: &Options) -> Result<Draft, DraftError> {
     let mut draft = Writer::new(options, INTRODUCTION).map_err(DraftError)?;
     draft.warn(
         "without a description, the draft cannot find GET requests that write. Pass --openapi, or \
@@ -63,7 +63,7 @@ pub fn without_description(options: &Options) -> Result<Draft, DraftError> {
 ///
 /// Also fails if the document is not an API description, or has more than 20,000 operations. Errors
 /// are safe to print.
-pub fn from_openapi(
+pub(crate) fn from_openapi(
     document: &Value,
     options: &Options,
     base_path: Option<&str>,

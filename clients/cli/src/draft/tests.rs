@@ -1,13 +1,13 @@
 use approval_api::{escape::is_misleading, names::Principal};
+use approval_policy::{
+    Policy, file,
+    routes::{HttpRequest, Settings, Treatment},
+};
 use aws_lc_rs::hmac;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{
-    Policy, file,
-    routes::{HttpRequest, Settings, Treatment},
-};
 
 fn options() -> Options {
     Options { backend: BackendName::parse("shop").unwrap(), workspace: None, self_approval: false }

@@ -8,7 +8,7 @@
 
 use approval_api::names::{BackendName, WorkspaceId};
 
-pub use self::{
+pub(crate) use self::{
     graphql::for_graphql,
     grpc::from_descriptors,
     http::{from_openapi, without_description},
@@ -29,27 +29,27 @@ mod tools;
 /// Why no backend can be drafted. The message is safe to print.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct DraftError(String);
+pub(crate) struct DraftError(String);
 
 /// What the author chooses for any kind of draft.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// It starts each action's name, so it can have at most 32 characters.
-    pub backend: BackendName,
+    pub(crate) backend: BackendName,
     /// The workspace of all held requests. `None`: the backend's name.
-    pub workspace: Option<WorkspaceId>,
+    pub(crate) workspace: Option<WorkspaceId>,
     /// Whether people may approve what their own agent requests.
-    pub self_approval: bool,
+    pub(crate) self_approval: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Draft {
+pub(crate) struct Draft {
     /// TOML to append to a policy: one backend in observe mode, and its actions. It grants no role.
-    pub text: String,
+    pub(crate) text: String,
     /// Problems that need a review, each on one line and safe to print. They also appear in `text`.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// The number of routes or tools that need an approval.
-    pub held: usize,
+    pub(crate) held: usize,
     /// The number of routes or tools that need none.
-    pub allowed: usize,
+    pub(crate) allowed: usize,
 }

@@ -5,13 +5,12 @@ use std::{
     ptr,
 };
 
-use percent_encoding::percent_decode_str;
-use serde_json::Value;
-
-use crate::routes::{
+use approval_policy::routes::{
     is_secret_name,
     words::{is_in, split},
 };
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
 
 /// Words that make a token a position in a list, or a request's id.
 const PAGING_WORDS: &str = "page paging pagination next previous prev continuation continue cursor \

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use approval_policy::routes::words::Wording;
 use serde_json::Value;
 
 use super::{
     path::{RoutePath, last_literal},
     secrets::{SecretFinder, may_be_secret, target},
 };
-use crate::routes::words::Wording;
 
 /// The keys of a path item that are operations, except `head`, which follows `get`.
 const METHODS: [&str; 8] = ["get", "options", "post", "put", "patch", "delete", "trace", "query"];

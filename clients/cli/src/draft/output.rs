@@ -3,9 +3,9 @@
 use std::collections::{BTreeSet, HashSet};
 
 use approval_api::escape::{Sentence, is_invisible};
+use approval_policy::routes::Source;
 
 use super::{Draft, Options};
-use crate::routes::Source;
 
 /// Action names start with the backend's name, and need room for more.
 const MAX_BACKEND_NAME_CHARS: usize = 32;
