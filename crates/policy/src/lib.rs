@@ -44,6 +44,8 @@ pub mod parse;
 pub mod proxy_config;
 mod refusal;
 mod required;
+#[cfg(test)]
+mod route_tests;
 pub mod routes;
 mod series;
 pub mod severity;

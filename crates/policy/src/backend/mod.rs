@@ -36,10 +36,23 @@ pub struct Backend {
     pub wait: Wait,
     /// In observe mode, if anything is enforced: a copy of the routes and tools in which only the
     /// enforced ones are gated.
-    pub(super) enforced: Option<Routes>,
+    pub(crate) enforced: Option<Routes>,
 }
 
 impl Backend {
+    /// `routes` must be complete, because observe mode copies the enforced ones here.
+    pub fn new(
+        name: BackendName,
+        mode: Mode,
+        namespace: Namespace,
+        principals: Selector<Principal>,
+        routes: Routes,
+        wait: Wait,
+    ) -> Self {
+        let enforced = if mode == Mode::Observe { routes.only_enforced() } else { None };
+        Self { name, mode, namespace, principals, routes, wait, enforced }
+    }
+
     /// Whether the stops of a namespace apply to its ungated requests. If a route sets a different
     /// namespace from the backend's, an ungated request could belong to either.
     pub fn serves(&self, namespace: &Namespace) -> bool {
@@ -54,7 +67,7 @@ impl Backend {
 
 /// The backends of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Backends(pub(super) BTreeMap<BackendName, Backend>);
+pub struct Backends(BTreeMap<BackendName, Backend>);
 
 /// Why a check has no backend. The sender of the request reads the message, so it lists no others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -69,10 +82,21 @@ pub enum UnknownBackend {
     Unlisted(BackendName),
 }
 
+impl FromIterator<Backend> for Backends {
+    fn from_iter<I: IntoIterator<Item = Backend>>(backends: I) -> Self {
+        Self(backends.into_iter().map(|backend| (backend.name.clone(), backend)).collect())
+    }
+}
+
 impl Backends {
     /// In the order of their names.
     pub fn iter(&self) -> impl Iterator<Item = &Backend> {
         self.0.values()
+    }
+
+    /// For adding its descriptors, which are in a file of their own.
+    pub fn get_mut(&mut self, name: &BackendName) -> Option<&mut Backend> {
+        self.0.get_mut(name)
     }
 
     /// The backends in observe mode.
@@ -108,6 +132,3 @@ impl Backends {
         self.0.get(&name).ok_or(UnknownBackend::Unlisted(name))
     }
 }
-
-#[cfg(test)]
-mod tests;

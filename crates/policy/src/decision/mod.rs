@@ -22,8 +22,6 @@ mod graphql;
 mod group;
 mod grpc_method;
 mod path_template;
-#[cfg(test)]
-mod tests;
 
 /// What a backend does with a request.
 #[derive(Clone, Debug, PartialEq)]

@@ -11,12 +11,12 @@ use toml::Spanned;
 
 use super::{
     WHOLE_FILE,
-    routes::{self, ActionRules, GateDefaults, GateTable},
+    routes::{self, ActionRules, GateDefaults, GateTable, WaitValue},
 };
 use crate::{
     backend::{Backend, Backends, Mode},
     parse::document::FileErrors,
-    routes::{Graphql, Routes, Source, Template, Wait},
+    routes::{Graphql, Routes, Source, Template},
 };
 
 #[derive(Default, Deserialize)]
@@ -29,7 +29,7 @@ pub(super) struct BackendTable {
     ignore: Vec<Source>,
     secret_fields: Vec<String>,
     assume_json: bool,
-    wait: Wait,
+    wait: WaitValue,
     routes: Vec<Spanned<GateTable>>,
     tools: Vec<Spanned<GateTable>>,
     mcp: Option<McpTable>,
@@ -147,9 +147,9 @@ pub(super) fn backends(
             );
             errors.add(&span, message);
         }
-        (name.clone(), table.backend(name, ignored, actions, errors))
+        table.backend(name, ignored, actions, errors)
     });
-    Backends(named.collect())
+    named.collect()
 }
 
 impl BackendTable {
@@ -164,7 +164,7 @@ impl BackendTable {
         let ignore = &[&self.ignore[..], ignored].concat();
         let defaults = GateDefaults {
             backend: &name,
-            wait: self.wait,
+            wait: self.wait.0,
             namespace: &namespace,
             ignore,
             secret_fields: &self.secret_fields,
@@ -185,7 +185,6 @@ impl BackendTable {
             graphql.add_to(&mut routes, &defaults, actions, errors);
         }
         let principals = self.principals.unwrap_or(Selector::All);
-        let enforced = if self.mode == Mode::Observe { routes.only_enforced() } else { None };
-        Backend { name, mode: self.mode, namespace, principals, routes, wait: self.wait, enforced }
+        Backend::new(name, self.mode, namespace, principals, routes, self.wait.0)
     }
 }

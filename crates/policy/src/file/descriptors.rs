@@ -51,7 +51,7 @@ pub(super) fn load(
     errors: &mut FileErrors<'_>,
 ) {
     for (name, path) in paths {
-        let Some(backend) = backends.0.get_mut(&name) else { continue };
+        let Some(backend) = backends.get_mut(&name) else { continue };
         let bytes = read(path.get_ref()).map_err(|error| format!("cannot be read: {error}"));
         match bytes.and_then(|bytes| Descriptors::parse(&bytes).map_err(|error| error.to_string()))
         {

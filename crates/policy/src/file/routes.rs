@@ -7,9 +7,9 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    Rule, UnlistedActions,
+    InvalidValue, Rule, UnlistedActions,
     condition::FieldType,
-    parse::{document::FileErrors, graphql::OperationType},
+    parse::{document::FileErrors, duration, graphql::OperationType},
     refusal::check_reason,
     routes::{
         GateRule, REQUEST_FIELD, RefuseRule, Route, Routes, Source, Template, Tool, Wait,
@@ -41,13 +41,27 @@ pub(super) struct GateTable {
     ignore: Vec<Source>,
     #[serde(default)]
     redact: Vec<Source>,
-    wait: Option<Wait>,
+    wait: Option<WaitValue>,
     #[serde(default)]
     idempotent: bool,
     #[serde(default)]
     enforce: bool,
     #[serde(default)]
     websocket: bool,
+}
+
+/// A [`Wait`] as the policy file writes it, such as `"45s"`.
+#[derive(Clone, Copy, Default, Deserialize)]
+#[serde(try_from = "String")]
+pub(super) struct WaitValue(pub(super) Wait);
+
+impl TryFrom<String> for WaitValue {
+    type Error = InvalidValue;
+
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
+        let duration = duration::parse(&text).map_err(|error| error.to_string())?;
+        Wait::try_from(duration).map(Self)
+    }
 }
 
 /// The rules of the policy that a route's action needs.
@@ -99,7 +113,7 @@ pub(super) fn routes(
         if table.workspace_id.is_none() && request.has(WORKSPACE_ID) {
             table.workspace_id = Some(Source::field(WORKSPACE_ID));
         }
-        table.wait.get_or_insert(defaults.wait);
+        table.wait.get_or_insert(WaitValue(defaults.wait));
         let websocket = table.websocket;
         if websocket && !(table.allow && request.is_for("GET")) {
             let message = "websocket = true needs a GET route with allow = true, because the gate \
@@ -151,7 +165,7 @@ pub(super) fn graphql_rules(
         let span = table.span();
         let mut table = table.into_inner();
         table.ignore.extend_from_slice(defaults.ignore);
-        table.wait.get_or_insert(defaults.wait);
+        table.wait.get_or_insert(WaitValue(defaults.wait));
         let (Some(field), None, None, false) =
             (table.field.take(), &table.request, &table.tool, table.websocket)
         else {
@@ -326,7 +340,7 @@ impl GateTable {
             ignore,
             redact,
             secret_fields: defaults.secret_fields.to_vec(),
-            wait: wait.unwrap_or_default(),
+            wait: wait.unwrap_or_default().0,
             idempotent,
             enforce,
         })

@@ -15,14 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use approval_api::names::{Action, BackendName, Namespace};
 use aws_lc_rs::hmac;
 
-pub(super) use self::read::path::glob_matches;
 use self::{
     build::source::RequestParts,
     matching::{closed::closing_gate, index::RouteIndex},
     read::{
         body::{Body, BodyKind},
         call::Call,
-        form_fields::{Field, pairs},
+        form_fields::Field,
         tool_call::ToolCall,
     },
 };
@@ -39,7 +38,8 @@ pub use self::{
     },
     read::{
         field_names::{field_names, header_names, is_name},
-        path::Path,
+        form_fields::{is_field, pairs},
+        path::{Path, glob_matches},
         request::{
             BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias,
         },
@@ -52,14 +52,10 @@ pub use crate::parse::graphql::PERSISTED_QUERY_NOT_FOUND;
 use crate::parse::grpc::Descriptors;
 
 pub(crate) mod build;
-#[cfg(test)]
-mod fuzz_tests;
 pub(crate) mod graphql;
 mod grpc;
 pub(crate) mod matching;
 pub(crate) mod read;
-#[cfg(test)]
-mod tests;
 mod wait;
 pub mod words;
 

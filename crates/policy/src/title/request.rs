@@ -14,10 +14,7 @@ use serde_json::{
 use super::{Detail, MAX_VALUE_CHARS, abbreviate};
 use crate::{
     context_fields,
-    routes::{
-        HttpRequest, REQUEST_FIELD, field_names, is_secret_name, read::form_fields::Field,
-        without_hidden_values,
-    },
+    routes::{HttpRequest, REQUEST_FIELD, field_names, is_secret_name, without_hidden_values},
 };
 
 /// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
@@ -29,6 +26,9 @@ const MAX_ARGUMENTS: usize = 3;
 const TARGET_ENDINGS: [&str; 7] = ["id", "ids", "key", "name", "names", "namespace", "path"];
 
 const OMITTED: &str = "…";
+
+/// The path of an argument, and its value.
+type Field = (String, String);
 
 /// The request of an operation that a route or a tool has made. What it lacks is empty.
 #[derive(Default, Deserialize)]

@@ -103,7 +103,11 @@ impl Source {
 
     /// Checks that the source is valid for a route with this template, or for a tool if there is no
     /// template.
-    pub(crate) fn check(&self, template: Option<&Template>) -> Result<(), String> {
+    ///
+    /// # Errors
+    ///
+    /// If the request has no such value. The message continues a sentence about the source.
+    pub(crate) fn check(&self, template: Option<&Template>) -> Result<(), InvalidValue> {
         match (&self.kind, template) {
             (SourceKind::Text(pieces), _) => {
                 let known = |name: &str| template.is_some_and(|template| template.has(name));
@@ -114,15 +118,14 @@ impl Source {
                 if pieces.iter().all(is_known) {
                     Ok(())
                 } else {
-                    Err("names a field that is not in the request's path".to_owned())
+                    Err("names a field that is not in the request's path".into())
                 }
             }
             (SourceKind::Arguments(_), Some(_)) => {
-                Err("is in the arguments, but only tools and GraphQL rules have arguments"
-                    .to_owned())
+                Err("is in the arguments, but only tools and GraphQL rules have arguments".into())
             }
             (SourceKind::Body(_), None) => {
-                Err("is in the body: use arguments: for a tool or a GraphQL rule".to_owned())
+                Err("is in the body: use arguments: for a tool or a GraphQL rule".into())
             }
             (
                 SourceKind::Query(_)
@@ -136,12 +139,16 @@ impl Source {
 
     /// Checks that a route's approvals can ignore or hide the value. `others` are the values that
     /// the route reads.
-    pub(crate) fn check_unread(&self, others: &[&Self]) -> Result<(), String> {
+    ///
+    /// # Errors
+    ///
+    /// If it selects no single field, or overlaps with one of `others`.
+    pub(crate) fn check_unread(&self, others: &[&Self]) -> Result<(), InvalidValue> {
         let Some((location, pointer)) = self.pointer() else {
-            return Err("must be in the query, the headers, the body or the arguments".to_owned());
+            return Err("must be in the query, the headers, the body or the arguments".into());
         };
         if pointer.iter().all(String::is_empty) {
-            return Err("must select a field, not everything".to_owned());
+            return Err("must select a field, not everything".into());
         }
         // CGI reads `x_team` as `x-team`.
         let in_cgi =
@@ -157,7 +164,9 @@ impl Source {
             })
         };
         match others.iter().find(overlaps) {
-            Some(other) => Err(format!("must not overlap with {other}, which approvers see")),
+            Some(other) => {
+                Err(format!("must not overlap with {other}, which approvers see").into())
+            }
             None => Ok(()),
         }
     }

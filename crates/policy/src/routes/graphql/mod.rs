@@ -26,9 +26,6 @@ use crate::{
     parse::graphql::{Field, Masks, Operation, OperationType, Request},
 };
 
-#[cfg(test)]
-mod tests;
-
 /// The context field of a request that holds the document, as a JSON object in a string.
 pub const GRAPHQL_FIELD: &str = "graphql";
 

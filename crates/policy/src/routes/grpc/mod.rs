@@ -14,9 +14,6 @@ use crate::parse::{
     output_budget,
 };
 
-#[cfg(test)]
-mod tests;
-
 /// The context field of a request that lists what the descriptors don't describe.
 pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
 

@@ -197,13 +197,11 @@ impl RouteIndex {
 
 #[cfg(test)]
 mod fuzz_tests {
+    use approval_api::names::{Action, BackendName};
     use proptest::{collection::vec, option, prelude::*, sample::select};
 
     use super::*;
-    use crate::{
-        file,
-        routes::{HttpRequest, Settings, Template},
-    };
+    use crate::routes::{GateRule, HttpRequest, Settings, Source, Template, Wait};
 
     const METHODS: [&str; 4] = ["GET", "POST", "DELETE", "PURGE"];
     const TEMPLATE_PARTS: [&str; 9] =
@@ -247,10 +245,30 @@ mod fuzz_tests {
         })
     }
 
+    fn gate_rule() -> GateRule {
+        GateRule {
+            action: Action::parse("secret_write").unwrap(),
+            backend: BackendName::parse("api").unwrap(),
+            namespace: Namespace::default_namespace(),
+            workspace_id: Source::try_from("w1".to_owned()).unwrap(),
+            context: Default::default(),
+            numbers: BTreeSet::new(),
+            series_fields: Vec::new(),
+            reason: None,
+            require_reason: false,
+            has_refusals: false,
+            ignore: Vec::new(),
+            redact: Vec::new(),
+            secret_fields: Vec::new(),
+            wait: Wait::default(),
+            idempotent: false,
+            enforce: false,
+        }
+    }
+
     /// The same policy with its index, and with every route and tool as a candidate.
     fn policies() -> impl Strategy<Value = [Routes; 2]> {
-        let example = "[[backends.api.routes]]\nrequest = \"PUT /\"\naction = \"secret_write\"\nworkspace_id = \"w1\"\n";
-        let gate = file::tests::parse_routes(example).unwrap().routes().routes[0].gate.clone();
+        let gate = Some(gate_rule());
         let routes = vec((template(), 0..5), 1..10);
         let tools = vec((select(&TOOLS[..]), any::<bool>()), 0..4);
         (routes, tools).prop_map(move |(routes, tools)| {

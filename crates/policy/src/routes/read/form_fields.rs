@@ -10,13 +10,13 @@ use serde_json::value::RawValue;
 pub(crate) type Field = (String, String);
 
 /// The fields of a query or a form. Some backends also separate them with `;`.
-pub(crate) fn pairs(text: &str) -> Vec<Field> {
+pub fn pairs(text: &str) -> Vec<Field> {
     text.split(';').flat_map(|part| form_urlencoded::parse(part.as_bytes()).into_owned()).collect()
 }
 
 /// Whether a backend may treat two names as equal: some read `workspace-id[]` or
 /// `model.WorkspaceId` as `workspace_id`.
-pub(crate) fn is_field(one: &str, other: &str) -> bool {
+pub fn is_field(one: &str, other: &str) -> bool {
     let last = |name: &str| name.rsplit('.').next().map(plain);
     let one_plain = plain(one);
     let other_plain = plain(other);

@@ -186,7 +186,7 @@ pub(crate) fn is_name_char(c: char) -> bool {
 }
 
 /// Whether a name matches a pattern, in which `*` matches any string.
-pub(crate) fn glob_matches(pattern: &str, name: &str) -> bool {
+pub fn glob_matches(pattern: &str, name: &str) -> bool {
     glob_matches_exactly(&fold(pattern), &fold(name))
 }
 

@@ -94,11 +94,11 @@ impl<'a> HttpRequest<'a> {
         methods.iter().any(|method| method.eq_ignore_ascii_case(self.method))
     }
 
-    pub(crate) fn path(&self) -> &'a str {
+    pub fn path(&self) -> &'a str {
         self.target.split('?').next().unwrap_or_default()
     }
 
-    pub(crate) fn query(&self) -> Option<&'a str> {
+    pub fn query(&self) -> Option<&'a str> {
         self.target.split_once('?').map(|(_, query)| query)
     }
 

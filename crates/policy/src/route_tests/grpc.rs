@@ -1,17 +1,19 @@
 use std::io;
 
-use approval_api::names::Principal;
+use approval_api::{digest::sha256_hex, names::Principal};
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::{
     Policy,
     backend::Backend,
     decision::Decision,
     file,
-    routes::{GatedRequest, Settings, Treatment},
+    routes::{
+        GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
+    },
 };
 
 const POLICY: &str = r#"

@@ -1,8 +1,15 @@
-use approval_core::traffic::{Count, FieldNames, MAX_GROUPS, RefusalRule, Tally};
+use approval_core::traffic::{
+    Count, FieldNames, Group, MAX_GROUPS, RefusalRule, Tally, TrafficOutcome,
+};
 use jiff::Timestamp;
 
-use super::*;
-use crate::{Policy, file, routes::field_names};
+use crate::{
+    Policy,
+    backend::Backend,
+    decision::Decision,
+    file,
+    routes::{HttpRequest, Settings, Treatment, field_names},
+};
 
 mod websockets;
 

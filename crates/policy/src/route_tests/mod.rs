@@ -1,19 +1,31 @@
+//! Tests of routes, tools and backends that start from a policy file.
+
 use approval_api::{digest::sha256_hex, names::Principal};
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
-use super::*;
-use crate::{Policy, file};
+use crate::{
+    Policy, file,
+    routes::{BodySent, ClientRequest, GatedRequest, HttpRequest, Refusal, Settings, Treatment},
+};
 
 mod apis;
 mod approved;
+mod backends;
 mod cases;
 mod closed;
+mod decision;
+mod fuzz_tests;
+mod graphql;
+mod grpc;
 mod multipart;
 mod path_variants;
 mod paths;
 mod refused;
 mod secrets;
+mod stdio;
 mod tools;
+mod wait;
 mod without_body;
 mod work;
 

@@ -10,11 +10,10 @@ use proptest::{
     sample::{Index, select},
 };
 
-use super::{
-    read::form_fields::{is_field, pairs},
-    *,
+use crate::{
+    Policy, file,
+    routes::{HttpRequest, Refusal, Settings, Treatment, is_field, pairs},
 };
-use crate::{Policy, file};
 
 const POLICY: &str = r#"
 [[backends.api.routes]]

@@ -1,13 +1,13 @@
 use approval_api::names::Principal;
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
-use serde_json::json;
+use aws_lc_rs::hmac;
+use serde_json::{Value, json};
 
-use super::*;
 use crate::{
     Requirement,
     decision::Decision,
     file,
-    routes::{BodySent, Settings},
+    routes::{BodySent, GRAPHQL_FIELD, GatedRequest, HttpRequest, Settings, Treatment},
 };
 
 const POLICY: &str = r#"
