@@ -13,7 +13,8 @@ use std::{
 
 use anyhow::{Context, Result, anyhow, bail};
 use approval_engine::auth::http_client;
-use approval_policy::{Policy, backend::Mode};
+use approval_policy::Policy;
+use approval_routes::backend::Mode;
 use approval_runtime::http_server::LocalClient;
 use axum::{
     Router,

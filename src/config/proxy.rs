@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use approval_policy::{proxy_config::ProxyConfig, routes::Settings};
+use approval_policy::proxy_config::ProxyConfig;
+use approval_routes::Settings;
 use aws_lc_rs::hmac;
 
 use super::ConfigError;

@@ -13,7 +13,7 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
-use approval_policy::routes::Wait;
+use approval_routes::Wait;
 
 use super::{
     AuthorizationService,

@@ -1,9 +1,9 @@
 //! Which backend a proxy may use.
 
 use approval_engine::auth::Caller;
-use approval_policy::{
+use approval_routes::{
+    Refusal,
     backend::{Backend, extensions::Extensions},
-    routes::Refusal,
 };
 
 use super::user::NO_USER_SOURCE;

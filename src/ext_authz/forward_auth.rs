@@ -9,7 +9,7 @@ use std::{convert::Infallible, sync::Arc};
 use approval_api::ext_authz::ErrorFormat;
 use approval_core::error::Error;
 use approval_engine::auth::permissions::Rpc;
-use approval_policy::{backend::extensions::Extensions, routes::BodySent};
+use approval_routes::{BodySent, backend::extensions::Extensions};
 use approval_runtime::listener::Peer;
 use futures_util::future::Either;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};

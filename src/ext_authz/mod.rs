@@ -20,13 +20,11 @@ use approval_engine::{
     auth::Caller,
     background::{stops::StopsByNamespace, traffic::CheckedRequest},
 };
-use approval_policy::{
+use approval_routes::{
+    BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment,
+    Wait,
     backend::{Backend, extensions::Extensions},
     decision::Decision,
-    routes::{
-        BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport,
-        Treatment, Wait,
-    },
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 

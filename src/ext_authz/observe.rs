@@ -19,7 +19,8 @@ use approval_engine::{
         traffic::{CheckedRequest, Traffic},
     },
 };
-use approval_policy::{Requirement, backend::Backend, routes::Treatment};
+use approval_policy::Requirement;
+use approval_routes::{Treatment, backend::Backend};
 
 use super::{
     AuthorizationService,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use approval_api::names::Namespace;
 use approval_core::approval::{Operation, State};
-use approval_policy::routes::REQUEST_FIELD;
+use approval_routes::REQUEST_FIELD;
 use approval_store::{
     Store,
     approvals::listing::{Filter, Selection},

@@ -8,7 +8,7 @@ use approval_engine::{
     auth::Caller,
     background::stops::{StopSubject, StopsByNamespace},
 };
-use approval_policy::{backend::Backend, routes::HttpRequest};
+use approval_routes::{HttpRequest, backend::Backend};
 
 use super::{AuthorizationService, ProxyCheck, user::names};
 

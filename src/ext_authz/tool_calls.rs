@@ -8,7 +8,7 @@ use approval_api::{
     proto::v1alpha::{CheckToolCallRequest, CheckToolCallResponse},
 };
 use approval_core::{approval::gate::Consumes, error::Error};
-use approval_policy::{backend::extensions::Extensions, routes::BodySent};
+use approval_routes::{BodySent, backend::extensions::Extensions};
 use tonic::{Request, Response, Status};
 use uuid::Uuid;
 

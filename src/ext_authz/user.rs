@@ -1,7 +1,7 @@
 //! The user who sent a request, as the proxy names them.
 
 use approval_api::names::OnBehalfOf;
-use approval_policy::routes::{HttpRequest, is_cgi_alias};
+use approval_routes::{HttpRequest, is_cgi_alias};
 use prost::Message;
 use prost_types::{Struct, value::Kind};
 

@@ -11,7 +11,7 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::auth::Caller;
-use approval_policy::routes::Wait;
+use approval_routes::Wait;
 use tokio::time::Instant;
 
 use super::response::{self, Rejection};

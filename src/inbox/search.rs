@@ -3,7 +3,8 @@
 use approval_api::{escape::exact, names::Text};
 use approval_core::approval::{Approval, Operation, budget::BudgetUseEvent};
 use approval_display::groups::fields;
-use approval_policy::{Policy, routes::without_hidden_values};
+use approval_policy::Policy;
+use approval_routes::without_hidden_values;
 
 use crate::proto::policy::presentation;
 

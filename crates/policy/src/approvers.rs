@@ -8,8 +8,9 @@ use approval_core::approval::{
     Approval,
     people::{Actor, People},
 };
+use approval_routes::{GateRule, backend::Backend};
 
-use super::{Binding, Policy, Role, Rule, UnlistedActions, backend::Backend, routes::GateRule};
+use super::{Binding, Policy, Role, Rule, UnlistedActions};
 
 /// The principals that some bindings name as approvers. `None` if groups are approvers, too.
 pub(super) fn named<'a>(

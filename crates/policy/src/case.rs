@@ -6,12 +6,12 @@ use approval_core::approval::{
     budget::{Amount, Budget, Charge},
     workspace::Placement,
 };
+use approval_routes::REQUEST_FIELD;
 use serde_json::{Map, Value};
 
 use super::{
     Policy, Rule,
     condition::{Condition, ConditionInputs},
-    routes::REQUEST_FIELD,
     severity::Severity,
 };
 

@@ -4,8 +4,7 @@
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 use approval_api::names::{Namespace, Principal, WorkspaceId};
-
-use crate::InvalidValue;
+use approval_routes::InvalidValue;
 
 const NAMESPACE: &str = "{namespace}";
 const WORKSPACE: &str = "{workspace}";

@@ -1,13 +1,12 @@
 //! The policy: which actions are gated, on which terms, and who holds which role. Like the
-//! core, this crate has no async runtime, no I/O and no clock.
+//! core, this crate has no async runtime, no I/O and no clock. `approval-routes` applies the routes
+//! and tools that the file lists.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`mod@file`] | reads `policy.toml` into a [`Policy`] |
 //! | [`condition`] | the CEL conditions of cases and refusals |
-//! | [`backend`], [`routes`] | turn an HTTP request or a tool call into an operation |
-//! | [`decision`] | what a backend does with a request, and what observe mode waives |
-//! | [`parse`] | decoders for TOML, gRPC and GraphQL |
+//! | [`parse`] | parsers for TOML files and durations |
 //! | [`lint`] | finds cases that behave differently from what their author intended |
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -26,18 +25,15 @@ use approval_shell::RuleSet;
 use jiff::SignedDuration;
 
 mod approvers;
-pub mod backend;
 mod binding;
 mod binding_index;
 mod case;
 mod change;
 pub mod condition;
-pub mod decision;
 mod display_settings;
 pub mod file;
 pub mod frequent;
 mod group_pattern;
-mod invalid_value;
 pub mod lint;
 mod money;
 pub mod parse;
@@ -46,23 +42,23 @@ mod refusal;
 mod required;
 #[cfg(test)]
 mod route_tests;
-pub mod routes;
 mod series;
 pub mod severity;
 pub mod title;
 pub mod unshown;
 
-use self::{
-    backend::Backends, binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
-    display_settings::DisplayDigests, severity::Severity, title::Title,
-};
+use approval_routes::backend::Backends;
+
 pub use self::{
     binding::{Binding, Role},
     case::{Case, CaseBudget, CaseMatch, CaseTerms},
     change::PolicyChange,
     group_pattern::{GroupPattern, groups_in},
-    invalid_value::InvalidValue,
     refusal::ActionRefusal,
+};
+use self::{
+    binding_index::BindingIndex, case::context_fields, condition::FieldTypes,
+    display_settings::DisplayDigests, severity::Severity, title::Title,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -290,7 +286,7 @@ impl Policy {
 
     /// The routes and tools of the backend `api`.
     #[cfg(test)]
-    fn routes(&self) -> &routes::Routes {
+    fn routes(&self) -> &approval_routes::Routes {
         &self.backends.get(Some("api")).unwrap().routes
     }
 

@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
+use approval_routes::{Settings, backend::Backends};
 use aws_lc_rs::hmac;
 use serde::Deserialize;
-
-use super::{backend::Backends, routes::Settings};
 
 /// `[proxy]`
 #[derive(Clone, Debug, Deserialize)]

@@ -4,16 +4,17 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use approval_api::names::{Action, Text};
 use approval_core::approval::{Operation, Proxied, workspace::Placement};
+use approval_routes::{
+    HttpRequest, REQUEST_FIELD, Refusal, Routes, Settings, Treatment, backend::Backends,
+};
 use approval_shell::RuleSet;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
     Policy, Rule,
-    backend::Backends,
     case::context_fields,
     condition::{Condition, ConditionInputs, FieldTypes},
-    routes::{HttpRequest, REQUEST_FIELD, Refusal, Routes, Settings, Treatment},
 };
 use crate::parse::document::FileErrors;
 

@@ -1,11 +1,10 @@
 //! The parts of a proxied request that an approval covers, but that approvers cannot read.
 
 use approval_api::digest::Context;
-use serde_json::Value;
-
-use super::routes::{
+use approval_routes::{
     GRAPHQL_FIELD, REQUEST_FIELD, UNKNOWN_FIELD, UNKNOWN_MESSAGE, without_hidden_values,
 };
+use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unshown {

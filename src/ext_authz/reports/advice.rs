@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use approval_api::{names::Action, selector::Selector};
 use approval_core::traffic::{Group, RefusalRule};
-use approval_policy::{
-    Policy, Role,
+use approval_policy::{Policy, Role};
+use approval_routes::{
+    GateRule, Path, Route, Routes, Source, Template, Tool,
     backend::Backend,
     decision::{ID, READS, example_path},
-    routes::{GateRule, Path, Route, Routes, Source, Template, Tool, is_name},
+    is_name,
 };
 
 use super::harmless::check_is_harmless;

@@ -7,11 +7,12 @@ use approval_core::{
     approval::Operation,
     traffic::{Count, Group, TrafficOutcome},
 };
-use approval_policy::{
+use approval_policy::title::RequestLine;
+use approval_routes::{
+    Path, Route, Routes, Template,
     backend::Backend,
     decision::{GRAPHQL, ID, TOOL_CALL, example_path},
-    routes::{Path, Route, Routes, Template, words},
-    title::RequestLine,
+    words,
 };
 
 use super::{

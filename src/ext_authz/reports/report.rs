@@ -9,8 +9,8 @@ use approval_core::{
     approval::Operation,
     traffic::{Count, Group, TrafficOutcome},
 };
-use approval_policy::{
-    Policy,
+use approval_policy::Policy;
+use approval_routes::{
     backend::Backend,
     decision::{READS, TOOL_CALL},
 };

@@ -9,10 +9,8 @@ use approval_core::{
     traffic::{Count, Group, RefusalRule},
 };
 use approval_engine::auth::Caller;
-use approval_policy::{
-    Policy,
-    backend::{Backend, Mode},
-};
+use approval_policy::Policy;
+use approval_routes::backend::{Backend, Mode};
 use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;
 

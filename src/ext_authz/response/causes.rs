@@ -2,7 +2,7 @@
 
 use approval_api::ext_authz::{Flag, RejectionKind};
 use approval_core::error::Error;
-use approval_policy::routes::Refusal;
+use approval_routes::Refusal;
 
 use super::{PENDING_RETRY_SECONDS, Rejection};
 use crate::proto::grpc_status;

@@ -18,7 +18,7 @@ use approval_core::{
     error::Error,
     traffic::RefusalRule,
 };
-use approval_policy::routes::{
+use approval_routes::{
     ClientRequest, ELICITATION_KEY_PREFIX, PERSISTED_QUERY_NOT_FOUND, UNKNOWN_METHOD,
 };
 use serde_json::{Map, Value, json};

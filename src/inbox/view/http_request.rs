@@ -3,7 +3,7 @@
 use approval_api::{escape::exact, proto};
 use approval_core::approval::Operation;
 use approval_display::parameters::{Parameters, Row};
-use approval_policy::routes::GIVEN_REASON_LABEL;
+use approval_routes::GIVEN_REASON_LABEL;
 use serde_json::Value;
 
 /// The rows that the request line replaces.

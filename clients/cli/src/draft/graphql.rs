@@ -1,6 +1,6 @@
 //! Drafts the rules of a GraphQL endpoint. They need no schema.
 
-use approval_policy::routes::Graphql;
+use approval_routes::Graphql;
 
 use super::{
     Draft, DraftError, Options,
@@ -47,10 +47,8 @@ pub(crate) fn for_graphql(path: &str, options: &Options) -> Result<Draft, DraftE
 #[cfg(test)]
 mod tests {
     use approval_api::names::BackendName;
-    use approval_policy::{
-        file,
-        routes::{HttpRequest, Settings, Treatment},
-    };
+    use approval_policy::file;
+    use approval_routes::{HttpRequest, Settings, Treatment};
     use serde_json::json;
 
     use crate::draft;

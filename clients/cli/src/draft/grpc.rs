@@ -2,9 +2,10 @@
 
 use std::slice;
 
-use approval_policy::{
-    parse::grpc::{Descriptors, Method},
-    routes::{Template, words},
+use approval_routes::{
+    Template,
+    decode::grpc::{Descriptors, Method},
+    words,
 };
 
 use super::{
@@ -83,10 +84,8 @@ fn sounds_like_read(method: &Method) -> bool {
 mod tests {
     use approval_api::names::BackendName;
     use approval_fuzz::grpc::{SHOP, frame, order};
-    use approval_policy::{
-        file,
-        routes::{HttpRequest, Settings, Treatment},
-    };
+    use approval_policy::file;
+    use approval_routes::{HttpRequest, Settings, Treatment};
 
     use super::*;
 

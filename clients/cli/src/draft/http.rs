@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use approval_policy::{
-    file,
-    routes::{HttpRequest, Settings, Template, Treatment},
-};
+use approval_policy::file;
+use approval_routes::{HttpRequest, Settings, Template, Treatment};
 use serde_json::Value;
 
 use super::{

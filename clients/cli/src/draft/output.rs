@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use approval_api::escape::{Sentence, is_invisible};
-use approval_policy::routes::Source;
+use approval_routes::Source;
 
 use super::{Draft, Options};
 

@@ -5,7 +5,7 @@ use std::{
     ptr,
 };
 
-use approval_policy::routes::{
+use approval_routes::{
     is_secret_name,
     words::{is_in, split},
 };

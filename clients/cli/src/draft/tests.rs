@@ -1,8 +1,6 @@
 use approval_api::{escape::is_misleading, names::Principal};
-use approval_policy::{
-    Policy, file,
-    routes::{HttpRequest, Settings, Treatment},
-};
+use approval_policy::{Policy, file};
+use approval_routes::{HttpRequest, Settings, Treatment};
 use aws_lc_rs::hmac;
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};

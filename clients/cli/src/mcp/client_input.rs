@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use approval_api::{escape::Sentence, json};
-use approval_policy::routes::StdioMessage;
+use approval_routes::StdioMessage;
 use serde_json::{Value, json, value::RawValue};
 use tokio::io::{self, AsyncBufRead, AsyncBufReadExt, AsyncReadExt, BufReader};
 

@@ -9,11 +9,11 @@ use approval_api::{
 };
 use approval_command::files;
 use approval_policy::{
-    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule,
+    ActionRefusal, Binding, CaseTerms, Confirmation, Policy, Role, Rule, file, severity::Severity,
+};
+use approval_routes::{
+    ClosedPath, GateRule, RefuseRule, Routes,
     backend::{Backend, Mode},
-    file,
-    routes::{ClosedPath, GateRule, RefuseRule, Routes},
-    severity::Severity,
 };
 use jiff::SignedDuration;
 

@@ -13,7 +13,7 @@ use approval_client::{
     proto::envoy::{self, AttributeContext, CheckRequest, CheckResponse, OkHttpResponse},
 };
 use approval_core::approval::gate::Consumes;
-use approval_policy::backend::extensions::Extensions;
+use approval_routes::backend::extensions::Extensions;
 use approval_runtime::telemetry::outage::Outage;
 use http::HeaderName;
 use tokio::time::{Instant, sleep};

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow, bail};
-use approval_policy::routes::changes_request;
+use approval_routes::changes_request;
 use approval_runtime::{telemetry::outage::failing, token::TokenHash};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use http::{HeaderMap, HeaderName, HeaderValue};

@@ -3,7 +3,7 @@
 
 use approval_api::names::OnBehalfOf;
 use approval_client::proto::envoy::{self, OkHttpResponse};
-use approval_policy::routes::is_cgi_alias;
+use approval_routes::is_cgi_alias;
 use approval_runtime::token::TokenHash;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Version,

@@ -11,10 +11,7 @@ use approval_api::names::{BackendName, Namespace};
 use approval_core::traffic::{
     Count, FieldNames, Group, MAX_GROUPS, RefusalRule, Tally, TrafficOutcome,
 };
-use approval_policy::{
-    backend::Backend,
-    routes::{HttpRequest, field_names, header_names},
-};
+use approval_routes::{HttpRequest, backend::Backend, field_names, header_names};
 use approval_runtime::telemetry::metrics::METRICS;
 use approval_store::{Store, StoreError};
 use jiff::Timestamp;

@@ -6,6 +6,10 @@ use approval_api::{
     names::{BackendName, Namespace, Principal},
     selector::Selector,
 };
+use approval_routes::{
+    Graphql, Routes, Source, Template,
+    backend::{Backend, Backends, Mode},
+};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -13,11 +17,7 @@ use super::{
     WHOLE_FILE,
     routes::{self, ActionRules, GateDefaults, GateTable, WaitValue},
 };
-use crate::{
-    backend::{Backend, Backends, Mode},
-    parse::document::FileErrors,
-    routes::{Graphql, Routes, Source, Template},
-};
+use crate::parse::document::FileErrors;
 
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]

@@ -3,17 +3,12 @@
 use std::{collections::BTreeMap, io};
 
 use approval_api::{digest::sha256_hex, names::BackendName};
+use approval_routes::{backend::Backends, decode::grpc::Descriptors};
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::backends::BackendTable;
-use crate::{
-    backend::Backends,
-    parse::{
-        document::{self, FileErrors},
-        grpc::Descriptors,
-    },
-};
+use crate::parse::document::{self, FileErrors};
 
 /// Reads a file that the policy names, by the path that the policy has.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;

@@ -10,13 +10,14 @@ use approval_core::approval::{
     case_fold::fold,
     people::{People, Person},
 };
+use approval_routes::Source;
 use jiff::SignedDuration;
 use serde::Deserialize;
 use toml::Spanned;
 
 use super::{
     Confirmation, Policy, Role, Rule, UnlistedActions, approvers, condition::FieldTypes,
-    refusal::RefusalTable, routes::Source, severity::Severity, title::Title,
+    refusal::RefusalTable, severity::Severity, title::Title,
 };
 use crate::parse::{
     document::{self, FileError, FileErrors},

@@ -3,18 +3,18 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use approval_api::names::{Action, BackendName, Namespace, Text};
+use approval_routes::{
+    GateRule, InvalidValue, OperationType, REQUEST_FIELD, RefuseRule, Route, Routes, Source,
+    Template, Tool, Wait, glob_matches,
+};
 use serde::Deserialize;
 use toml::Spanned;
 
 use crate::{
-    InvalidValue, Rule, UnlistedActions,
+    Rule, UnlistedActions,
     condition::FieldType,
-    parse::{document::FileErrors, duration, graphql::OperationType},
+    parse::{document::FileErrors, duration},
     refusal::check_reason,
-    routes::{
-        GateRule, REQUEST_FIELD, RefuseRule, Route, Routes, Source, Template, Tool, Wait,
-        glob_matches,
-    },
 };
 
 /// The field of a template that names the workspace if the route does not.

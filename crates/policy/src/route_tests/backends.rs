@@ -1,11 +1,8 @@
 use approval_api::names::Namespace;
+use approval_routes::{GatedRequest, HttpRequest, Settings, Treatment};
 use serde_json::{Value, json};
 
-use crate::{
-    Policy,
-    file::tests::parse_routes,
-    routes::{GatedRequest, HttpRequest, Settings, Treatment},
-};
+use crate::{Policy, file::tests::parse_routes};
 
 const POLICY: &str = r#"
 ignore = ["header:x-hop"]

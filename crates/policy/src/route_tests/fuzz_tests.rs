@@ -2,6 +2,7 @@
 //! workspace for a request that was allowed, or a different workspace from the approved one.
 
 use approval_fuzz as fuzz;
+use approval_routes::{HttpRequest, Refusal, Settings, Treatment, is_field, pairs};
 use percent_encoding::percent_decode_str;
 use proptest::{
     collection::vec,
@@ -10,10 +11,7 @@ use proptest::{
     sample::{Index, select},
 };
 
-use crate::{
-    Policy, file,
-    routes::{HttpRequest, Refusal, Settings, Treatment, is_field, pairs},
-};
+use crate::{Policy, file};
 
 const POLICY: &str = r#"
 [[backends.api.routes]]

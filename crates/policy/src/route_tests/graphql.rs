@@ -1,14 +1,12 @@
 use approval_api::names::Principal;
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
+use approval_routes::{
+    BodySent, GRAPHQL_FIELD, GatedRequest, HttpRequest, Settings, Treatment, decision::Decision,
+};
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
-use crate::{
-    Requirement,
-    decision::Decision,
-    file,
-    routes::{BodySent, GRAPHQL_FIELD, GatedRequest, HttpRequest, Settings, Treatment},
-};
+use crate::{Requirement, file};
 
 const POLICY: &str = r#"
 [actions.other]

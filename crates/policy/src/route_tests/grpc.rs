@@ -3,18 +3,14 @@ use std::io;
 use approval_api::{digest::sha256_hex, names::Principal};
 use approval_core::traffic::{RefusalRule, TrafficOutcome};
 use approval_fuzz::grpc::{SHOP, delimited, frame, gzip, order, varint};
+use approval_routes::{
+    GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
+    backend::Backend, decision::Decision,
+};
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
-use crate::{
-    Policy,
-    backend::Backend,
-    decision::Decision,
-    file,
-    routes::{
-        GatedRequest, HttpRequest, Refusal, Settings, Treatment, UNKNOWN_FIELD, UNKNOWN_MESSAGE,
-    },
-};
+use crate::{Policy, file};
 
 const POLICY: &str = r#"
 [actions.other]
@@ -280,7 +276,7 @@ fn well_known_types_read_as_json_and_marked_fields_are_hidden() {
          settings { fields { key: 'password' value { string_value: 'hunter2' } } }",
     );
     let found = context(&delete(&message));
-    let body = crate::routes::without_hidden_values(found["request"]["body"].as_str().unwrap());
+    let body = approval_routes::without_hidden_values(found["request"]["body"].as_str().unwrap());
     let expected = json!({
         "before": "1970-01-01T00:01:00Z", "dry": false, "force": false, "grace": "1.5s",
         "id": "o1", "pin": " ", "settings": {"password": " "},

@@ -1,13 +1,13 @@
 //! Tests of routes, tools and backends that start from a policy file.
 
 use approval_api::{digest::sha256_hex, names::Principal};
+use approval_routes::{
+    BodySent, ClientRequest, GatedRequest, HttpRequest, Refusal, Settings, Treatment,
+};
 use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
-use crate::{
-    Policy, file,
-    routes::{BodySent, ClientRequest, GatedRequest, HttpRequest, Refusal, Settings, Treatment},
-};
+use crate::{Policy, file};
 
 mod apis;
 mod approved;

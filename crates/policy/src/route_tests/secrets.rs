@@ -1,7 +1,9 @@
 //! Secrets that are hidden by the names of their fields, and bodies without a type.
 
+use approval_routes::without_hidden_values;
+
 use super::*;
-use crate::{routes::without_hidden_values, unshown::Unshown};
+use crate::unshown::Unshown;
 
 const POLICY: &str = r#"
 [actions.write]

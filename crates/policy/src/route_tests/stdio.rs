@@ -1,9 +1,7 @@
+use approval_routes::{HttpRequest, Refusal, Settings, StdioMessage, Treatment};
 use serde_json::json;
 
-use crate::{
-    file,
-    routes::{HttpRequest, Refusal, Settings, StdioMessage, Treatment},
-};
+use crate::file;
 
 const POLICY: &str = r#"
 [[backends.api.routes]]

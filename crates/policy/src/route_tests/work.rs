@@ -13,7 +13,7 @@ rules = [{ field = "mutation *", action = "secret_write", workspace_id = "api" }
 fn assert_proportional(input: &str, decode: impl FnOnce()) {
     let allocated = allocation_counter::measure(decode).bytes_total;
     // Freed memory counts too, and each later stage copies what was decoded.
-    let limit = 150 * crate::parse::output_budget(input.len()) as u64;
+    let limit = 150 * approval_routes::decode::output_budget(input.len()) as u64;
     assert!(allocated < limit, "{allocated} bytes for an input of {}", input.len());
 }
 

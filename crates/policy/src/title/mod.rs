@@ -7,14 +7,14 @@ use approval_api::{
     names::Action,
 };
 use approval_core::approval::Operation;
+use approval_routes::{InvalidValue, REQUEST_FIELD};
 use serde::Deserialize;
 use serde_json::Value;
 
 pub use self::request::RequestLine;
 use self::shell::ShellField;
 pub use self::shell::ShellWarning;
-use super::{Policy, Rule, condition::shell_fields, context_fields, routes::REQUEST_FIELD};
-use crate::InvalidValue;
+use super::{Policy, Rule, condition::shell_fields, context_fields};
 
 mod request;
 mod shell;

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 
 use approval_api::json;
 use approval_core::approval::Operation;
+use approval_routes::{
+    HttpRequest, REQUEST_FIELD, field_names, is_secret_name, without_hidden_values,
+};
 use serde::Deserialize;
 use serde_json::{
     Value,
@@ -12,10 +15,7 @@ use serde_json::{
 };
 
 use super::{Detail, MAX_VALUE_CHARS, abbreviate};
-use crate::{
-    context_fields,
-    routes::{HttpRequest, REQUEST_FIELD, field_names, is_secret_name, without_hidden_values},
-};
+use crate::context_fields;
 
 /// Maximum length of the path of `{request}`. It names the target, so few paths may be shortened.
 const MAX_PATH_CHARS: usize = 180;

@@ -1,11 +1,6 @@
 use approval_core::traffic::{Count, FieldNames, Group, MAX_GROUPS, Tally, TrafficOutcome};
-use approval_policy::{
-    Policy,
-    backend::Backend,
-    decision::Decision,
-    file,
-    routes::{HttpRequest, Settings, Treatment},
-};
+use approval_policy::{Policy, file};
+use approval_routes::{HttpRequest, Settings, Treatment, backend::Backend, decision::Decision};
 use jiff::Timestamp;
 
 use super::{

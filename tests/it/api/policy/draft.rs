@@ -3,10 +3,8 @@
 use std::fs;
 
 use approval_api::names::Principal;
-use approval_policy::{
-    Policy, file,
-    routes::{HttpRequest, Settings, Treatment},
-};
+use approval_policy::{Policy, file};
+use approval_routes::{HttpRequest, Settings, Treatment};
 use serde_json::{Value, json};
 
 use crate::{

@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use anyhow::{Context, Error, Result, anyhow, bail};
 use approval_api::escape::Sentence;
-use approval_policy::parse::grpc::Descriptors;
+use approval_routes::decode::grpc::Descriptors;
 use http::HeaderMap;
 
 use super::reflection;

@@ -13,10 +13,8 @@ use approval_core::{
     approval::{Operation, Terms, workspace::Placement},
     error::Error,
 };
-use approval_policy::{
-    Case, CaseMatch, CaseTerms, Policy, Requirement, groups_in,
-    routes::{GatedRequest, REQUEST_FIELD},
-};
+use approval_policy::{Case, CaseMatch, CaseTerms, Policy, Requirement, groups_in};
+use approval_routes::{GatedRequest, REQUEST_FIELD};
 use serde_json::Value;
 
 use super::{Explanation, Outcome, budgets};

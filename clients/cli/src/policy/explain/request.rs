@@ -8,10 +8,8 @@ use approval_api::{
     names::{Principal, Tag},
 };
 use approval_core::approval::{Terms, workspace::Placement};
-use approval_policy::{
-    Policy, Requirement, groups_in,
-    routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment},
-};
+use approval_policy::{Policy, Requirement, groups_in};
+use approval_routes::{GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Treatment};
 use aws_lc_rs::hmac;
 use serde_json::Value;
 

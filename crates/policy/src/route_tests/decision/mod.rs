@@ -1,15 +1,12 @@
 use approval_core::traffic::{
     Count, FieldNames, Group, MAX_GROUPS, RefusalRule, Tally, TrafficOutcome,
 };
+use approval_routes::{
+    HttpRequest, Settings, Treatment, backend::Backend, decision::Decision, field_names,
+};
 use jiff::Timestamp;
 
-use crate::{
-    Policy,
-    backend::Backend,
-    decision::Decision,
-    file,
-    routes::{HttpRequest, Settings, Treatment, field_names},
-};
+use crate::{Policy, file};
 
 mod websockets;
 

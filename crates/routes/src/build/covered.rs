@@ -1,0 +1,350 @@
+//! The values that an approval covers, and those that approvers see.
+
+use approval_api::json;
+use approval_shell::secret_names::{Place, is_secret, is_switch};
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value, value::RawValue};
+
+use super::{credentials, secrets::Secrets, volatile::is_volatile_header};
+use crate::{
+    HEADER_SEPARATOR,
+    read::{
+        form_fields::{is_field, matches_pattern, pairs},
+        multipart::Multipart,
+    },
+};
+
+/// Length in bytes of the hash that replaces a hidden value. It is keyed, so values cannot be
+/// guessed from it.
+const HIDDEN_HASH_BYTES: usize = 16;
+
+/// The prefix of a hidden value's hash.
+const HIDDEN_PREFIX: &str = "hidden ";
+
+/// Strips the hashes of hidden values from a string.
+pub fn without_hidden_values(text: &str) -> String {
+    let mut parts = text.split(HIDDEN_PREFIX);
+    let mut visible = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        match part.split_at_checked(2 * HIDDEN_HASH_BYTES) {
+            Some((hash, rest)) if hash.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                visible.extend([" ", rest]);
+            }
+            _ => visible.extend([HIDDEN_PREFIX, part]),
+        }
+    }
+    visible
+}
+
+/// The values that an approval leaves out of one part of a request, and those that it hides there.
+pub(crate) struct Covered<'a> {
+    /// The paths of values that the approval does not cover.
+    pub(crate) ignored: Vec<Vec<String>>,
+    /// The paths of hidden values.
+    pub(crate) hidden: Vec<Vec<String>>,
+    /// The values that are hidden because of their names.
+    pub(crate) secrets: Secrets<'a>,
+    /// The HMAC key for hidden values.
+    pub(crate) key: Option<&'a hmac::Key>,
+}
+
+impl Covered<'_> {
+    /// Whether the route neither ignores nor hides anything.
+    pub(crate) fn is_all(&self) -> bool {
+        self.ignored.is_empty() && self.hidden.is_empty()
+    }
+
+    /// The placeholder for a hidden value.
+    pub(crate) fn hide(&self, value: impl AsRef<[u8]>) -> Result<String, String> {
+        let key = self.key.ok_or("has a value to hide, but proxy.redaction_key_file is not set")?;
+        let hash = hex::encode(&hmac::sign(key, value.as_ref()).as_ref()[..HIDDEN_HASH_BYTES]);
+        Ok(format!("{HIDDEN_PREFIX}{hash}"))
+    }
+
+    /// Hides each JWT in a value. The rest stays visible, or a sender could conceal any value from
+    /// approvers by appending a JWT to it.
+    fn hide_jwts(&self, value: &str) -> Result<String, String> {
+        // Such a value would match the approval of a request with the real JWT in its place.
+        let starts_with_hash = |rest: &str| {
+            rest.bytes().take_while(u8::is_ascii_hexdigit).count() >= 2 * HIDDEN_HASH_BYTES
+        };
+        if value.split(HIDDEN_PREFIX).skip(1).any(starts_with_hash) {
+            return Err("has a value that imitates a hidden one".to_owned());
+        }
+        let mut shown = String::new();
+        let mut position = 0;
+        for jwt in credentials::find_jwts(value) {
+            shown += &value[position..jwt.start];
+            position = jwt.end;
+            shown += &self.hide(&value[jwt])?;
+        }
+        Ok(shown + &value[position..])
+    }
+
+    /// The headers that an approval covers. `user_header` is never hidden, because approvers see
+    /// the user's name anyway. A repeated header becomes a list, because some backends read only
+    /// its first or last value.
+    pub(crate) fn headers(
+        &self,
+        headers: &[(&str, &str)],
+        user_header: Option<&str>,
+    ) -> Result<Map<String, Value>, String> {
+        let has = |all: &[Vec<String>], name: &str| {
+            all.iter().any(|names| matches_pattern(&names[0], name))
+        };
+        let covered = headers.iter().filter(|(name, _)| {
+            let is_free =
+                name.starts_with(':') || is_volatile_header(name) || has(&self.ignored, name);
+            !is_free || has(&self.hidden, name)
+        });
+        let shown = covered.map(|(name, value)| {
+            let is_secret = is_secret(Place::Header, name) && !is_switch(value);
+            let is_user = user_header == Some(*name);
+            let is_hidden = !is_user && (is_secret || has(&self.hidden, name));
+            if !is_hidden && value.contains(char::REPLACEMENT_CHARACTER) {
+                return Err(format!("has a header {name} that is not UTF-8"));
+            }
+            let show = |value: &str| {
+                if is_hidden {
+                    self.hide(value)
+                } else if is_user {
+                    Ok(value.to_owned())
+                } else {
+                    self.hide_jwts(value)
+                }
+            };
+            let shown: Result<Value, String> = if value.contains(HEADER_SEPARATOR) {
+                value.split(HEADER_SEPARATOR).map(show).collect()
+            } else {
+                show(value).map(Value::from)
+            };
+            Ok(((*name).to_owned(), shown.map_err(|why| format!("{why}: the header {name}"))?))
+        });
+        shown.collect()
+    }
+
+    /// A query. Credentials are hidden even if the route does not name them.
+    pub(crate) fn query(&self, text: &str) -> Result<String, String> {
+        self.fields(text, |pair| {
+            let field = credentials::query_field(pair);
+            match field.map(|field| format!("the query field {field}")) {
+                Some(place) => self.hide_pair(pair, &place),
+                None if self.secrets.is_in_pair(pair) => {
+                    self.hide_pair(pair, "a secret in the query")
+                }
+                None => self.hide_jwts(pair).map_err(|why| format!("{why}: the query")),
+            }
+        })
+    }
+
+    /// A form. Fields that are neither hidden nor ignored stay as they were written.
+    pub(crate) fn form(&self, text: &str) -> Result<String, String> {
+        // curl labels any body as a form. In SQL, all that follows `WHERE password=` would vanish.
+        let is_encoded = !text.trim_end().contains(char::is_whitespace);
+        self.fields(text, |pair| {
+            if !self.secrets.is_in_pair(pair) {
+                Ok(pair.to_owned())
+            } else if is_encoded {
+                self.hide_pair(pair, "a secret in the form")
+            } else {
+                Err("has a secret, but may not be a form: write each space as \
+                     %20, or send its real Content-Type"
+                    .to_owned())
+            }
+        })
+    }
+
+    /// Hides the value of a `name=value` pair. `place` describes it in errors.
+    fn hide_pair(&self, pair: &str, place: &str) -> Result<String, String> {
+        check_one_field(pair, place)?;
+        let Some((name, _)) = pair.split_once('=') else { return Ok(pair.to_owned()) };
+        let hidden = self.hide(pair).map_err(|why| format!("{why}: {place}"))?;
+        Ok(format!("{name}={hidden}"))
+    }
+
+    /// The parts of a form with their headers. Their lengths come first, in place of a boundary.
+    pub(crate) fn multipart(&self, form: &Multipart<'_>) -> Result<Vec<u8>, String> {
+        // In a batch, the backend runs a part whatever its name is.
+        let has_fields = form.content_type.split(';').next() == Some("multipart/form-data");
+        let mut parts = Vec::new();
+        for part in &form.parts {
+            let is_secret =
+                self.secrets.is_secret_field(&part.name, &String::from_utf8_lossy(part.value));
+            parts.push(if has_fields && is_secret {
+                [part.head, self.hide(part.value)?.as_bytes()].concat()
+            } else {
+                [part.head, part.value].concat()
+            });
+        }
+        let lengths: Vec<String> = parts.iter().map(|part| part.len().to_string()).collect();
+        Ok([lengths.join(",").as_bytes(), b":", &parts.concat()].concat())
+    }
+
+    /// Replaces the secret strings in a JSON text, and changes nothing else.
+    pub(crate) fn hide_secrets(&self, text: &str) -> Result<String, String> {
+        let mut shown = String::new();
+        let mut position = 0;
+        for secret in self.secrets.find_in_json(text) {
+            shown += &text[position..secret.start];
+            position = secret.end;
+            shown += &format!("\"{}\"", self.hide(&text[secret])?);
+        }
+        Ok(shown + &text[position..])
+    }
+
+    /// Applies the route's `redact` and `ignore` to a query or a form, and `show` to other pairs.
+    fn fields(
+        &self,
+        text: &str,
+        show: impl Fn(&str) -> Result<String, String>,
+    ) -> Result<String, String> {
+        let mut shown = Vec::new();
+        for pair in text.split('&') {
+            // Some backends start a new field after a semicolon.
+            let fields = pairs(pair);
+            let is_ignored = |names: &Vec<String>| {
+                names.len() == 1 && fields.iter().all(|(name, _)| matches_pattern(&names[0], name))
+            };
+            let is_hidden = |names: &Vec<String>| {
+                let matches = |name| is_field(name, &names[0]) || matches_pattern(&names[0], name);
+                fields.iter().any(|(name, _)| matches(name))
+            };
+            if let Some(names) = self.hidden.iter().find(|names| is_hidden(names)) {
+                check_one_field(pair, "a hidden field")?;
+                shown.push(format!("{}={}", names[0], self.hide(pair)?));
+            } else if fields.is_empty() || !self.ignored.iter().any(is_ignored) {
+                shown.push(show(pair)?);
+            }
+        }
+        Ok(shown.join("&"))
+    }
+
+    /// A value in compact form. `None`: nothing is left.
+    pub(crate) fn json(&self, value: &RawValue) -> Result<Option<String>, String> {
+        let ignored = self.ignored.iter().map(Vec::as_slice).collect();
+        let shown = self.below(value, ignored, self.hidden.iter().map(Vec::as_slice).collect())?;
+        shown.map(|shown| self.hide_secrets(&shown)).transpose()
+    }
+
+    fn below(
+        &self,
+        value: &RawValue,
+        ignored: Vec<&[String]>,
+        hidden: Vec<&[String]>,
+    ) -> Result<Option<String>, String> {
+        let compact = || json::compact(value);
+        if ignored.iter().any(|names| names.is_empty()) {
+            return Ok(None);
+        }
+        let members = json::members(value);
+        // A list is hidden entirely, because we cannot know which item holds the secret.
+        if hidden.iter().any(|names| names.is_empty() || members.is_none()) {
+            return self.hide(compact()).map(|hidden| Some(Value::from(hidden).to_string()));
+        }
+        let Some(members) = members.filter(|_| !ignored.is_empty() || !hidden.is_empty()) else {
+            return Ok(Some(compact()));
+        };
+        let mut shown = Vec::new();
+        for (name, value) in members {
+            let ignored = ignored.iter().filter(|names| names[0] == name);
+            // Some backends read `Value` as `value`.
+            let hidden = hidden.iter().filter(|names| is_field(&names[0], &name));
+            let ignored = ignored.map(|all| &all[1..]);
+            let hidden = hidden.map(|all| &all[1..]);
+            let value = self.below(value, ignored.collect(), hidden.collect())?;
+            shown.extend(value.map(|value| (name, value)));
+        }
+        Ok(Some(json::object(shown.into_iter())))
+    }
+}
+
+fn check_one_field(pair: &str, place: &str) -> Result<(), String> {
+    // The text next to a semicolon is either part of the secret or another field, depending on
+    // the backend, so neither showing nor hiding it is safe.
+    if pair.contains(';') {
+        return Err(format!(
+            "has a semicolon next to {place}: separate fields with &, and write a semicolon \
+                 as %3B"
+        ));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn covered(ignored: &[&str], hidden: &[&str], key: &hmac::Key) -> (String, String) {
+        let names = |all: &[&str]| {
+            all.iter().map(|names| names.split('/').map(str::to_owned).collect()).collect()
+        };
+        let covered = Covered {
+            ignored: names(ignored),
+            hidden: names(hidden),
+            secrets: Secrets::default(),
+            key: Some(key),
+        };
+        let body = r#"{"b": {"x": 1.0, "id": 7}, "a": [{"x": 1}], "c": 1}"#;
+        let body = covered.json(json::written(body.as_bytes()).expect("JSON"));
+        let last = if hidden.is_empty() { "c=2;d" } else { "c=2" };
+        let form = covered.form(&format!("c=1&%62=x%2F&a=%2f&C=1&{last}"));
+        (body.expect("a key").unwrap_or_default(), form.expect("a key"))
+    }
+
+    #[test]
+    fn a_value_is_left_out_only_where_it_is_named_exactly() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let (body, form) = covered(&["b/id", "c", "A"], &[], &key);
+        assert_eq!(body, r#"{"a":[{"x":1}],"b":{"x":1.0}}"#);
+        assert_eq!(form, "%62=x%2F&a=%2f&C=1&c=2;d");
+        assert_eq!(covered(&[], &[], &key).1, "c=1&%62=x%2F&a=%2f&C=1&c=2;d");
+    }
+
+    #[test]
+    fn a_hidden_value_is_bound_and_not_shown() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let hidden = |value: &str| {
+            format!("hidden {}", hex::encode(&hmac::sign(&key, value.as_bytes()).as_ref()[..16]))
+        };
+        let (body, form) = covered(&[], &["b/ID", "a/0/x", "c"], &key);
+        let expected = format!(
+            r#"{{"a":"{}","b":{{"id":"{}","x":1.0}},"c":"{}"}}"#,
+            hidden(r#"[{"x":1}]"#),
+            hidden("7"),
+            hidden("1")
+        );
+        assert_eq!(body, expected);
+        let expected = ["c=1", "%62=x%2F", "a=%2f", "C=1", "c=2"].map(hidden);
+        let [one, two, three, four, five] = expected;
+        assert_eq!(form, format!("c={one}&b={two}&a={three}&c={four}&c={five}"));
+        let without_key = Covered {
+            ignored: Vec::new(),
+            hidden: Vec::new(),
+            secrets: Secrets::default(),
+            key: None,
+        };
+        assert!(without_key.headers(&[("x-shop-token", "t")], None).is_err());
+    }
+
+    #[test]
+    fn an_approval_covers_the_headers_that_clients_do_not_renew() {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, b"key");
+        let ignored = vec![vec!["x-mesh".to_owned()]];
+        let covered =
+            Covered { ignored, hidden: Vec::new(), secrets: Secrets::default(), key: Some(&key) };
+        let renewed = [
+            (":path", "/"),
+            ("x-request-id", "1"),
+            ("sec-fetch-mode", "cors"),
+            ("authorization", "Bearer x"),
+            ("x-approval-id", "forged"),
+            ("x-mesh", "1"),
+        ];
+        assert_eq!(covered.headers(&renewed, None), Ok(Map::new()));
+        let others = [("stripe-account", "a"), ("x-shop-token", "t"), ("x_request_id", "1")];
+        let shown = Value::Object(covered.headers(&others, None).expect("a key"));
+        assert_eq!((&shown["stripe-account"], &shown["x_request_id"]), (&"a".into(), &"1".into()));
+        assert!(shown["x-shop-token"].as_str().is_some_and(|text| text.starts_with("hidden ")));
+        assert!(covered.headers(&[("x-name", "\u{fffd}")], None).is_err());
+    }
+}

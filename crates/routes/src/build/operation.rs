@@ -1,0 +1,388 @@
+//! Converts a gated request to an operation. Its context is shown to approvers and covered by their
+//! approval. Its denial hash says which other requests a denial covers.
+
+use std::{borrow::Cow, collections::BTreeSet};
+
+use approval_api::{
+    digest::{Context, RequestHash, canonical, sha256_hex},
+    escape::is_blank,
+    names::{Text, WorkspaceId},
+};
+use approval_core::approval::case_fold::fold;
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value, json};
+
+use super::{
+    covered::Covered,
+    path_variants::other_workspaces,
+    secrets::Secrets,
+    source::{Location, RequestParts, Source, decimal},
+    unnamed,
+    volatile::volatile_query_fields,
+};
+use crate::{
+    GateRule, GatedRequest, HEADER_SEPARATOR, REQUEST_FIELD, Settings, Template, Transport,
+    graphql::{GRAPHQL_FIELD, coerced},
+    grpc::UNKNOWN_FIELD,
+    read::{
+        body::BodyKind,
+        call::{Call, CallKind},
+        form_fields::{Field, pairs},
+    },
+};
+
+/// Maximum length of the request line in a reason, in characters.
+const MAX_REQUEST_LINE_CHARS: usize = 500;
+
+/// In a reason, this follows the request line and precedes the requester's own words.
+pub const GIVEN_REASON_LABEL: &str = "Not part of the approval: ";
+
+/// Context fields that are replaced by a hash if they make the context too long, in this order.
+const HASHABLE_FIELDS: [&str; 3] = [GRAPHQL_FIELD, "arguments", "body"];
+
+/// The body of a request, or the arguments of a tool call.
+#[derive(Default)]
+struct Content {
+    /// The context fields that bind it.
+    bound: Map<String, Value>,
+    /// The content in normalised form, for denials.
+    plain: String,
+}
+
+impl GateRule {
+    /// Whether the rule expects a value in the body.
+    pub(crate) fn reads_body(&self) -> bool {
+        let read = self.context.values().chain([&self.workspace_id]).chain(&self.reason);
+        read.chain(&self.redact)
+            .filter_map(Source::pointer)
+            .any(|(location, _)| location == Location::Body)
+    }
+
+    /// Builds the operation in the policy's terms. `resolved` has the path's fields after full
+    /// decoding and truncation at `#`, if that gives a different interpretation. `rival` is another
+    /// gated route that a backend may match for the path.
+    pub(crate) fn operation(
+        &self,
+        parts: &RequestParts<'_>,
+        resolved: Option<&[Field]>,
+        rival: Option<&Template>,
+        call: Option<&Call<'_>>,
+        settings: &Settings,
+    ) -> Result<GatedRequest, String> {
+        let key = settings.redaction_key.as_ref();
+        let mut named = Map::new();
+        for (name, source) in &self.context {
+            if let Some(value) = source.value(parts)? {
+                named.insert(name.clone(), self.typed(name, value));
+            }
+        }
+        let workspace_id = match self.workspace_id.value(parts)? {
+            Some(Value::String(id)) => id,
+            Some(Value::Number(id)) => id.to_string(),
+            Some(_) | None => return Err(format!("the request is missing {}", self.workspace_id)),
+        };
+        let line = self.line(parts, settings).map_err(|why| format!("the request {why}"))?;
+        let content = match call {
+            Some(call) => self.of_call(call, &named, key),
+            None => self.of_body(parts, key),
+        };
+        let content = content.map_err(|why| format!("the body {why}"))?;
+        let backend = [("backend".to_owned(), self.backend.as_str().into())];
+        let request = [line, content.bound].into_iter().flatten().chain(backend).collect();
+        let context = context(&named, &request).map_err(|why| format!("the context {why}"))?;
+        let tool = call.map(|call| call.name);
+        // If `named` has all of the content, its encoding must not matter: `10` or `10.0`, JSON or
+        // a form. Otherwise a budget would allow a variant of a denied request.
+        let unnamed_content = self.unnamed_content(parts, call);
+        let plain = if unnamed_content.is_empty() { "" } else { &content.plain };
+        // Nor must the encoding of the path: `a`, `%2561` or `a%23b`.
+        let path = resolved.unwrap_or(parts.path);
+        for (name, source) in &self.context {
+            // Otherwise its run would not make the other requests in its series stale.
+            if self.series_fields.contains(name) && source.text(path) != source.text(parts.path) {
+                return Err(format!(
+                    "{name} identifies a series, but differs on backends that decode the path \
+                     twice or truncate it at #"
+                ));
+            }
+        }
+        let denial_hash = |workspace: &str, path: &[Field]| {
+            let mut named = named.clone();
+            for (name, source) in &self.context {
+                let value = source.text(path).map(|text| self.typed(name, text.into()));
+                named.extend(value.map(|value| (name.clone(), value)));
+            }
+            let denied = match call.map(|call| call.kind) {
+                Some(CallKind::Graphql) => {
+                    let plain: Value = serde_json::from_str(plain).unwrap_or_default();
+                    coerced(json!([workspace, self.action, named, tool, plain]))
+                }
+                Some(CallKind::Tool) | None => {
+                    json!([workspace, self.action, path, named, tool, plain])
+                }
+            };
+            let denied = canonical(&denied).map_err(|error| error.to_string())?;
+            RequestHash::parse(&sha256_hex(fold(&denied))).map_err(|error| error.to_string())
+        };
+        let own_hash = denial_hash(&workspace_id, path).map_err(|error| error.to_string())?;
+        let variants = self.path_variants(&workspace_id, parts.path);
+        let other_hashes = variants.iter().map(|other| denial_hash(&other.workspace, &other.path));
+        let mut other_hashes = other_hashes.collect::<Result<BTreeSet<_>, String>>()?;
+        other_hashes.remove(&own_hash);
+        let unread_body = unnamed_content.is_empty() && call.is_none() && self.skips_body(parts);
+        let ambiguous = resolved.map(|_| "the other interpretations of the path".to_owned());
+        let ambiguous = ambiguous.or(rival.map(|gate| format!("a path that may be {gate}")));
+        let ambiguous = ambiguous.or_else(|| parts.body.unknown.first().cloned());
+        let is_ambiguous = ambiguous.is_some();
+        let unnamed = ambiguous.into_iter().chain(self.unnamed_in_line(parts, settings));
+        let unnamed =
+            unnamed.chain(unnamed_content).chain(unread_body.then(|| "the body".to_owned()));
+        Ok(GatedRequest {
+            namespace: self.namespace.clone(),
+            other_workspaces: other_workspaces(&workspace_id, &variants),
+            may_ignore_case: self.workspace_id.constant().is_none(),
+            workspace_id: WorkspaceId::parse(workspace_id)
+                .map_err(|why| format!("the workspace {why}"))?,
+            action: self.action.clone(),
+            context,
+            denial_hash: own_hash,
+            other_denial_hashes: other_hashes.into_iter().collect(),
+            unnamed: unnamed::shortened(unnamed),
+            is_ambiguous,
+            reason: self.reason(parts, call)?,
+            wait: self.wait,
+            idempotent: self.idempotent,
+        })
+    }
+
+    /// The value of a context field. Forms and queries have only strings, and many APIs send
+    /// amounts as strings in JSON too.
+    fn typed(&self, name: &str, value: Value) -> Value {
+        let text = value.as_str().filter(|_| self.numbers.contains(name));
+        text.and_then(decimal).map_or(value, Value::Number)
+    }
+
+    /// The method, the host, the path, the query and the headers.
+    fn line(
+        &self,
+        parts: &RequestParts<'_>,
+        settings: &Settings,
+    ) -> Result<Map<String, Value>, String> {
+        let request = parts.request;
+        let key = settings.redaction_key.as_ref();
+        if request.transport == Transport::McpStdio {
+            return Ok(Map::new());
+        }
+        if request.target.contains(char::REPLACEMENT_CHARACTER) {
+            return Err("has a path or a query that is not UTF-8".to_owned());
+        }
+        let mut line = Map::new();
+        let mut add = |name: &str, value: Value| line.insert(name.to_owned(), value);
+        add("method", request.method.into());
+        add("host", request.host.into());
+        add("path", request.path().into());
+        let mut covered = self.covered(Location::Query, key);
+        let volatile = volatile_query_fields(&parts.query).iter();
+        covered.ignored.extend(volatile.map(|name| vec![(*name).to_owned()]));
+        let query = request.query().map(|query| covered.query(query)).transpose()?;
+        let user_header = settings.user_header.as_deref();
+        let mut headers =
+            self.covered(Location::Header, key).headers(request.headers, user_header)?;
+        if let Some(query) = query {
+            // Some proxies copy the target into a header such as `X-Original-URI`, which would
+            // reveal the values that are hidden in the query.
+            for (name, _) in request.headers.iter().filter(|(_, value)| *value == request.target) {
+                if let Some(copy) = headers.get_mut(*name) {
+                    *copy = format!("{}?{query}", request.path()).into();
+                }
+            }
+            if covered.is_all() || !query.is_empty() {
+                add("query", query.into());
+            }
+        }
+        if !headers.is_empty() {
+            add("headers", headers.into());
+        }
+        Ok(line)
+    }
+
+    /// The call and its arguments. A named argument is already in the context, unless it was
+    /// altered there.
+    fn of_call(
+        &self,
+        call: &Call<'_>,
+        named: &Map<String, Value>,
+        key: Option<&hmac::Key>,
+    ) -> Result<Content, String> {
+        let mut bound = call.bound.clone();
+        let mut covered = self.covered(Location::Arguments, key);
+        let mut by_name = self.covered_by_name(key);
+        let params = bound.get_mut("params").and_then(Value::as_object_mut);
+        for (name, value) in params.into_iter().flatten() {
+            by_name.secrets.has_prefixes = name == "_meta";
+            *value = by_name.hide_secrets(value.as_str().unwrap_or_default())?.into();
+        }
+        let mut plain = String::new();
+        if let Some(arguments) = call.arguments {
+            // If the tool names arguments, a denial applies regardless of the others.
+            let is_named = |source: &Source| {
+                source.pointer().is_some_and(|(location, _)| location == Location::Arguments)
+            };
+            if !self.context.values().any(is_named) {
+                plain = covered.json(arguments)?.unwrap_or_default();
+            }
+            let shown = self.context.iter().filter(|(name, source)| {
+                named.get(*name).is_some_and(|value| source.is_written_as(value, arguments))
+            });
+            covered.ignored.extend(shown.filter_map(|(_, source)| Some(source.pointer()?.1)));
+            let rest = covered.json(arguments)?.filter(|rest| rest != "{}");
+            bound.extend(rest.map(|rest| ("arguments".to_owned(), rest.into())));
+        }
+        Ok(Content { bound, plain })
+    }
+
+    /// The body, with everything that can change its meaning.
+    fn of_body(
+        &self,
+        parts: &RequestParts<'_>,
+        key: Option<&hmac::Key>,
+    ) -> Result<Content, String> {
+        let RequestParts { request, body, .. } = parts;
+        if body.kind == BodyKind::Empty {
+            return Ok(Content::default());
+        }
+        let covered = self.covered(Location::Body, key);
+        let content_type = request.header("content-type").unwrap_or_default();
+        if content_type.contains(HEADER_SEPARATOR) {
+            return Err("has two Content-Type headers".to_owned());
+        }
+        let (content_type, bytes) = match &body.multipart {
+            Some(form) => (form.content_type.as_str(), Cow::Owned(covered.multipart(form)?)),
+            None => (content_type, Cow::Borrowed(body.bytes)),
+        };
+        let is_shown = |c: char| !c.is_control() || c.is_ascii_whitespace();
+        let is_text = request.header("content-encoding").is_none();
+        let text = str::from_utf8(&bytes).ok().filter(|text| is_text && text.chars().all(is_shown));
+        let json = body.json.filter(|_| body.kind == BodyKind::Json);
+        let is_secret = |(name, value): &Field| covered.secrets.is_secret_field(name, value);
+        let has_secret = body.kind == BodyKind::Form && body.form.iter().any(is_secret);
+        let shown = match (body.kind, json, text) {
+            (_, Some(json), _) => Some(covered.json(json)?.unwrap_or_default()),
+            (BodyKind::Form, _, Some(form)) => Some(covered.form(form)?),
+            // The hidden value cannot be located in such a body.
+            _ if has_secret || !covered.hidden.is_empty() => Some(covered.hide(&bytes)?),
+            // The Vault CLI sends JSON without a type.
+            (_, _, Some(text)) if body.json.is_some() => Some(covered.hide_secrets(text)?),
+            (_, _, text) => text.map(str::to_owned),
+        };
+        let (name, value) = match shown {
+            Some(text) => ("body", text),
+            None => ("body_sha256", sha256_hex(&bytes)),
+        };
+        // A `DELETE` has no use for a body.
+        let plain = match body.kind {
+            _ if request.method.eq_ignore_ascii_case("DELETE") => String::new(),
+            BodyKind::Form => {
+                let mut fields = pairs(&value);
+                fields.sort();
+                json!(fields).to_string()
+            }
+            _ => value.clone(),
+        };
+        let mut bound = Map::from_iter([(name.to_owned(), value.into())]);
+        if !body.unknown.is_empty() {
+            bound.insert(UNKNOWN_FIELD.to_owned(), body.unknown.clone().into());
+        }
+        // The same bytes can mean something else under another content type.
+        let is_assumed = body.kind == BodyKind::Json && content_type.trim().is_empty();
+        if !is_assumed
+            && !["application/json", "application/json; charset=utf-8"]
+                .contains(&&*content_type.to_ascii_lowercase())
+        {
+            bound.insert("content-type".to_owned(), content_type.into());
+        }
+        Ok(Content { bound, plain })
+    }
+
+    /// The values that an approval leaves out or hides in one part of a request.
+    pub(crate) fn covered<'a>(
+        &'a self,
+        location: Location,
+        key: Option<&'a hmac::Key>,
+    ) -> Covered<'a> {
+        let there = |(other, names): (Location, Vec<String>)| (other == location).then_some(names);
+        let ignored = self.ignore.iter().chain(&self.reason).filter_map(Source::pointer);
+        let hidden = self.redact.iter().filter_map(Source::pointer);
+        let exempt = self.read_sources().chain(&self.redact).filter_map(Source::pointer);
+        let exempt = exempt.filter_map(there).collect();
+        Covered {
+            secrets: Secrets { names: &self.secret_fields, exempt, has_prefixes: false },
+            ignored: ignored.filter_map(there).collect(),
+            hidden: hidden.filter_map(there).collect(),
+            key,
+        }
+    }
+
+    /// For the parts of a request into which no pointer leads, so that only names mark secrets.
+    pub(crate) fn covered_by_name<'a>(&'a self, key: Option<&'a hmac::Key>) -> Covered<'a> {
+        let secrets = Secrets { names: &self.secret_fields, ..Secrets::default() };
+        Covered { ignored: Vec::new(), hidden: Vec::new(), secrets, key }
+    }
+
+    /// The request line, and the requester's reason.
+    fn reason(&self, parts: &RequestParts<'_>, call: Option<&Call<'_>>) -> Result<Text, String> {
+        let mut text = match parts.request.transport {
+            Transport::Http => format!("{} {}", parts.request.method, parts.request.path()),
+            Transport::McpStdio => "MCP".to_owned(),
+        };
+        if let Some(call) = call {
+            text = match call.kind {
+                CallKind::Tool => format!("{text}: the tool {}", call.name),
+                CallKind::Graphql => format!("{text}: {}", call.name),
+            };
+        }
+        // Lists and notifications show the reason, but not the context.
+        let backend = &self.backend;
+        text = format!("{backend}: {text}");
+        text = text.chars().take(MAX_REQUEST_LINE_CHARS).collect();
+        let given = match &self.reason {
+            Some(source) => source.value(parts)?,
+            None => None,
+        };
+        let given = given.filter(|given| !given.is_null());
+        let given =
+            given.map(|given| given.as_str().map_or_else(|| given.to_string(), str::to_owned));
+        let given = given.filter(|given| !is_blank(given));
+        match (&given, &self.reason) {
+            (Some(given), _) => text = format!("{text}. {GIVEN_REASON_LABEL}{given}"),
+            (None, Some(source)) if self.require_reason => {
+                return Err(format!(
+                    "{} requires a reason: the request is missing {source}",
+                    self.action
+                ));
+            }
+            (None, _) => {}
+        }
+        let text = text.chars().take(Text::MAX_CHARS).collect::<String>();
+        Text::parse(text).map_err(|why| format!("the request {why}"))
+    }
+}
+
+/// The context. If the arguments or the body make it too long, their hash replaces them.
+fn context(named: &Map<String, Value>, request: &Map<String, Value>) -> Result<Context, String> {
+    let with = |request: &Map<String, Value>| {
+        let mut context = named.clone();
+        context.insert(REQUEST_FIELD.to_owned(), Value::Object(request.clone()));
+        Context::new(context)
+    };
+    let mut context = with(request);
+    let mut short = Cow::Borrowed(request);
+    for name in HASHABLE_FIELDS {
+        if let (Err(_), Some(text)) = (&context, request.get(name).and_then(Value::as_str)) {
+            short.to_mut().insert(format!("{name}_sha256"), sha256_hex(text).into());
+            short.to_mut().remove(name);
+            context = with(&short);
+        }
+    }
+    context.map_err(|error| error.to_string())
+}

@@ -1,0 +1,70 @@
+//! What a gated request means to backends that ignore case, or that drop white space or a format
+//! such as `.json`. An approver would notice such a path variant, but a case or a budget does not.
+
+use std::collections::BTreeSet;
+
+use approval_api::names::WorkspaceId;
+
+use crate::{GateRule, read::form_fields::Field};
+
+/// The workspace and the path's fields, as such a backend reads them.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PathVariant {
+    pub(crate) workspace: String,
+    pub(crate) path: Vec<Field>,
+}
+
+impl GateRule {
+    /// The path variants that differ from the request's own, at most 27. Only the path's last field
+    /// can have a format.
+    pub(crate) fn path_variants(&self, workspace: &str, path: &[Field]) -> BTreeSet<PathVariant> {
+        let mut paths = vec![path.to_vec()];
+        if let Some(((name, value), earlier)) = path.split_last() {
+            let stems = [value.split_once('.'), value.rsplit_once('.')].into_iter().flatten();
+            let with = |stem: &str| [earlier, &[(name.clone(), stem.to_owned())]].concat();
+            paths.extend(stems.map(|(stem, _)| with(stem)));
+        }
+        let mut trimmed: Vec<Vec<Field>> = Vec::new();
+        for read in [str::trim, as_integer] {
+            let field = |(name, value): &Field| (name.clone(), read(value).to_owned());
+            trimmed.extend(paths.iter().map(|path| path.iter().map(field).collect()));
+        }
+        let mut variants = BTreeSet::new();
+        for path in paths.into_iter().chain(trimmed) {
+            let text = self.workspace_id.text(&path).unwrap_or_else(|| workspace.trim().to_owned());
+            if self.workspace_id.constant().is_none() {
+                variants.insert(PathVariant { workspace: text.to_lowercase(), path: path.clone() });
+                variants.insert(PathVariant {
+                    workspace: as_integer(&text).to_owned(),
+                    path: path.clone(),
+                });
+            }
+            variants.insert(PathVariant { workspace: text, path });
+        }
+        variants.retain(|other| other.workspace != workspace || other.path != path);
+        variants
+    }
+}
+
+/// `7` for `07`, `+7` and `7.0`. Other text is only trimmed.
+fn as_integer(text: &str) -> &str {
+    let text = text.trim();
+    let unsigned = text.strip_prefix('+').unwrap_or(text);
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let is_number = !whole.is_empty()
+        && whole.bytes().chain(fraction.bytes()).all(|byte| byte.is_ascii_digit());
+    match whole.trim_start_matches('0') {
+        _ if !is_number => text,
+        "" => "0",
+        digits => digits,
+    }
+}
+
+/// The valid workspaces of some path variants, except for the one that was sent.
+pub(crate) fn other_workspaces(sent: &str, variants: &BTreeSet<PathVariant>) -> Vec<WorkspaceId> {
+    let others = variants.iter().filter(|other| other.workspace != sent);
+    let mut others: Vec<WorkspaceId> =
+        others.filter_map(|other| WorkspaceId::parse(&other.workspace).ok()).collect();
+    others.dedup();
+    others
+}

@@ -1,0 +1,112 @@
+//! Recognises secrets in bodies, queries and tool arguments by the names of their fields.
+//!
+//! Only a string is ever replaced, so that a sender cannot conceal a structure from approvers by
+//! giving it such a name.
+
+use std::ops::Range;
+
+use approval_api::json;
+use approval_shell::secret_names::{Place, is_secret, is_switch, letters};
+use serde_json::value::RawValue;
+
+use crate::read::form_fields::pairs;
+
+/// Whether a field with this name is hidden in every backend.
+pub fn is_secret_name(name: &str) -> bool {
+    is_secret(Place::Body, name)
+}
+
+/// The secret fields in one part of a request.
+#[derive(Default)]
+pub(crate) struct Secrets<'a> {
+    /// The backend's `secret_fields`, which are complete names.
+    pub(crate) names: &'a [String],
+    /// The paths of values that stay as they are: the route reads them, or hides them itself.
+    pub(crate) exempt: Vec<Vec<String>>,
+    /// Whether a slash ends a vendor's prefix, as in MCP's `_meta`. Otherwise it marks a path.
+    pub(crate) has_prefixes: bool,
+}
+
+impl Secrets<'_> {
+    fn has_name(&self, name: &str) -> bool {
+        let is_listed = |listed: &String| letters(listed) == letters(name);
+        let unprefixed = name.split_once('/').filter(|_| self.has_prefixes).map(|(_, rest)| rest);
+        // Some backends truncate a name at U+0000, and would read the value as another field's.
+        !name.contains('\0')
+            && (is_secret_name(unprefixed.unwrap_or(name)) || self.names.iter().any(is_listed))
+    }
+
+    /// Whether a field of a form or a query holds a secret. In `user[password][0]`, the last name
+    /// that is not an index counts. Text with other punctuation is no name, but perhaps code.
+    pub(crate) fn is_secret_field(&self, name: &str, value: &str) -> bool {
+        let is_index = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
+        let last = name.rsplit(['[', ']']).find(|part| !is_index(part)).unwrap_or_default();
+        self.has_name(last)
+            && name.chars().all(|c| c.is_alphanumeric() || " _-.[]$:".contains(c))
+            && !is_switch(value)
+            && !self.exempt.iter().any(|path| *path == [name])
+    }
+
+    /// Whether a backend may find a secret in a `name=value` pair.
+    pub(crate) fn is_in_pair(&self, pair: &str) -> bool {
+        pairs(pair).iter().any(|(name, value)| self.is_secret_field(name, value))
+    }
+
+    /// The byte ranges of the secret strings in a JSON text, with their quotes, in ascending order.
+    pub(crate) fn find_in_json(&self, text: &str) -> Vec<Range<usize>> {
+        let mut found = Vec::new();
+        if let Ok(root) = serde_json::from_str(text) {
+            self.collect(root, &mut Vec::new(), false, &mut found);
+        }
+        // Each value is a slice of the text.
+        let range = |value: &RawValue| {
+            let start = value.get().as_ptr().addr() - text.as_ptr().addr();
+            start..start + value.get().len()
+        };
+        let mut ranges: Vec<_> = found.into_iter().map(range).collect();
+        ranges.sort_by_key(|range| range.start);
+        ranges
+    }
+
+    /// `is_secret`: the value belongs to a secret field, directly or as an item of a list.
+    fn collect<'v>(
+        &self,
+        value: &'v RawValue,
+        path: &mut Vec<String>,
+        is_secret: bool,
+        found: &mut Vec<&'v RawValue>,
+    ) {
+        if self.exempt.contains(path) {
+            return;
+        }
+        let mut descend = |name: String, value, is_secret| {
+            path.push(name);
+            self.collect(value, path, is_secret, found);
+            path.pop();
+        };
+        match value.get().as_bytes().first() {
+            Some(b'{') => {
+                let members = json::members(value).unwrap_or_default();
+                // As in GraphQL's `password: {set: "…"}`.
+                let wraps_secret = is_secret && members.len() == 1;
+                for (name, value) in members {
+                    // Several words under another name may be a command.
+                    let is_data = ["set", "value"].contains(&&*name) || !value.get().contains(' ');
+                    let is_secret = wraps_secret && is_data || self.has_name(&name);
+                    descend(name, value, is_secret);
+                }
+            }
+            Some(b'[') => {
+                for (index, item) in json::items(value).unwrap_or_default().into_iter().enumerate()
+                {
+                    descend(index.to_string(), item, is_secret);
+                }
+            }
+            Some(b'"') if is_secret => {
+                let is_visible = |text: String| is_switch(&text);
+                found.extend((!json::text(value).is_some_and(is_visible)).then_some(value));
+            }
+            Some(_) | None => {}
+        }
+    }
+}

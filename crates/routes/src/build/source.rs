@@ -1,0 +1,491 @@
+//! Where a route or tool takes a value from: `{field}`, `query:force`, `body:/name`,
+//! `header:x-team` or `arguments:/name`.
+
+use std::fmt;
+
+use approval_api::{digest::LARGEST_INTEGER, json};
+use serde::Deserialize;
+use serde_json::{Number, Value, value::RawValue};
+
+use crate::{
+    HttpRequest, InvalidValue,
+    matching::template::Template,
+    read::{
+        body::{Body, BodyKind},
+        call::Call,
+        form_fields::{Field, at, is_field, matches_pattern, names, pairs, plain},
+    },
+};
+
+/// Headers that clients and proxies add automatically. They never conflict with a field of the same
+/// name elsewhere.
+const STANDARD_HEADERS: [&str; 12] = [
+    "accept",
+    "cookie",
+    "date",
+    "expect",
+    "forwarded",
+    "from",
+    "host",
+    "origin",
+    "priority",
+    "range",
+    "referer",
+    "via",
+];
+
+/// The number of decimal digits that a double always preserves (`f64::DIGITS`).
+const EXACT_DIGITS: usize = f64::DIGITS as usize;
+
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub struct Source {
+    text: String,
+    kind: SourceKind,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum SourceKind {
+    /// A string with placeholders for the route's path fields.
+    Text(Vec<Piece>),
+    /// A field of the query.
+    Query(String),
+    /// A JSON pointer into the body, or `/name` for a field of a form.
+    Body(String),
+    /// A header, in lower case.
+    Header(String),
+    /// A JSON pointer into the arguments of a tool call.
+    Arguments(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Piece {
+    Plain(String),
+    Field(String),
+}
+
+/// The parts of a request from which values come.
+pub(crate) struct RequestParts<'a> {
+    pub(crate) request: &'a HttpRequest<'a>,
+    /// The fields of the path.
+    pub(crate) path: &'a [(String, String)],
+    pub(crate) query: Vec<(String, String)>,
+    pub(crate) body: &'a Body<'a>,
+    pub(crate) arguments: Option<&'a RawValue>,
+    /// All fields outside the path.
+    fields: Vec<SeenField>,
+}
+
+/// A field, to be compared with others.
+struct SeenField {
+    /// The names that backends may treat as equal to its own, in the form that [`plain`] returns.
+    names: [String; 2],
+    /// A value in JSON.
+    json: Option<String>,
+}
+
+impl SeenField {
+    fn new(name: &str, json: Option<String>) -> Self {
+        let last = name.rsplit('.').next().unwrap_or_default();
+        Self { names: [plain(name), plain(last)], json }
+    }
+}
+
+impl Source {
+    /// The template's field.
+    pub fn field(name: &str) -> Self {
+        let kind = SourceKind::Text(vec![Piece::Field(name.to_owned())]);
+        Self { text: format!("{{{name}}}"), kind }
+    }
+
+    /// Checks that the source is valid for a route with this template, or for a tool if there is no
+    /// template.
+    ///
+    /// # Errors
+    ///
+    /// If the request has no such value. The message continues a sentence about the source.
+    pub fn check(&self, template: Option<&Template>) -> Result<(), InvalidValue> {
+        match (&self.kind, template) {
+            (SourceKind::Text(pieces), _) => {
+                let known = |name: &str| template.is_some_and(|template| template.has(name));
+                let is_known = |piece: &Piece| match piece {
+                    Piece::Field(name) => known(name),
+                    Piece::Plain(_) => true,
+                };
+                if pieces.iter().all(is_known) {
+                    Ok(())
+                } else {
+                    Err("names a field that is not in the request's path".into())
+                }
+            }
+            (SourceKind::Arguments(_), Some(_)) => {
+                Err("is in the arguments, but only tools and GraphQL rules have arguments".into())
+            }
+            (SourceKind::Body(_), None) => {
+                Err("is in the body: use arguments: for a tool or a GraphQL rule".into())
+            }
+            (
+                SourceKind::Query(_)
+                | SourceKind::Body(_)
+                | SourceKind::Header(_)
+                | SourceKind::Arguments(_),
+                _,
+            ) => Ok(()),
+        }
+    }
+
+    /// Checks that a route's approvals can ignore or hide the value. `others` are the values that
+    /// the route reads.
+    ///
+    /// # Errors
+    ///
+    /// If it selects no single field, or overlaps with one of `others`.
+    pub fn check_unread(&self, others: &[&Self]) -> Result<(), InvalidValue> {
+        let Some((location, pointer)) = self.pointer() else {
+            return Err("must be in the query, the headers, the body or the arguments".into());
+        };
+        if pointer.iter().all(String::is_empty) {
+            return Err("must select a field, not everything".into());
+        }
+        // CGI reads `x_team` as `x-team`.
+        let in_cgi =
+            |name: &str| name.to_ascii_lowercase().replace(|c: char| !c.is_alphanumeric(), "_");
+        let matches = |read: &str, own: &str| match own.strip_suffix('*') {
+            Some(prefix) => in_cgi(read).starts_with(&in_cgi(prefix)),
+            None => is_field(read, own),
+        };
+        let overlaps = |other: &&&Self| {
+            other.pointer().is_some_and(|(other_location, other)| {
+                other_location == location
+                    && other.iter().zip(&pointer).all(|(read, own)| matches(read, own))
+            })
+        };
+        match others.iter().find(overlaps) {
+            Some(other) => {
+                Err(format!("must not overlap with {other}, which approvers see").into())
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether it ends with `*`, and so matches all headers or query fields with a prefix.
+    pub fn is_pattern(&self) -> bool {
+        self.pointer().is_some() && self.text.ends_with('*')
+    }
+
+    /// The location, and the path to the value within it. `None` if the value cannot be ignored.
+    pub(crate) fn pointer(&self) -> Option<(Location, Vec<String>)> {
+        match &self.kind {
+            SourceKind::Query(name) => Some((Location::Query, vec![name.clone()])),
+            SourceKind::Body(pointer) => Some((Location::Body, names(pointer).collect())),
+            SourceKind::Arguments(pointer) => Some((Location::Arguments, names(pointer).collect())),
+            SourceKind::Header(name) => Some((Location::Header, vec![name.clone()])),
+            SourceKind::Text(_) => None,
+        }
+    }
+
+    /// Whether the value holds this field of the path.
+    pub(crate) fn has_field(&self, name: &str) -> bool {
+        let SourceKind::Text(pieces) = &self.kind else { return false };
+        pieces.contains(&Piece::Field(name.to_owned()))
+    }
+
+    pub fn is_header(&self) -> bool {
+        matches!(self.kind, SourceKind::Header(_))
+    }
+
+    /// The name or the pattern of a query field.
+    pub fn query_name(&self) -> Option<&str> {
+        let SourceKind::Query(name) = &self.kind else { return None };
+        Some(name)
+    }
+
+    /// Whether it matches the header with which AWS's JSON APIs choose their operation.
+    pub fn selects_operation(&self) -> bool {
+        matches!(&self.kind, SourceKind::Header(name) if matches_pattern(name, "x-amz-target"))
+    }
+
+    /// Whether all values are strings.
+    pub fn is_text(&self) -> bool {
+        match self.kind {
+            SourceKind::Text(_) | SourceKind::Query(_) | SourceKind::Header(_) => true,
+            SourceKind::Body(_) | SourceKind::Arguments(_) => false,
+        }
+    }
+
+    /// Whether a context value shows an argument exactly as it was written.
+    pub(crate) fn is_written_as(&self, shown: &Value, arguments: &RawValue) -> bool {
+        let SourceKind::Arguments(pointer) = &self.kind else { return false };
+        let written = at(arguments, pointer).ok().flatten();
+        written.is_some_and(|written| {
+            serde_json::to_string(shown).is_ok_and(|shown| shown == json::compact(written))
+        })
+    }
+
+    /// The value, if it is the same for every request.
+    pub fn constant(&self) -> Option<&str> {
+        let SourceKind::Text(pieces) = &self.kind else { return None };
+        match &pieces[..] {
+            [Piece::Plain(text)] => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The string with these path fields filled in. `None` if the value comes from elsewhere.
+    pub(crate) fn text(&self, path: &[Field]) -> Option<String> {
+        let SourceKind::Text(pieces) = &self.kind else { return None };
+        let pieces = pieces.iter().map(|piece| match piece {
+            Piece::Plain(text) => text.as_str(),
+            Piece::Field(name) => {
+                path.iter().find(|(other, _)| other == name).map_or("", |(_, value)| value)
+            }
+        });
+        Some(pieces.collect())
+    }
+
+    /// The value in a request, if it is there. A field that appears in two places is an error: one
+    /// backend takes the first, and another the last.
+    pub(crate) fn value(&self, parts: &RequestParts<'_>) -> Result<Option<Value>, String> {
+        let text = |text: &str| Value::String(text.to_owned());
+        match &self.kind {
+            SourceKind::Text(pieces) => {
+                for piece in pieces {
+                    if let Piece::Field(name) = piece {
+                        parts.check_once(name)?;
+                    }
+                }
+                Ok(self.text(parts.path).map(Value::String))
+            }
+            SourceKind::Query(name) => {
+                parts.check_once(name)?;
+                Ok(named(&parts.query, name)?.map(text))
+            }
+            SourceKind::Header(name) => {
+                parts.check_once(name)?;
+                match parts.request.header(name) {
+                    // Proxies join two headers with a comma.
+                    Some(value) if value.contains(',') => {
+                        Err(format!("the header {name} must have one value, without a comma"))
+                    }
+                    value => Ok(value.map(text)),
+                }
+            }
+            SourceKind::Arguments(pointer) => match parts.arguments {
+                Some(arguments) => {
+                    let value = at(arguments, pointer).map_err(|why| format!("the call {why}"))?;
+                    Ok(value.map(shown))
+                }
+                None => Ok(None),
+            },
+            SourceKind::Body(pointer) => {
+                let name = names(pointer).next().unwrap_or_default();
+                parts.check_once(&name)?;
+                parts.in_body(pointer).map_err(|why| format!("the body {why}"))
+            }
+        }
+    }
+}
+
+/// A part of a request with values that an approval may leave out or hide.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Location {
+    Query,
+    Header,
+    Body,
+    Arguments,
+}
+
+impl<'a> RequestParts<'a> {
+    pub(crate) fn new(
+        request: &'a HttpRequest<'a>,
+        path: &'a [(String, String)],
+        body: &'a Body<'a>,
+        call: Option<&Call<'a>>,
+    ) -> Self {
+        let query = pairs(request.query().unwrap_or_default());
+        let headers = request.headers.iter().map(|(name, _)| *name);
+        let headers =
+            headers.filter(|name| !name.starts_with(':') && !STANDARD_HEADERS.contains(name));
+        let cookies = request.header("cookie").unwrap_or_default().split(';');
+        let cookies = cookies.filter_map(|cookie| Some(cookie.split_once('=')?.0.trim()));
+        let others = query.iter().map(|(name, _)| name.as_str()).chain(headers).chain(cookies);
+        let mut fields: Vec<SeenField> = others.map(|name| SeenField::new(name, None)).collect();
+        // Only the arguments of a tool call are fields.
+        if call.is_none() {
+            let members = body.members().into_iter();
+            fields.extend(members.map(|(name, value)| SeenField::new(&name, Some(value))));
+            fields.extend(body.form.iter().map(|(name, _)| SeenField::new(name, None)));
+        }
+        Self { request, path, query, body, arguments: call.and_then(|call| call.arguments), fields }
+    }
+
+    /// Refuses a field that appears twice, or in two places.
+    fn check_once(&self, name: &str) -> Result<(), String> {
+        let path = self.path.iter().find(|(other, _)| is_field(other, name));
+        let known = plain(name);
+        let others = self.fields.iter().filter(|field| field.names.contains(&known));
+        // A `PUT` often repeats the id of its path in the body.
+        let repeats = |field: &&SeenField| {
+            field.json.is_some() && field.json.as_ref() == path.map(|(_, value)| value)
+        };
+        match others.filter(|field| !repeats(field)).count() + usize::from(path.is_some()) {
+            0 | 1 => Ok(()),
+            _ => Err(format!("the request has the field {name:?} twice, or in two places")),
+        }
+    }
+
+    fn in_body(&self, pointer: &str) -> Result<Option<Value>, String> {
+        match (self.body.kind, self.body.json) {
+            (BodyKind::Empty, _) => Ok(None),
+            (BodyKind::Json, Some(json)) => Ok(at(json, pointer)?.map(shown)),
+            (BodyKind::Form, _) => {
+                let value = named(&self.body.form, pointer.trim_start_matches('/'))?;
+                Ok(value.map(|value| Value::String(value.to_owned())))
+            }
+            _ => Err("is neither JSON nor a plain form".to_owned()),
+        }
+    }
+}
+
+/// The value of a field, which must be named exactly as in the policy.
+fn named<'a>(fields: &'a [(String, String)], name: &str) -> Result<Option<&'a str>, String> {
+    match fields.iter().find(|(other, _)| is_field(other, name)) {
+        Some((other, _)) if other != name => {
+            Err(format!("the request has {other:?} instead of {name:?}"))
+        }
+        found => Ok(found.map(|(_, value)| value.as_str())),
+    }
+}
+
+/// Converts a value for a context. A number that a double cannot represent becomes a string, as
+/// written.
+fn shown(value: &RawValue) -> Value {
+    if let Some(members) = json::members(value) {
+        return members.into_iter().map(|(name, value)| (name, shown(value))).collect();
+    }
+    if let Some(items) = json::items(value) {
+        return items.into_iter().map(shown).collect();
+    }
+    match serde_json::from_str(value.get()) {
+        Ok(Value::Number(number)) if !is_exact(&number, value.get()) => value.get().into(),
+        Ok(value) => value,
+        Err(_) => value.get().into(),
+    }
+}
+
+/// The number in a plain decimal string, such as `5.00`, if a double holds it exactly. Backends
+/// disagree about other notations: `010` can be 8, and `1e3` can be 1.
+pub(crate) fn decimal(text: &str) -> Option<Number> {
+    if !text.bytes().all(|byte| byte.is_ascii_digit() || b"-.".contains(&byte)) {
+        return None;
+    }
+    // JSON's grammar refuses leading zeros, and a point without digits on both sides.
+    serde_json::from_str::<Number>(text).ok()?;
+    let text =
+        if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text };
+    serde_json::from_str(text).ok().filter(|number| is_exact(number, text))
+}
+
+fn is_exact(number: &Number, written: &str) -> bool {
+    let value = number.as_f64().unwrap_or(f64::NAN);
+    let mantissa = written.split(['e', 'E']).next().unwrap_or_default();
+    let digits: String = mantissa.chars().filter(char::is_ascii_digit).collect();
+    let digits = digits.trim_start_matches('0').len();
+    value.abs() <= LARGEST_INTEGER
+        && (!number.is_f64() || digits <= EXACT_DIGITS && (value != 0.0 || digits == 0))
+}
+
+impl TryFrom<String> for Source {
+    type Error = InvalidValue;
+
+    fn try_from(text: String) -> Result<Self, InvalidValue> {
+        let kind = match text.split_once(':') {
+            Some(("query", name)) if !name.is_empty() => SourceKind::Query(name.to_owned()),
+            Some(("header", name)) if !name.is_empty() => {
+                SourceKind::Header(name.to_ascii_lowercase())
+            }
+            Some(("body", pointer)) if pointer.starts_with('/') => {
+                SourceKind::Body(pointer.to_owned())
+            }
+            Some(("arguments", pointer)) if pointer.starts_with('/') => {
+                SourceKind::Arguments(pointer.to_owned())
+            }
+            Some(("body" | "arguments", _)) => {
+                return Err("must have a path that begins with a slash, as in body:/name".into());
+            }
+            _ => SourceKind::Text(pieces(&text)?),
+        };
+        let is_pattern = |name: &str| {
+            name.strip_suffix('*').is_some_and(|prefix| !prefix.is_empty() && !prefix.contains('*'))
+        };
+        match &kind {
+            SourceKind::Text(_) => {}
+            _ if !text.contains('*') => {}
+            SourceKind::Query(name) | SourceKind::Header(name) if is_pattern(name) => {}
+            _ => {
+                return Err("can have * only after the start of a header or a query field, as in \
+                            header:x-trace-*"
+                    .into());
+            }
+        }
+        Ok(Self { text, kind })
+    }
+}
+
+fn pieces(text: &str) -> Result<Vec<Piece>, String> {
+    let mut pieces = Vec::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('{') {
+        let (name, after) = after.split_once('}').ok_or("has an unclosed brace")?;
+        pieces.extend([Piece::Plain(before.to_owned()), Piece::Field(name.to_owned())]);
+        rest = after;
+    }
+    pieces.push(Piece::Plain(rest.to_owned()));
+    Ok(pieces)
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_number_that_a_double_cannot_hold_is_shown_as_text() {
+        for (written, is_number) in [
+            ("20", true),
+            ("-1.50", true),
+            ("9007199254740991", true),
+            ("9007199254740992", false),
+            ("725653563933458433", false),
+            ("123456789012345678901234567890", false),
+            ("0.1234567890123456789", false),
+            ("1e-400", false),
+            ("0.000", true),
+        ] {
+            let list = format!("[{written}]");
+            let value = shown(json::written(list.as_bytes()).expect("JSON"));
+            assert_eq!(value[0].is_number(), is_number, "{written}: {value}");
+            assert!(is_number || value[0] == written, "{written}: {value}");
+        }
+    }
+
+    #[test]
+    fn value_read_by_a_route_cannot_be_ignored() {
+        let source = |text: &str| Source::try_from(text.to_owned()).expect(text);
+        let read = [source("body:/user/name"), source("query:force"), source("{id}")];
+        let read: Vec<&Source> = read.iter().collect();
+        for text in ["body:/clientToken", "body:/user/id", "query:request_id", "header:force"] {
+            assert_eq!(source(text).check_unread(&read), Ok(()), "{text}");
+        }
+        for text in
+            ["body:/user", "body:/User/Name", "body:/user/name/x", "body:/", "query:Force", "{id}"]
+        {
+            assert!(source(text).check_unread(&read).is_err(), "{text}");
+        }
+    }
+}

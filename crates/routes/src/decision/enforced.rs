@@ -1,0 +1,145 @@
+//! Keeps observed requests away from the routes and tools that are already enforced.
+//!
+//! The usual rules run a second time, under a copy of the routes that gates only the enforced
+//! ones. An observed request then gets no further than an `allow` route would let it.
+
+use crate::{
+    GateRule, ParsedRequest, Refusal, RefuseRule, Route, Routes, Template, Tool, Transport,
+    matching::closed::may_share_handler,
+    read::{form_fields::is_field, path::Path},
+};
+
+impl Routes {
+    /// The same routes and tools, in which all that are not enforced become `allow`. `None`:
+    /// nothing is enforced.
+    pub(crate) fn only_enforced(&self) -> Option<Self> {
+        let enforced = |gate: &Option<GateRule>| gate.as_ref().filter(|gate| gate.enforce).cloned();
+        let refused = |refuse: &Option<RefuseRule>| refuse.clone().filter(|refuse| refuse.enforce);
+        let mut copy = Self { assume_json: self.assume_json, ..Self::default() };
+        for Route { request, gate, refuse, .. } in self.in_order() {
+            copy.add_route(Route {
+                request: request.clone(),
+                gate: enforced(gate),
+                refuse: refused(refuse),
+                websocket: false,
+            });
+        }
+        // Tools restrict every JSON body, which only an enforced tool needs.
+        if self
+            .tools
+            .iter()
+            .any(|tool| enforced(&tool.gate).is_some() || refused(&tool.refuse).is_some())
+        {
+            copy.mcp_paths.clone_from(&self.mcp_paths);
+            for Tool { tool, gate, refuse } in &self.tools {
+                copy.add_tool(Tool {
+                    tool: tool.clone(),
+                    gate: enforced(gate),
+                    refuse: refused(refuse),
+                });
+            }
+        }
+        if let Some(mut graphql) = self.graphql.clone() {
+            for rule in &mut graphql.rules {
+                (rule.gate, rule.refuse) = (enforced(&rule.gate), refused(&rule.refuse));
+            }
+            if graphql.rules.iter().any(Tool::is_guarded) {
+                copy.set_graphql(graphql);
+            }
+        }
+        (copy.enforced_count() > 0).then_some(copy)
+    }
+
+    /// The number of routes and tools with `enforce = true`.
+    pub fn enforced_count(&self) -> usize {
+        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.refuse);
+        let refusals = self.routes.iter().map(|route| &route.refuse).chain(tools).flatten();
+        self.gate_rules().filter(|gate| gate.enforce).count()
+            + refusals.filter(|refuse| refuse.enforce).count()
+    }
+
+    /// Whether a server may take a name for that of a gated or refused tool.
+    pub(super) fn may_be_gated_tool(&self, name: &str) -> bool {
+        if let Some(tool) = self.find_tool(name).filter(|tool| !tool.tool.contains('*')) {
+            return tool.is_guarded();
+        }
+        self.find_tool(name).is_some_and(Tool::is_guarded)
+            || self.other_guarded_tools(name).next().is_some()
+            || self.tools.iter().any(|tool| tool.is_guarded() && is_field(&tool.tool, name))
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// Whether a backend may interpret the request as a gated route or tool. Unlike
+    /// [`gating`](Self::gating), this ignores whether the request is unlisted.
+    pub(super) fn may_reach_gate(&self) -> bool {
+        if let Some(reaches) = self.may_reach_graphql_gate() {
+            return reaches;
+        }
+        let has_tools = !self.policy.tools.is_empty();
+        let call = match self.request.transport {
+            Transport::McpStdio if !has_tools => return false,
+            Transport::McpStdio => self.check_stdio(),
+            Transport::Http => {
+                let longer = self.longer_gates();
+                let mut gates: Vec<&Template> = longer.iter().collect();
+                gates.extend_from_slice(&self.gates);
+                let is_gated = self.may_have_route_of(&gates);
+                let Ok(is_on_gated_path) = self.check_fields_against(&gates) else { return true };
+                // Another method matters only on a gated path, and a tool can be on any path.
+                let has_other_header = if is_on_gated_path || has_tools {
+                    self.request.check_headers().is_err()
+                } else {
+                    self.request.has_path_header()
+                };
+                if is_gated || has_other_header {
+                    return true;
+                }
+                self.check_body(None, is_on_gated_path)
+            }
+        };
+        match call {
+            Ok(None) => false,
+            Ok(Some(call)) => self.policy.may_be_gated_tool(&call.name),
+            Err(_) => true,
+        }
+    }
+
+    /// The gated routes with `{name...}` as their last field, if that field may hold slashes: no
+    /// route continues the path, or the policy has such a copy without `enforce = true`.
+    fn longer_gates(&self) -> Vec<Template> {
+        let longer = self.gates.iter().filter_map(|gate| {
+            let longer = gate.with_rest()?;
+            let has_copy = self.routes.iter().any(|route| route.request == longer);
+            (has_copy || self.policy.is_leaf(gate)).then_some(longer)
+        });
+        longer.collect()
+    }
+
+    /// Whether the method and the path may lead to one of `gates`, which include the longer ones.
+    fn may_have_route_of(&self, gates: &[&Template]) -> bool {
+        let method = self.request.method;
+        let has_gate =
+            |path: &Path<'_>| gates.iter().any(|gate| gate.is_for(method) && gate.is_in(path));
+        match self.route_unless_mcp() {
+            Ok(None) => false,
+            Err(Refusal::ByPolicy(_)) => true,
+            Ok(Some(route)) if route.gate.is_some() => true,
+            Ok(Some(route)) if route.request.is_wildcard() => has_gate(&self.path),
+            // An observed route must not hide a gate behind the encoded slashes of `{+name}`, or
+            // below a prefix such as `/en`.
+            Ok(Some(_)) => {
+                let is_prefixed = |gate: &&Template| {
+                    gate.is_for(method) && self.path.readings().any(|one| gate.is_below_prefix(one))
+                };
+                let readings = self.path.readings();
+                let mut plain = readings.filter_map(|path| path.with_plain_slashes(|_| false));
+                plain.any(|path| has_gate(&path)) || self.gates.iter().any(is_prefixed)
+            }
+            Err(_) => {
+                let mut shared = self.gates.iter().filter(|gate| may_share_handler(gate, method));
+                has_gate(&self.path) || shared.any(|gate| gate.is_in(&self.path))
+            }
+        }
+    }
+}

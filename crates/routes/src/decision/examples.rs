@@ -1,0 +1,67 @@
+//! Tests a suggested route against an example request before it is offered.
+
+use super::group::READS;
+use crate::{HttpRequest, Path, Route, Routes, Settings, Template, backend::Backend};
+
+impl Routes {
+    /// Whether a request with this method and path would match a route.
+    pub fn lists(&self, method: &str, target: &str) -> bool {
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        let settings = Settings::default();
+        self.parse(&request, &settings).route().is_ok()
+    }
+
+    /// Whether a route would let a handshake with this path upgrade.
+    pub fn lists_websocket(&self, target: &str) -> bool {
+        let request = HttpRequest { method: "GET", target, ..HttpRequest::default() };
+        self.parse(&request, &Settings::default()).has_websocket_route()
+    }
+
+    /// Whether a request with this method and path would match an `allow` route.
+    pub fn allows(&self, method: &str, target: &str) -> bool {
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        let settings = Settings::default();
+        self.parse(&request, &settings).route().is_ok_and(|route| !route.is_guarded())
+    }
+
+    /// The route whose last field may hold the rest of the path, and its copy with `{name...}`.
+    pub fn longer_route(&self, method: &str, path: &Path<'_>) -> Option<(&Template, Route)> {
+        let candidates = self.candidates([path].into_iter(), [].into_iter());
+        let is_candidate = |route: &&Route| route.request.is_for(method) && route.refuse.is_none();
+        candidates.into_iter().filter(is_candidate).find_map(|route| {
+            let request = route.request.with_rest().filter(|longer| longer.matches(path))?;
+            // `{name...}` also matches the path without the field.
+            let has_field = request.fields(path).last().is_some_and(|(_, value)| !value.is_empty());
+            // A copy of an `allow` route must allow neither more writes nor every path.
+            let is_safe = route.gate.is_some()
+                || READS.contains(&method) && !request.matches(&Path::read("/"));
+            let longer =
+                Route { request, gate: route.gate.clone(), refuse: None, websocket: false };
+            (has_field && is_safe && self.is_leaf(&route.request))
+                .then_some((&route.request, longer))
+        })
+    }
+}
+
+impl Backend {
+    /// The enforced route whose last field would stop holding slashes once `request` is added.
+    pub fn continued_leaf(&self, request: &Template) -> Option<&Template> {
+        let enforced = self.enforced.as_ref()?;
+        let gated = enforced.routes.iter().filter(|route| route.is_guarded());
+        gated.map(|route| &route.request).find(|gate| {
+            gate.is_parent_of(request) && gate.with_rest().is_some() && enforced.is_leaf(gate)
+        })
+    }
+
+    /// Whether an observed backend could treat a request as one of its enforced routes.
+    pub fn may_reach_enforced(&self, method: &str, target: &str) -> bool {
+        let request = HttpRequest { method, target, ..HttpRequest::default() };
+        let settings = Settings::default();
+        self.enforced.as_ref().is_some_and(|only| only.parse(&request, &settings).may_reach_gate())
+    }
+
+    /// Whether an observed backend could treat a name as one of its enforced tools.
+    pub fn may_be_enforced_tool(&self, name: &str) -> bool {
+        self.enforced.as_ref().is_some_and(|only| only.may_be_gated_tool(name))
+    }
+}

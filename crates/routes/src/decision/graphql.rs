@@ -1,0 +1,47 @@
+//! The group of a request that the GraphQL rules decide.
+
+use approval_core::traffic::{Group, RefusalRule, TrafficOutcome};
+
+use super::group::OTHER;
+use crate::{Refusal, Treatment, graphql::Judgement, read::field_names::is_name};
+
+/// The method of a group of GraphQL operations.
+pub const GRAPHQL: &str = "graphql";
+
+impl Judgement<'_> {
+    pub(super) fn group(&self) -> Group {
+        let rule = match (&self.treatment, &self.field) {
+            (Treatment::Ungated | Treatment::Gated(_), _) => None,
+            (Treatment::Refused(Refusal::ByPolicy(_)), _) => Some(RefusalRule::Policy),
+            (Treatment::Refused(Refusal::Unlisted(_)), _) => {
+                Some(RefusalRule::UnlistedGraphqlField)
+            }
+            (Treatment::Refused(Refusal::Incomplete(_)), _) => Some(RefusalRule::IncompleteBody),
+            (Treatment::Refused(Refusal::Invalid(_)), None) => Some(RefusalRule::AmbiguousGraphql),
+            (Treatment::Refused(Refusal::Invalid(_)), _) => Some(RefusalRule::InvalidOperation),
+        };
+        let outcome = match self.treatment {
+            Treatment::Ungated => TrafficOutcome::Allowed,
+            Treatment::Gated(_) => TrafficOutcome::Held,
+            Treatment::Refused(_) => TrafficOutcome::Refused,
+        };
+        // Queries that a pattern allows are ordinary reads, and would only crowd the report.
+        let is_named = |field: &&String| {
+            let is_read = outcome == TrafficOutcome::Allowed && !field.starts_with("mutation ");
+            !is_read && self.rule.is_none_or(|rule| rule.tool.contains('*'))
+        };
+        let target = self.field.as_ref().filter(is_named).map(|field| {
+            let is_kept = field.split(' ').all(is_name);
+            if is_kept { field.clone() } else { OTHER.to_owned() }
+        });
+        let gate = self.rule.and_then(|rule| rule.gate.as_ref());
+        Group {
+            outcome,
+            rule,
+            method: GRAPHQL.to_owned(),
+            route: self.rule.map(|rule| rule.tool.clone()).unwrap_or_default(),
+            action: gate.map(|gate| gate.action.to_string()).unwrap_or_default(),
+            target: target.unwrap_or_default(),
+        }
+    }
+}

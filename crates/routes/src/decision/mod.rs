@@ -1,0 +1,127 @@
+//! What a backend does with a request, and what observe mode waives.
+//!
+//! An observed backend makes the same decision as any other. [`Backend::decide`] also says whether
+//! that decision takes effect, and under which [`Group`] it is counted.
+
+use approval_api::names::WorkspaceId;
+use approval_core::traffic::{Group, TrafficOutcome};
+
+pub use self::{
+    graphql::GRAPHQL,
+    group::{READS, TOOL_CALL},
+    path_template::{ID, example_path},
+};
+use crate::{
+    BodySent, ClientRequest, HttpRequest, Refusal, Settings, Treatment,
+    backend::{Backend, Mode},
+};
+
+mod enforced;
+mod examples;
+mod graphql;
+mod group;
+mod grpc_method;
+mod path_template;
+
+/// What a backend does with a request.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Decision {
+    /// The same in both modes.
+    pub treatment: Treatment,
+    /// The client's part, if the request calls a tool.
+    pub client: Option<ClientRequest>,
+    /// Whether the sender expects a GraphQL response.
+    pub is_graphql: bool,
+    /// Whether the request is allowed even though it is gated or refused, unless a stop applies.
+    pub is_waived: bool,
+    /// Whether it is a WebSocket handshake whose upgrade is allowed, unless a stop applies.
+    /// Otherwise an allowed request passes as a plain one.
+    pub may_upgrade: bool,
+    /// Its outcome is that of the treatment, until the gate or a stop changes it.
+    pub group: Group,
+}
+
+impl Backend {
+    /// Decides a request. In observe mode, a request that could be interpreted as an enforced route
+    /// or tool is treated as in enforce mode.
+    pub fn decide(&self, request: &HttpRequest<'_>, settings: &Settings) -> Decision {
+        let parsed = self.routes.parse(request, settings);
+        let (treatment, mut group, client, is_graphql) = match parsed.graphql() {
+            Some(judgement) => {
+                let group = judgement.group();
+                (judgement.treatment, group, None, judgement.is_graphql_client)
+            }
+            None => {
+                let (treatment, route, call) = parsed.gating();
+                let group = parsed.group(&treatment, route, call.as_ref());
+                (treatment, group, call.map(|call| call.client), false)
+            }
+        };
+        let is_waived = match (self.mode, &treatment) {
+            (Mode::Enforce, _) | (Mode::Observe, Treatment::Ungated) => false,
+            (Mode::Observe, Treatment::Gated(_) | Treatment::Refused(_)) => {
+                let enforced = self.enforced.as_ref();
+                !enforced.is_some_and(|routes| routes.parse(request, settings).may_reach_gate())
+            }
+        };
+        let mut may_upgrade = false;
+        if request.is_websocket_handshake() {
+            let is_listed = treatment == Treatment::Ungated && parsed.has_websocket_route();
+            // Messages on a socket could reach any route, also an enforced one.
+            may_upgrade = is_listed || self.mode == Mode::Observe && self.enforced.is_none();
+            if !is_listed {
+                parsed.count_as_unlisted_websocket(&mut group);
+            }
+        }
+        if is_waived || may_upgrade {
+            group.outcome = group.outcome.waived();
+        }
+        Decision { treatment, client, is_graphql, is_waived, may_upgrade, group }
+    }
+
+    /// Decides a gRPC call before its body has arrived, so that a stream can start. The treatment
+    /// is never [`Treatment::Gated`]. `None`: the decision needs the body.
+    pub fn decide_by_headers(
+        &self,
+        request: &HttpRequest<'_>,
+        settings: &Settings,
+    ) -> Option<Decision> {
+        if !request.is_protobuf_call() {
+            return None;
+        }
+        let request = HttpRequest { body: &[], sent: BodySent::HeadersOnly, ..*request };
+        let mut decision = self.decide(&request, settings);
+        match &decision.treatment {
+            Treatment::Gated(_) => None,
+            // Without descriptors, the call can be a stream, which observe mode must not block.
+            Treatment::Refused(Refusal::Incomplete(_)) => {
+                let is_gated = !decision.group.action.is_empty();
+                let passes = is_gated && decision.is_waived && self.routes.descriptors.is_none();
+                (decision.group.outcome, decision.group.rule) = (TrafficOutcome::WouldHold, None);
+                passes.then_some(decision)
+            }
+            Treatment::Ungated | Treatment::Refused(_) => Some(decision),
+        }
+    }
+
+    /// The warning for the operator about a backend in observe mode.
+    pub fn observed_warning(&self) -> String {
+        let except = match self.routes.enforced_count() {
+            0 => String::new(),
+            count => format!(", except for the routes and tools with enforce = true ({count})"),
+        };
+        let name = self.name.as_str();
+        format!(
+            "the backend {name} is only observed: its requests pass without an approval{except}"
+        )
+    }
+
+    /// The workspace of all its gated routes and tools, or its name if it has none yet. `None`:
+    /// they have several, or take them from the request.
+    pub fn only_workspace(&self) -> Option<WorkspaceId> {
+        let mut workspaces = self.routes.gate_rules().map(|rule| rule.workspace_id.constant());
+        let first = workspaces.next().unwrap_or(Some(self.name.as_str()))?;
+        let is_shared = workspaces.all(|other| other == Some(first));
+        WorkspaceId::parse(first).ok().filter(|_| is_shared)
+    }
+}

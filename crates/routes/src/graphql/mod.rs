@@ -1,0 +1,300 @@
+//! The rules for a GraphQL endpoint, which select by the operation's type and top-level field.
+//!
+//! They come before all routes, and decide every request that could carry an operation to the
+//! endpoint.
+
+use approval_api::digest::sha256_hex;
+use aws_lc_rs::hmac;
+use serde_json::{Map, Value, value::RawValue};
+
+use super::{
+    GateRule, GatedRequest, HttpRequest, ParsedRequest, Refusal, Template, Tool, Transport,
+    Treatment,
+    build::{
+        source::{Location, RequestParts},
+        unnamed,
+    },
+    read::{
+        body::{Body, BodyKind},
+        call::{Call, CallKind},
+        form_fields::{is_field, matches_pattern},
+        path::{glob_matches, glob_matches_exactly, is_same},
+    },
+};
+use crate::{
+    InvalidValue,
+    decode::graphql::{Field, Masks, Operation, OperationType, Request},
+};
+
+/// The context field of a request that holds the document, as a JSON object in a string.
+pub const GRAPHQL_FIELD: &str = "graphql";
+
+/// Without white space, and in lower case. With another charset, a server could read other values.
+const CONTENT_TYPES: [&str; 2] = ["application/json", "application/json;charset=utf-8"];
+
+/// The parameters with which servers choose an operation or its inputs.
+const PARAMETERS: [&str; 8] =
+    ["doc_id", "documentId", "extensions", "id", "operationName", "query", "queryId", "variables"];
+
+/// A backend's GraphQL endpoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Graphql {
+    /// `POST` and its path.
+    pub endpoint: Template,
+    /// Each is named like `mutation volume*`. The first match wins.
+    pub rules: Vec<Tool>,
+    /// The query fields that a `POST` may have, such as a label for logs.
+    pub ignored_query: Vec<String>,
+    /// `POST` and `GET` for the path and all below it, which many servers treat alike.
+    pub(crate) mounts: [Template; 2],
+}
+
+impl Graphql {
+    /// An endpoint without rules.
+    ///
+    /// # Errors
+    ///
+    /// If the path is invalid or has fields. The message continues a sentence about the path.
+    pub fn new(path: &str) -> Result<Self, InvalidValue> {
+        if path.contains(['{', '}']) {
+            return Err("must not have fields".into());
+        }
+        let endpoint = Template::try_from(format!("POST {path}"))?;
+        let prefix = path.trim_end_matches('/');
+        let mount = |method: &str| Template::try_from(format!("{method} {prefix}/{{rest...}}"));
+        Ok(Self {
+            endpoint,
+            rules: Vec::new(),
+            ignored_query: Vec::new(),
+            mounts: [mount("POST")?, mount("GET")?],
+        })
+    }
+
+    /// GraphQL's own parameters are never ignored, because a server may prefer them to the body.
+    fn ignores(&self, name: &str) -> bool {
+        self.ignored_query.iter().any(|pattern| matches_pattern(pattern, name))
+            && !PARAMETERS.iter().any(|own| is_field(own, name))
+    }
+
+    /// The first rule for a name such as `query volumes`. Names that differ in case are different
+    /// fields, so only a rule that gates or refuses ignores case.
+    pub fn rule(&self, name: &str) -> Option<&Tool> {
+        self.rules.iter().find(|rule| {
+            if rule.is_guarded() {
+                glob_matches(&rule.tool, name)
+            } else {
+                glob_matches_exactly(&rule.tool, name)
+            }
+        })
+    }
+}
+
+/// What the GraphQL rules make of a request.
+pub(crate) struct Judgement<'a> {
+    pub(crate) treatment: Treatment,
+    /// The type and the name of the field that decided. `None`: the operation is unclear.
+    pub(crate) field: Option<String>,
+    /// That field's rule.
+    pub(crate) rule: Option<&'a Tool>,
+    /// Whether the sender expects a GraphQL response.
+    pub(crate) is_graphql_client: bool,
+}
+
+impl ParsedRequest<'_> {
+    /// `None`: the request cannot carry an operation to a GraphQL endpoint, so routes decide.
+    pub(crate) fn graphql(&self) -> Option<Judgement<'_>> {
+        let graphql = self.policy.graphql.as_ref().filter(|one| self.may_carry_operation(one))?;
+        let is_graphql_client =
+            graphql.endpoint.matches(&self.path) && self.request.header("upgrade").is_none();
+        let operation = match self.graphql_operation(graphql) {
+            Ok(operation) => operation,
+            Err(refusal) => {
+                let treatment = Treatment::Refused(refusal);
+                return Some(Judgement { treatment, field: None, rule: None, is_graphql_client });
+            }
+        };
+        let fields = operation.fields.iter().map(|field| {
+            let name = full_name(&operation, field);
+            (graphql.rule(&name), name, field)
+        });
+        // The strictest rule decides.
+        let (rule, name, field) = fields.min_by_key(|(rule, ..)| match rule {
+            Some(Tool { refuse: Some(_), .. }) => 0,
+            None => 1,
+            Some(Tool { gate: Some(_), .. }) => 2,
+            Some(_) => 3,
+        })?;
+        let treatment = match rule {
+            Some(Tool { refuse: Some(refuse), .. }) => Treatment::Refused(refuse.refusal()),
+            None => {
+                Treatment::Refused(Refusal::Unlisted(format!("the policy does not list {name}")))
+            }
+            Some(Tool { gate: Some(gate), .. }) => match self.hold(gate, &operation, field) {
+                Ok(gated) => Treatment::Gated(Box::new(gated)),
+                Err(why) => Treatment::Refused(Refusal::Invalid(why)),
+            },
+            Some(_) => Treatment::Ungated,
+        };
+        Some(Judgement { treatment, field: Some(name), rule, is_graphql_client: true })
+    }
+
+    /// Whether a server may run a gated or refused field for the request. `None`: routes decide.
+    pub(crate) fn may_reach_graphql_gate(&self) -> Option<bool> {
+        let graphql = self.policy.graphql.as_ref().filter(|one| self.may_carry_operation(one))?;
+        let Ok(operation) = self.graphql_operation(graphql) else { return Some(true) };
+        let mut names = operation.fields.iter().map(|field| full_name(&operation, field));
+        Some(names.any(|name| graphql.rule(&name).is_some_and(Tool::is_guarded)))
+    }
+
+    fn may_carry_operation(&self, graphql: &Graphql) -> bool {
+        let request = self.request;
+        let [mount, _] = &graphql.mounts;
+        // Such as a CORS preflight, or the page of GraphiQL.
+        let is_bare = request.is(&["GET", "HEAD", "OPTIONS"])
+            && request.query().is_none()
+            && !request.is_websocket_handshake()
+            && self.has_no_body();
+        if request.transport != Transport::Http || is_bare || !mount.is_in(&self.path) {
+            return false;
+        }
+        // A path such as `/repos/graphql/issues` belongs to a route that names those segments.
+        let names_segments = |route: &Template| {
+            mount.words().all(|word| route.words().any(|own| is_same(word, own)))
+        };
+        self.path.readings().any(|path| mount.matches(path))
+            || !self.route().is_ok_and(|route| names_segments(&route.request))
+    }
+
+    fn has_no_body(&self) -> bool {
+        self.body.kind == BodyKind::Empty
+            && self.request.header("transfer-encoding").is_none()
+            && self.request.header("content-length").is_none_or(|length| length == "0")
+    }
+
+    fn graphql_operation(&self, graphql: &Graphql) -> Result<Operation, Refusal> {
+        let Self { request, body, path, .. } = self;
+        let invalid = |why: &str| Refusal::Invalid(why.to_owned());
+        if !graphql.endpoint.matches(path) || !path.other_readings.is_empty() {
+            let endpoint = graphql.endpoint.path();
+            let why = format!(
+                "some servers treat this path as the GraphQL endpoint: send operations to \
+                 {endpoint}"
+            );
+            return Err(Refusal::Invalid(why));
+        } else if request.is_websocket_handshake() {
+            return Err(invalid("a WebSocket could carry any operation: send each as a POST"));
+        }
+        request.check_headers()?;
+        let read = match (request.method, request.query().unwrap_or_default()) {
+            ("GET", query) => {
+                body.check_complete(request.sent, false)?;
+                if !self.has_no_body() {
+                    return Err(invalid("a GET must not have a body: send it as a POST"));
+                }
+                Request::from_query(query, |name| graphql.ignores(name))
+            }
+            ("POST", _) if self.query.iter().all(|(name, _)| graphql.ignores(name)) => {
+                Request::from_json(self.graphql_body()?)
+            }
+            ("POST", _) => {
+                Err("a POST must not have a query string: send only a body, or `ignore` its fields"
+                    .to_owned())
+            }
+            _ => Err("GraphQL needs POST, or GET for a query".to_owned()),
+        };
+        let operation = read.and_then(Operation::of).map_err(Refusal::Invalid)?;
+        if request.method == "GET" && operation.operation_type == OperationType::Mutation {
+            return Err(invalid("a mutation must not use GET: send it as a POST"));
+        }
+        Ok(operation)
+    }
+
+    fn graphql_body(&self) -> Result<&RawValue, Refusal> {
+        let Self { request, body, .. } = self;
+        let invalid = |why: &str| Refusal::Invalid(why.to_owned());
+        let content_type = request.header("content-type").unwrap_or_default();
+        if body.kind == BodyKind::Multipart {
+            return Err(invalid("uploads are not supported: send files apart from GraphQL"));
+        } else if !CONTENT_TYPES.contains(&&*content_type.to_ascii_lowercase().replace(' ', "")) {
+            return Err(invalid("a GraphQL request must have Content-Type: application/json"));
+        }
+        body.check_complete(request.sent, true)?;
+        match (body.error, body.json) {
+            (None, Some(json)) => Ok(json),
+            (error, _) => Err(invalid(&format!("the body {}", error.unwrap_or("must be JSON")))),
+        }
+    }
+
+    fn hold(
+        &self,
+        rule: &GateRule,
+        operation: &Operation,
+        field: &Field,
+    ) -> Result<GatedRequest, String> {
+        let name = full_name(operation, field);
+        if operation.fields.len() > 1 {
+            return Err(format!(
+                "{name} needs an approval, so it must be the only top-level field, and occur \
+                 once: send each field or alias in its own request"
+            ));
+        }
+        let key = self.settings.redaction_key.as_ref();
+        let covered = rule.covered(Location::Arguments, key);
+        let by_name = rule.covered_by_name(key);
+        let top_level = |arguments: &RawValue| covered.json(arguments);
+        let nested = |arguments: &RawValue| by_name.json(arguments);
+        let hash = |bytes: &[u8]| match key {
+            Some(key) => hex::encode(hmac::sign(key, bytes)),
+            None => sha256_hex(bytes),
+        };
+        let masks = Masks { top_level: &top_level, nested: &nested, hash: &hash };
+        let view = operation.view(field, &masks).map_err(|why| format!("the operation {why}"))?;
+        let bound = [("field", name.clone()), (GRAPHQL_FIELD, view.rest)];
+        let call = Call {
+            kind: CallKind::Graphql,
+            name: &name,
+            arguments: Some(&*view.arguments),
+            bound: bound.into_iter().map(|(key, text)| (key.to_owned(), text.into())).collect(),
+            unnamed: Vec::new(),
+        };
+        // The view covers the query string of a `GET`, which would reveal what is hidden. Some
+        // proxies copy it into a header.
+        let sent = self.request;
+        let is_copy = |value: &str| sent.query().is_some() && value == sent.target;
+        let headers: Vec<(&str, &str)> =
+            sent.headers.iter().copied().filter(|(_, value)| !is_copy(value)).collect();
+        let request = HttpRequest { target: sent.path(), headers: &headers, ..*sent };
+        let body = Body::decoded(&[], None, Vec::new());
+        let parts = RequestParts::new(&request, &[], &body, Some(&call));
+        let mut gated = rule.operation(&parts, None, None, Some(&call), self.settings)?;
+        // Not even a case with a smaller quorum applies to what it has not seen.
+        gated.is_ambiguous =
+            !view.other_inputs.is_empty() || !rule.unnamed_content(&parts, Some(&call)).is_empty();
+        gated.unnamed = unnamed::shortened(gated.unnamed.into_iter().chain(view.other_inputs));
+        Ok(gated)
+    }
+}
+
+fn full_name(operation: &Operation, field: &Field) -> String {
+    format!("{} {}", operation.operation_type, field.name)
+}
+
+/// One canonical form for all that input coercion makes equal, so that a denial covers them: `7`,
+/// `7.0` and `"7"`, and a list of one item and that item (GraphQL, sections 3.5 and 3.11).
+pub(crate) fn coerced(value: Value) -> Value {
+    match value {
+        Value::Number(number) => match number.as_f64().filter(|_| number.is_f64()) {
+            Some(float) => float.to_string().into(),
+            None => number.to_string().into(),
+        },
+        Value::Array(items) => match <[Value; 1]>::try_from(items) {
+            Ok([item]) => coerced(item),
+            Err(items) => items.into_iter().map(coerced).collect(),
+        },
+        Value::Object(fields) => {
+            let fields = fields.into_iter().map(|(name, value)| (name, coerced(value)));
+            fields.collect::<Map<_, _>>().into()
+        }
+        Value::Null | Value::Bool(_) | Value::String(_) => value,
+    }
+}

@@ -1,0 +1,169 @@
+//! The rules for gRPC calls. A gated call is one protobuf message, which routes read as JSON.
+
+use approval_api::digest::sha256_hex;
+use aws_lc_rs::hmac;
+use prost_reflect::FieldDescriptor;
+
+use super::{
+    GateRule, HttpRequest, ParsedRequest, Refusal, Routes,
+    build::source::{Location, Source},
+    read::{body::Body, path::is_same},
+};
+use crate::decode::{
+    grpc::{self, Decoded, Descriptors, Encoding, Method},
+    output_budget,
+};
+
+/// The context field of a request that lists what the descriptors don't describe.
+pub const UNKNOWN_FIELD: &str = "not_in_descriptors";
+
+/// Its only entry if the backend has no descriptors.
+pub const UNKNOWN_MESSAGE: &str = "the message";
+
+/// Why a call is refused that gRPC clients must see as `UNIMPLEMENTED`.
+pub const UNKNOWN_METHOD: &str =
+    "a gated gRPC call must name a method in the backend's descriptors exactly";
+
+const CONTENT_TYPES: [&str; 2] = ["application/grpc", "application/grpc+proto"];
+
+/// A sender can add thousands of unknown fields. Their hash covers those that are not listed.
+const MAX_LISTED_UNKNOWN: usize = 5;
+
+/// What the headers of a gated call say about its message.
+pub(crate) struct Call<'a> {
+    encoding: Encoding,
+    /// `None`: the backend has no descriptors.
+    method: Option<&'a Method>,
+}
+
+/// The message of a gated call.
+pub(crate) enum Message<'a> {
+    /// The body as it was sent, for a backend without descriptors.
+    Opaque(&'a [u8]),
+    Decoded(Vec<u8>, Decoded),
+}
+
+impl Message<'_> {
+    /// The body that the route reads, and that the approval covers.
+    pub(crate) fn body(&self) -> Body<'_> {
+        match self {
+            Self::Opaque(body) => Body::decoded(body, None, vec![UNKNOWN_MESSAGE.to_owned()]),
+            Self::Decoded(bytes, Decoded { json, unknown }) => {
+                let unknown = unknown.iter().take(MAX_LISTED_UNKNOWN).cloned().collect();
+                Body::decoded(bytes, Some(&**json), unknown)
+            }
+        }
+    }
+}
+
+impl HttpRequest<'_> {
+    pub(crate) fn is_protobuf_call(&self) -> bool {
+        self.method == "POST"
+            && self.header("content-type").is_some_and(|kind| CONTENT_TYPES.contains(&kind))
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// Checks what needs no complete body in a request on a gated route. `None`: it is not a gRPC
+    /// call, and not for a method in the descriptors.
+    pub(crate) fn grpc_call(&self) -> Result<Option<Call<'_>>, Refusal> {
+        let request = self.request;
+        let descriptors = self.policy.descriptors.as_ref();
+        if !request.is_grpc() && !descriptors.is_some_and(|all| self.may_be_method_of(all)) {
+            return Ok(None);
+        }
+        let invalid = |why: &str| Refusal::Invalid(format!("a gated gRPC call {why}"));
+        if !request.is_protobuf_call() {
+            return Err(invalid("must be a POST of application/grpc or application/grpc+proto"));
+        }
+        let encoding = Encoding::of_header(request.header("grpc-encoding"))
+            .filter(|_| request.header("content-encoding").is_none())
+            .ok_or_else(|| invalid("must be uncompressed, or use grpc-encoding: gzip"))?;
+        // Otherwise a path variant of the method would hide the message from approvers.
+        let unknown = || Refusal::Invalid(UNKNOWN_METHOD.to_owned());
+        let method = descriptors.map(|all| all.method(request.target).ok_or_else(unknown));
+        let method = method.transpose()?;
+        if method.is_some_and(Method::is_client_stream) || grpc::has_several_messages(request.body)
+        {
+            return Err(invalid("must be one message: a client stream can only be allowed"));
+        }
+        Ok(Some(Call { encoding, method }))
+    }
+
+    /// Connect and Twirp take JSON at a method's path, but with other names and with Base64 for
+    /// bytes, which the route would misread.
+    fn may_be_method_of(&self, descriptors: &Descriptors) -> bool {
+        let paths = self.path.readings().filter_map(|path| path.segments.as_ref());
+        let mut paths = paths.map(|segments| format!("/{}", segments.join("/")));
+        paths.any(|path| descriptors.methods().any(|(method, _)| is_same(method, &path)))
+    }
+
+    /// The message of a complete request that this rule gates. `None`: it is not a gRPC call.
+    pub(crate) fn grpc_message(&self, rule: &GateRule) -> Result<Option<Message<'_>>, Refusal> {
+        let Some(Call { encoding, method }) = self.grpc_call()? else { return Ok(None) };
+        let invalid = |why: String| Refusal::Invalid(format!("the gRPC message {why}"));
+        let body = self.request.body;
+        let max_bytes = self.settings.max_body_bytes.min(output_budget(body.len()));
+        let bytes = grpc::only_message(body, encoding, max_bytes);
+        let bytes = bytes.map_err(invalid)?;
+        let Some(method) = method else { return Ok(Some(Message::Opaque(body))) };
+        let read = rule.context.values().chain([&rule.workspace_id]);
+        let read: Vec<Vec<String>> = read.filter_map(path_in_body).collect();
+        // An unknown field can be a password, which could be guessed from a plain hash.
+        let hash = |bytes: &[u8]| match &self.settings.redaction_key {
+            Some(key) => hex::encode(hmac::sign(key, bytes)),
+            None => sha256_hex(bytes),
+        };
+        let covered = rule.covered(Location::Body, self.settings.redaction_key.as_ref());
+        let is_redacted = |field: &FieldDescriptor| {
+            self.policy.descriptors.as_ref().is_some_and(|all| all.is_redacted(field.full_name()))
+        };
+        let redact = |fields: &[FieldDescriptor], text: String| {
+            if !text.is_empty() && fields.iter().any(is_redacted) {
+                covered.hide(text)
+            } else {
+                Ok(text)
+            }
+        };
+        let decoded =
+            grpc::decode(&method.input(), &bytes, &read, &hash, &redact).map_err(invalid)?;
+        Ok(Some(Message::Decoded(bytes.into_owned(), decoded)))
+    }
+}
+
+fn path_in_body(source: &Source) -> Option<Vec<String>> {
+    source.pointer().filter(|(location, _)| *location == Location::Body).map(|(_, path)| path)
+}
+
+impl Routes {
+    /// The methods and fields that gated or refused routes name, but that the descriptors lack. A
+    /// misspelled method would not be gated, and a misspelled `redact` would show a secret.
+    pub fn missing_from(&self, descriptors: &Descriptors) -> Vec<String> {
+        let mut missing = Vec::new();
+        for route in self.routes.iter().filter(|route| route.is_guarded()) {
+            let path = route.request.path();
+            let service = path.rsplit_once('/').filter(|_| !path.contains('{'));
+            let is_in_service = |known: &str| {
+                let both = known.rsplit_once('/').zip(service);
+                both.is_some_and(|((known, _), (service, _))| is_same(known, service))
+            };
+            match descriptors.methods().find(|(known, _)| is_same(known, path)) {
+                Some((_, method)) => {
+                    let Some(gate) = &route.gate else { continue };
+                    let sources = gate.context.values().chain([&gate.workspace_id]);
+                    let sources = sources.chain(&gate.reason).chain(&gate.ignore);
+                    for source in sources.chain(&gate.redact) {
+                        if path_in_body(source).is_some_and(|path| !method.has_field(&path)) {
+                            missing.push(format!("{source} in the request of {path}"));
+                        }
+                    }
+                }
+                None if descriptors.methods().any(|(known, _)| is_in_service(known)) => {
+                    missing.push(format!("the method {path}"));
+                }
+                None => {}
+            }
+        }
+        missing
+    }
+}

@@ -1,0 +1,402 @@
+//! Decides whether an HTTP request needs an approval, by the routes and tools of the policy.
+//!
+//! Backends disagree about what an unusual request means, so the policy lists what may pass:
+//!
+//! 1. A request must match a route, and a call of an MCP server one of the tools.
+//! 2. An `allow` route matches the path of a gated route only if it has the same fixed segments.
+//! 3. No header or field names a second method or path.
+//! 4. An approval covers all headers that clients do not renew by themselves.
+//! 5. An approval covers the complete body, and approvers see it.
+//!
+//! A request passes three stages, each in its own module: `read`, `matching` and `build`. Like the
+//! core, this crate has no async runtime, no I/O and no clock.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`backend`] | the systems behind proxies, each with its [`Routes`] |
+//! | [`decision`] | what a backend does with a request, and what observe mode waives |
+//! | [`decode`] | decoders for gRPC and GraphQL |
+//! | [`words`] | guesses what an operation does from its wording |
+//!
+//! `approval-policy` reads the routes from the policy file, so the tests that start from such a
+//! file are in its module `route_tests`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use approval_api::names::{Action, BackendName, Namespace};
+use aws_lc_rs::hmac;
+
+use self::{
+    build::source::RequestParts,
+    decode::grpc::Descriptors,
+    matching::{closed::closing_gate, index::RouteIndex},
+    read::{
+        body::{Body, BodyKind},
+        call::Call,
+        form_fields::Field,
+        tool_call::ToolCall,
+    },
+};
+pub use self::{
+    build::{
+        covered::without_hidden_values, gated::GatedRequest, operation::GIVEN_REASON_LABEL,
+        secrets::is_secret_name, source::Source,
+    },
+    decode::graphql::{OperationType, PERSISTED_QUERY_NOT_FOUND},
+    graphql::{GRAPHQL_FIELD, Graphql},
+    grpc::{UNKNOWN_FIELD, UNKNOWN_MESSAGE, UNKNOWN_METHOD},
+    invalid_value::InvalidValue,
+    matching::{
+        closed::{ClosedPath, RefuseRule},
+        template::Template,
+    },
+    read::{
+        field_names::{field_names, header_names, is_name},
+        form_fields::{is_field, pairs},
+        path::{Path, glob_matches},
+        request::{
+            BodySent, HEADER_SEPARATOR, HttpRequest, Transport, changes_request, is_cgi_alias,
+        },
+        stdio::{InvalidLine, StdioMessage},
+        tool_call::{ClientRequest, ELICITATION_KEY_PREFIX},
+    },
+    wait::Wait,
+};
+
+pub mod backend;
+mod build;
+pub mod decision;
+pub mod decode;
+mod graphql;
+mod grpc;
+mod invalid_value;
+mod matching;
+mod read;
+mod wait;
+pub mod words;
+
+/// The context field that holds what the approval is bound to, besides the fields that a
+/// route names.
+pub const REQUEST_FIELD: &str = "request";
+
+/// The configuration that affects how requests are interpreted.
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    /// The longest body that the proxy sends.
+    pub max_body_bytes: usize,
+    /// The HMAC key for hidden values. `None`: nothing can be hidden.
+    pub redaction_key: Option<hmac::Key>,
+    /// The header in which the proxy names the user, in lower case.
+    pub user_header: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Routes {
+    /// In file order. The first match wins, but [fallbacks](Route::is_fallback) come last.
+    pub routes: Vec<Route>,
+    pub tools: Vec<Tool>,
+    /// The paths of the MCP server behind a proxy, as `POST` templates. Empty without tools.
+    pub mcp_paths: Vec<Template>,
+    pub graphql: Option<Graphql>,
+    /// The messages of its gRPC methods, if the backend names them.
+    pub descriptors: Option<Descriptors>,
+    /// Whether a body without a `Content-Type` is JSON.
+    pub assume_json: bool,
+    pub(crate) index: RouteIndex,
+}
+
+/// A kind of request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Route {
+    pub request: Template,
+    /// Without this or `refuse`, its requests are allowed without approval.
+    pub gate: Option<GateRule>,
+    /// Never set together with `gate`.
+    pub refuse: Option<RefuseRule>,
+    /// Whether its requests may open a WebSocket. Never set together with `gate`.
+    pub websocket: bool,
+}
+
+/// A tool of an MCP server, or a top-level field of a GraphQL operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tool {
+    /// Its name, in which `*` matches any string.
+    pub tool: String,
+    /// Without this or `refuse`, its calls are allowed without approval.
+    pub gate: Option<GateRule>,
+    /// Never set together with `gate`.
+    pub refuse: Option<RefuseRule>,
+}
+
+/// How a request becomes an operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GateRule {
+    pub action: Action,
+    /// An approval covers the name, but denials and budgets don't.
+    pub backend: BackendName,
+    pub namespace: Namespace,
+    pub workspace_id: Source,
+    /// Fields for approvers to read.
+    pub context: BTreeMap<String, Source>,
+    /// The fields of `context` that the action declares as numbers.
+    pub numbers: BTreeSet<String>,
+    /// The fields that identify the action's series.
+    pub series_fields: Vec<String>,
+    /// The requester's reason. An approval does not cover it.
+    pub reason: Option<Source>,
+    /// Whether the action requires one.
+    pub require_reason: bool,
+    /// Whether the action has conditions under which it is refused.
+    pub has_refusals: bool,
+    /// The values that an approval does not cover.
+    pub ignore: Vec<Source>,
+    /// The values that an approval covers but that are never shown.
+    pub redact: Vec<Source>,
+    /// The names of fields that are hidden wherever they occur, besides the usual ones.
+    pub secret_fields: Vec<String>,
+    /// Zero for a tool. It does not affect an approval's terms.
+    pub wait: Wait,
+    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
+    pub idempotent: bool,
+    /// Whether it is gated even if its backend is only observed.
+    pub enforce: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Treatment {
+    /// It is allowed.
+    Ungated,
+    /// It needs an approval.
+    Gated(Box<GatedRequest>),
+    /// It is refused.
+    Refused(Refusal),
+}
+
+/// Why a request is refused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// Backends may interpret it in different ways, or it lacks a value.
+    Invalid(String),
+    /// The proxy did not send the complete body.
+    Incomplete(String),
+    /// The policy does not list it.
+    Unlisted(String),
+    /// A route or a tool refuses it, for this reason.
+    ByPolicy(String),
+}
+
+impl Routes {
+    /// Whether there are no routes, tools or GraphQL rules.
+    pub fn is_empty(&self) -> bool {
+        self.routes.is_empty() && self.tools.is_empty() && self.graphql.is_none()
+    }
+
+    /// The rules of the GraphQL endpoint, if there is one.
+    pub fn graphql_rules(&self) -> impl Iterator<Item = &Tool> {
+        self.graphql.iter().flat_map(|graphql| &graphql.rules)
+    }
+
+    /// The rules of the gated routes, tools and GraphQL fields.
+    pub fn gate_rules(&self) -> impl Iterator<Item = &GateRule> {
+        let tools = self.tools.iter().chain(self.graphql_rules()).map(|tool| &tool.gate);
+        self.routes.iter().map(|route| &route.gate).chain(tools).flatten()
+    }
+
+    /// The treatment of a request, and the client's part if it calls a tool.
+    pub fn gating(
+        &self,
+        request: &HttpRequest<'_>,
+        settings: &Settings,
+    ) -> (Treatment, Option<ClientRequest>) {
+        let parsed = self.parse(request, settings);
+        if let Some(judgement) = parsed.graphql() {
+            return (judgement.treatment, None);
+        }
+        let (treatment, _, call) = parsed.gating();
+        (treatment, call.map(|call| call.client))
+    }
+
+    /// Gives the hidden values of a gated request hashes that only this sender gets. Otherwise a
+    /// viewer could guess a short secret by sending requests. A denial still covers all senders.
+    pub fn bind_to_sender(
+        &self,
+        gated: &mut GatedRequest,
+        request: &HttpRequest<'_>,
+        settings: &Settings,
+        sender: &str,
+    ) {
+        let Some(key) = &settings.redaction_key else { return };
+        let derived = hmac::sign(key, format!("sender\0{sender}").as_bytes());
+        let redaction_key = Some(hmac::Key::new(hmac::HMAC_SHA256, derived.as_ref()));
+        let settings = Settings { redaction_key, ..settings.clone() };
+        // The key changes nothing but the hashes, so the request is gated again.
+        if let (Treatment::Gated(own), _) = self.gating(request, &settings) {
+            gated.context = own.context;
+        }
+    }
+
+    pub(crate) fn parse<'a>(
+        &'a self,
+        request: &'a HttpRequest<'a>,
+        settings: &'a Settings,
+    ) -> ParsedRequest<'a> {
+        let mcp = &self.mcp_paths;
+        let path = Path::read(request.path());
+        let body = Body::read(request, settings.max_body_bytes, self.assume_json);
+        let query = pairs(request.query().unwrap_or_default());
+        let destination = request.destination();
+        let routes = self
+            .candidates([&path].into_iter().chain(&destination), query.iter().chain(&body.form));
+        let gated = routes.iter().filter(|route| route.is_guarded());
+        let graphql = self.graphql.iter().flat_map(|graphql| &graphql.mounts);
+        let gates = gated.map(|route| &route.request).chain(mcp).chain(graphql).collect();
+        let is_for_mcp = path.readings().any(|path| mcp.iter().any(|mcp| mcp.matches(path)));
+        ParsedRequest {
+            policy: self,
+            settings,
+            routes,
+            gates,
+            request,
+            path,
+            query,
+            destination,
+            body,
+            is_for_mcp,
+        }
+    }
+}
+
+/// A request, parsed for the rules.
+pub(crate) struct ParsedRequest<'a> {
+    pub(crate) policy: &'a Routes,
+    pub(crate) settings: &'a Settings,
+    /// The routes that a backend may match for the request, in the order in which they are tried.
+    pub(crate) routes: Vec<&'a Route>,
+    /// The gated and refused ones among them, and the paths of MCP and GraphQL.
+    pub(crate) gates: Vec<&'a Template>,
+    pub(crate) request: &'a HttpRequest<'a>,
+    pub(crate) path: Path<'a>,
+    pub(crate) query: Vec<Field>,
+    pub(crate) destination: Option<Path<'a>>,
+    pub(crate) body: Body<'a>,
+    pub(crate) is_for_mcp: bool,
+}
+
+impl ParsedRequest<'_> {
+    /// The treatment, plus the route and the tool call if the request is unambiguous.
+    pub(crate) fn gating(&self) -> (Treatment, Option<&Route>, Option<ToolCall<'_>>) {
+        let checked = match self.request.transport {
+            Transport::Http => self.check(),
+            Transport::McpStdio => self.check_stdio().map(|call| (None, call)),
+        };
+        let (route, call) = match checked {
+            Ok(checked) => checked,
+            Err(refusal) => return (Treatment::Refused(refusal), None, None),
+        };
+        (self.treatment(route, call.as_ref()).unwrap_or_else(Treatment::Refused), route, call)
+    }
+
+    /// Checks that the request is unambiguous. Returns its route and its tool call.
+    fn check(&self) -> Result<(Option<&Route>, Option<ToolCall<'_>>), Refusal> {
+        let route = self.route_unless_mcp()?;
+        self.request.check_headers()?;
+        Ok((route, self.check_body(route, self.check_fields()?)?))
+    }
+
+    /// The transport of an MCP server needs no route.
+    pub(crate) fn route_unless_mcp(&self) -> Result<Option<&Route>, Refusal> {
+        let is_transport = self.is_for_mcp
+            && self.request.is(&["GET", "POST", "DELETE"])
+            && self.path.escaped_segments().next().is_none();
+        match self.route() {
+            Err(refusal @ Refusal::ByPolicy(_)) => Err(refusal),
+            Err(_) if is_transport => Ok(None),
+            route => route.map(Some),
+        }
+    }
+
+    /// Checks the parts of the body that can matter. Returns its tool call.
+    pub(crate) fn check_body(
+        &self,
+        route: Option<&Route>,
+        is_on_gated_path: bool,
+    ) -> Result<Option<ToolCall<'_>>, Refusal> {
+        let Self { policy, request, body, .. } = self;
+        let has_tools = !policy.tools.is_empty();
+        let is_post = request.is(&["POST"]);
+        let is_message = self.is_for_mcp && is_post;
+        // Whether the body can name a method or call a tool. A tool can be called on any path.
+        let is_read = match body.kind {
+            BodyKind::Empty | BodyKind::Other => false,
+            BodyKind::Form | BodyKind::Multipart => is_on_gated_path,
+            BodyKind::Json => is_post && (is_on_gated_path || has_tools),
+            BodyKind::Mixed => true,
+        };
+        let gate = route.and_then(|route| route.gate.as_ref());
+        if gate.is_some() {
+            self.grpc_call()?;
+        }
+        if gate.is_some() || is_message {
+            let is_needed = is_message || gate.is_some_and(GateRule::reads_body);
+            body.check_complete(request.sent, is_needed)?;
+        } else if is_read {
+            let cause = if is_on_gated_path {
+                "a held route, such as a wildcard, also matches its path, and a field such as \
+                 _method could select that route"
+            } else {
+                "its body could name a held route or tool"
+            };
+            body.check_complete(request.sent, false).map_err(|refusal| match refusal {
+                Refusal::Incomplete(why) => {
+                    Refusal::Incomplete(format!("{why}. This request is not held, but {cause}"))
+                }
+                other => other,
+            })?;
+        }
+        let has_gates = policy.index.has_gated_tools;
+        // Approvers would see invalid JSON with its secrets. A compressed body is only hashed.
+        let is_shown_json = gate.is_some()
+            && body.kind == BodyKind::Json
+            && request.header("content-encoding").is_none();
+        let call = match body.error {
+            Some(why) if (is_read || is_shown_json) && !is_message => Err(why.to_owned()),
+            _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
+        };
+        call.map_err(|why| Refusal::Invalid(format!("the body {why}")))
+    }
+
+    /// Holds the request if its route or its tool is gated.
+    fn treatment(
+        &self,
+        route: Option<&Route>,
+        call: Option<&ToolCall<'_>>,
+    ) -> Result<Treatment, Refusal> {
+        let gate = route.and_then(|route| Some((route.gate.as_ref()?, &route.request)));
+        let tool = call.map(|call| self.tool(&call.name)).transpose()?;
+        let two = "the request matches two different operations";
+        let (rule, template, call) = match (gate, tool.and_then(|tool| tool.gate.as_ref())) {
+            (None, None) => return Ok(Treatment::Ungated),
+            (Some((rule, template)), None) => (rule, Some(template), None),
+            (None, Some(rule)) => (rule, None, call.map(Call::of_tool)),
+            (Some(_), Some(_)) => return Err(Refusal::Invalid(two.to_owned())),
+        };
+        let fields_in = |path| template.map(|template| template.fields(path)).unwrap_or_default();
+        let fields = fields_in(&self.path);
+        let resolved = self.path.other_readings.last().map(fields_in);
+        let message = if template.is_some() { self.grpc_message(rule)? } else { None };
+        let decoded = message.as_ref().map(grpc::Message::body);
+        let body = decoded.as_ref().unwrap_or(&self.body);
+        let call = call.as_ref();
+        let parts = RequestParts::new(self.request, &fields, body, call);
+        let rival = template.and_then(|template| self.rival_gate(template));
+        let operation = rule.operation(&parts, resolved.as_deref(), rival, call, self.settings);
+        Ok(Treatment::Gated(Box::new(operation.map_err(Refusal::Invalid)?)))
+    }
+
+    /// Another gated route that a backend may match for this path. It would close the path to an
+    /// `allow` route with this template, so it must close it to a case, too.
+    fn rival_gate(&self, template: &Template) -> Option<&Template> {
+        let plain = self.path.with_plain_slashes(|at| template.has_slashes(at));
+        plain.iter().chain([&self.path]).find_map(|path| closing_gate(&self.gates, template, path))
+    }
+}

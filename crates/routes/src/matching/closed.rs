@@ -1,0 +1,209 @@
+//! Gated routes close their paths to wildcards, because many frameworks run one handler for all
+//! methods. Refused routes also close them to gated routes, so that nobody is asked about another
+//! path variant. This module finds the closed paths, and the routes that would open them.
+
+use approval_api::names::Text;
+
+use crate::{GateRule, ParsedRequest, Refusal, Route, Routes, Template, Tool, read::path::Path};
+
+/// `refuse = "why"` on a route or a tool.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RefuseRule {
+    /// For the sender to read. Never blank.
+    pub reason: Text,
+    /// Whether it applies even if its backend is only observed.
+    pub enforce: bool,
+}
+
+impl RefuseRule {
+    pub(crate) fn refusal(&self) -> Refusal {
+        Refusal::ByPolicy(self.reason.to_string())
+    }
+}
+
+impl Route {
+    /// Whether it is gated or refused.
+    pub fn is_guarded(&self) -> bool {
+        self.gate.is_some() || self.refuse.is_some()
+    }
+
+    /// The refusal of a request that does not match this route, but may reach its handler.
+    fn indirect_refusal(&self) -> Option<Refusal> {
+        let reason = &self.refuse.as_ref()?.reason;
+        let request = &self.request;
+        Some(Refusal::ByPolicy(format!("{reason} (some backends treat it as {request})")))
+    }
+
+    /// Whether this route is refused, and closes a path to another route that matches it.
+    fn closes(&self, other: &Template, path: &Path<'_>) -> bool {
+        let refused = &self.request;
+        // A wildcard can repeat the literal segments without being meant for this path.
+        let is_wider_write = other.is_wildcard() && !other.is_for("GET") && !refused.is_wildcard();
+        self.refuse.is_some()
+            && may_share_handler(refused, &other.method)
+            && (refused.is_hidden_from(other, path) || is_wider_write && refused.is_in(path))
+    }
+}
+
+impl Tool {
+    /// Whether it is gated or refused.
+    pub fn is_guarded(&self) -> bool {
+        self.gate.is_some() || self.refuse.is_some()
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// The refusal that closes a path to a route that matches it.
+    pub(crate) fn closing_refusal(&self, route: &Route, path: &Path<'_>) -> Option<Refusal> {
+        self.routes.iter().find(|one| one.closes(&route.request, path))?.indirect_refusal()
+    }
+
+    /// Refuses a lookalike of an earlier gated route, such as `/purge.json` for `/purge`. Under
+    /// `held`, it would escape that route's quorum, stops and denials. An action with refusals also
+    /// closes the other methods.
+    pub(crate) fn check_evades_no_gate(
+        &self,
+        held: &Route,
+        path: &Path<'_>,
+    ) -> Result<(), Refusal> {
+        let position = self.routes.iter().position(|route| route.request == held.request);
+        let evaded = self.routes.iter().enumerate().find(|(at, route)| {
+            // Such a route would get the usual form of the path.
+            let has_precedence = position.is_none_or(|position| *at < position)
+                && route.request.is_for(self.request.method)
+                && route.request.may_overlap(&held.request);
+            let closes =
+                |gate: &GateRule| has_precedence || gate.has_refusals && held.request.is_wildcard();
+            route.gate.as_ref().is_some_and(closes)
+                && route.request != held.request
+                && closing_gate(&[&route.request], &held.request, path).is_some()
+        });
+        let Some((_, Route { request, .. })) = evaded else { return Ok(()) };
+        Err(Refusal::Unlisted(format!(
+            "the policy does not list {} {}: some backends treat it as {request}",
+            self.request.method, path.written
+        )))
+    }
+
+    /// The refusal of a path that matches no route, but is a variant of a refused one.
+    pub(crate) fn lookalike_refusal(&self, path: &Path<'_>) -> Option<Refusal> {
+        let mut refused = self.routes.iter().filter(|route| route.refuse.is_some());
+        refused
+            .find(|route| route.request.is_for(self.request.method) && route.request.is_in(path))?
+            .indirect_refusal()
+    }
+}
+
+/// Requests that a wildcard would allow if their path were not that of a gated route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClosedPath<'a> {
+    pub gated: &'a Template,
+    pub wildcard: &'a Template,
+    /// An `allow` route that opens the path if it is added at the end of the policy.
+    pub opener: Template,
+}
+
+impl Routes {
+    /// The methods that each gated or refused route closes on its own path, in the file's order.
+    pub fn closed_paths(&self) -> Vec<ClosedPath<'_>> {
+        let gated = self.routes.iter().filter(|route| route.is_guarded());
+        let gates: Vec<&Template> = gated.map(|route| &route.request).collect();
+        let mut closed: Vec<ClosedPath<'_>> = Vec::new();
+        for &gated in &gates {
+            // The names of the fields stand in for their values.
+            let path = Path::read(gated.path());
+            let matching: Vec<&Route> =
+                self.routes.iter().filter(|route| route.request.matches(&path)).collect();
+            let applies = |route: &Route| {
+                let is_closed = self.routes.iter().any(|one| one.closes(&route.request, &path))
+                    || route.gate.is_none()
+                        && closing_gate(&gates, &route.request, &path).is_some();
+                route.refuse.is_some() || !is_closed
+            };
+            for Route { request: wildcard, .. } in &matching {
+                let method = &wildcard.method;
+                if matching.iter().any(|route| route.request.is_for(method) && applies(route)) {
+                    continue;
+                }
+                let opener = self.opener(&gates, method, &path);
+                let is_new =
+                    |opener: &Template| !closed.iter().any(|one| one.opener.covers(opener));
+                closed.extend(opener.filter(is_new).map(|opener| ClosedPath {
+                    gated,
+                    wildcard,
+                    opener,
+                }));
+            }
+        }
+        closed
+    }
+
+    /// An `allow` route that would open a closed path, and that the policy accepts at its end.
+    pub(crate) fn opener(
+        &self,
+        gates: &[&Template],
+        method: &str,
+        path: &Path<'_>,
+    ) -> Option<Template> {
+        let method = method.to_ascii_uppercase();
+        let method = if method == "HEAD" { "GET" } else { &method };
+        let of_gates = gates.iter().filter(|gate| gate.matches(path));
+        let paths = of_gates.map(|gate| gate.path().to_owned()).chain(literal_template(path));
+        let templates =
+            paths.filter_map(|path| Template::try_from(format!("{method} {path}")).ok());
+        let allows = |template: &Template, path: &Path<'_>| {
+            template.matches(path)
+                && template.takes_escapes_of(path)
+                && closing_gate(gates, template, path).is_none()
+        };
+        templates.filter(|template| !self.shadows(template)).find(|template| {
+            path.readings().all(|path| {
+                let plain = path.with_plain_slashes(|at| template.has_slashes(at));
+                plain.iter().chain([path]).all(|path| allows(template, path))
+            })
+        })
+    }
+
+    /// Whether no request would reach a route that is added at the end.
+    pub fn shadows(&self, later: &Template) -> bool {
+        let mut earlier =
+            self.routes.iter().filter(|one| !one.is_fallback() || later.is_catch_all());
+        earlier.any(|route| {
+            if route.is_guarded() {
+                route.request.includes(later)
+            } else {
+                route.request.covers(later)
+            }
+        })
+    }
+}
+
+/// The gated route that closes a path to an `allow` route that matches it.
+pub(crate) fn closing_gate<'a>(
+    gates: &[&'a Template],
+    route: &Template,
+    path: &Path<'_>,
+) -> Option<&'a Template> {
+    let mut gates = gates.iter().copied();
+    gates.find(|gate| may_share_handler(gate, &route.method) && gate.is_hidden_from(route, path))
+}
+
+/// Whether a backend may run the handler of a gated route for a method. Frameworks often run one
+/// handler for GET and POST, and seldom one for GET and DELETE.
+pub(crate) fn may_share_handler(gate: &Template, method: &str) -> bool {
+    let is_read = ["GET", "HEAD"].iter().any(|read| read.eq_ignore_ascii_case(method));
+    !is_read || gate.is_for("GET") || gate.is_for("POST")
+}
+
+/// A template for one path, with a field for each segment that a template cannot express.
+fn literal_template(path: &Path<'_>) -> Option<String> {
+    let segments = path.segments.as_ref()?.iter().zip(1..).map(|(segment, number)| {
+        let is_literal = |c: char| c.is_ascii_graphic() && !"/%#*{}\"".contains(c);
+        if segment.chars().all(is_literal) {
+            format!("/{segment}")
+        } else {
+            format!("/{{+segment{number}}}")
+        }
+    });
+    Some(segments.collect())
+}

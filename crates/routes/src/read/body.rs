@@ -1,0 +1,316 @@
+//! A request's body, as far as the policy needs it.
+
+use approval_api::json;
+use serde_json::value::RawValue;
+
+use super::{
+    form_fields::{Field, pairs},
+    multipart::Multipart,
+};
+use crate::{BodySent, HttpRequest, Refusal};
+
+/// The kind of a body, according to its content type.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BodyKind {
+    Empty,
+    Json,
+    /// `application/x-www-form-urlencoded`, or a `POST` without a type, which Rack reads as a form.
+    Form,
+    Multipart,
+    /// A type in which no backend looks for fields, such as an image.
+    Other,
+    /// The content type names two kinds, so backends disagree about it.
+    Mixed,
+}
+
+#[derive(Debug)]
+pub(crate) struct Body<'a> {
+    pub(crate) kind: BodyKind,
+    pub(crate) bytes: &'a [u8],
+    /// The body if it is valid JSON, regardless of its content type.
+    pub(crate) json: Option<&'a RawValue>,
+    /// The fields of a form.
+    pub(crate) form: Vec<Field>,
+    pub(crate) multipart: Option<Multipart<'a>>,
+    /// Whether we have the complete body.
+    is_complete: bool,
+    /// The proxy's limit in bytes, if the body has reached it.
+    reached_limit: Option<usize>,
+    /// Set if the body is ambiguous: why backends may find different fields in it.
+    pub(crate) error: Option<&'static str>,
+    /// The parts of a gRPC message that approvers see only as a hash.
+    pub(crate) unknown: Vec<String>,
+}
+
+impl<'a> Body<'a> {
+    /// `max_bytes` is the maximum body size that the proxy forwards. With `assume_json`, a body
+    /// without a type is JSON.
+    pub(crate) fn read(request: &HttpRequest<'a>, max_bytes: usize, assume_json: bool) -> Self {
+        let bytes = request.body;
+        let is_partial = request.says_partial();
+        let has_length = !is_partial && request.has_length();
+        let reads = ["GET", "HEAD", "OPTIONS"].contains(&request.method);
+        let is_grpc_json = |text: &str| text.contains("application/grpc") && text.contains("json");
+        let (kind, is_usual) = match request.header("content-type").map(str::to_ascii_lowercase) {
+            _ if bytes.is_empty() && has_length => (BodyKind::Empty, true),
+            // Otherwise no page on a gated path could be read behind a proxy that sends no bodies.
+            None if bytes.is_empty() && reads => (BodyKind::Empty, true),
+            // A gRPC message begins with 0 or 1. Some backends parse any `+json` as JSON.
+            Some(text) if is_grpc_json(&text) && bytes.first() > Some(&1) => {
+                (BodyKind::Mixed, false)
+            }
+            Some(text) if !text.trim().is_empty() => kind(&text),
+            Some(_) | None if assume_json => (BodyKind::Json, true),
+            Some(_) | None if request.is(&["POST"]) => (BodyKind::Form, true),
+            // S3 clients upload objects without a type.
+            Some(_) | None => (BodyKind::Other, true),
+        };
+        let encoding = request.header("content-encoding").unwrap_or("identity");
+        let is_usual = is_usual && encoding.trim().eq_ignore_ascii_case("identity");
+        let has_brackets = matches!(bytes.trim_ascii_start(), [b'{' | b'[', ..]);
+        let read = (kind == BodyKind::Json || has_brackets).then(|| json::written(bytes));
+        let content_type = request.header("content-type").filter(|_| kind == BodyKind::Multipart);
+        let multipart = content_type.and_then(|content_type| Multipart::parse(content_type, bytes));
+        let form = match kind {
+            BodyKind::Form => Some(pairs(&String::from_utf8_lossy(bytes))),
+            BodyKind::Multipart => multipart.as_ref().map(fields),
+            BodyKind::Empty | BodyKind::Json | BodyKind::Other | BodyKind::Mixed => {
+                Some(Vec::new())
+            }
+        };
+        let error = match (kind, &read) {
+            (BodyKind::Empty | BodyKind::Other, _) => None,
+            (BodyKind::Mixed, _) => Some("has a Content-Type with two media types"),
+            (BodyKind::Form | BodyKind::Multipart, Some(_)) => {
+                Some("looks like JSON, but is a form")
+            }
+            (BodyKind::Multipart, None) if form.is_none() => {
+                Some("is a malformed or ambiguous multipart form")
+            }
+            (_, None | Some(Ok(_))) if is_usual && form.is_some() => None,
+            (_, Some(Err(error))) if is_usual && error.is_data() => {
+                Some("has a duplicate field, or is nested more than 32 levels deep")
+            }
+            _ => Some("is ambiguous: send it uncompressed, in UTF-8 and with a Content-Type"),
+        };
+        let json = read.and_then(Result::ok).filter(|_| is_usual && kind != BodyKind::Mixed);
+        // A body shorter than the proxy's limit was not truncated.
+        let has_end = has_brackets && json.is_some() && bytes.len() < max_bytes && !is_partial;
+        let is_complete = has_length || has_end && request.header("content-length").is_none();
+        let form = form.unwrap_or_else(|| possible_values(bytes));
+        let length = request.header("content-length").and_then(|text| text.parse::<usize>().ok());
+        let reached_limit = (length.unwrap_or(bytes.len()) >= max_bytes).then_some(max_bytes);
+        Self {
+            kind,
+            bytes,
+            json,
+            form,
+            multipart,
+            is_complete,
+            reached_limit,
+            error,
+            unknown: Vec::new(),
+        }
+    }
+
+    /// A complete body in another format, and its JSON if it could be decoded.
+    pub(crate) fn decoded(
+        bytes: &'a [u8],
+        json: Option<&'a RawValue>,
+        unknown: Vec<String>,
+    ) -> Self {
+        let kind = if json.is_some() { BodyKind::Json } else { BodyKind::Other };
+        Self {
+            kind,
+            bytes,
+            json,
+            form: Vec::new(),
+            multipart: None,
+            is_complete: true,
+            reached_limit: None,
+            error: None,
+            unknown,
+        }
+    }
+
+    /// Refuses a partial body. With `is_needed`, also refuses a body that the proxy has dropped.
+    pub(crate) fn check_complete(&self, sent: BodySent, is_needed: bool) -> Result<(), Refusal> {
+        let why = match sent {
+            BodySent::NoBody | BodySent::HeadersOnly if is_needed => {
+                "the policy reads the body, but the proxy did not send it: Envoy and Traefik can"
+            }
+            BodySent::HeadersOnly => {
+                "the proxy must send the body, as Envoy and Traefik can, or drop it and set X-No-Body"
+            }
+            _ if self.is_complete => return Ok(()),
+            _ => {
+                if let Some(limit) = self.reached_limit {
+                    return Err(Refusal::Incomplete(format!(
+                        "the authority needs the complete body, but reads at most {limit} bytes \
+                         (proxy.max_body_bytes)"
+                    )));
+                }
+                "the authority needs the complete body, but it is truncated or has no \
+                 Content-Length"
+            }
+        };
+        Err(Refusal::Incomplete(why.to_owned()))
+    }
+
+    /// The JSON fields, regardless of the body's content type.
+    pub(crate) fn members(&self) -> Vec<Field> {
+        let text = |value: &RawValue| json::text(value).unwrap_or_else(|| value.get().to_owned());
+        let members = self.json.and_then(json::members).unwrap_or_default();
+        members.into_iter().map(|(name, value)| (name, text(value))).collect()
+    }
+}
+
+/// Each name of each part, with the first line of its value.
+fn fields(form: &Multipart<'_>) -> Vec<Field> {
+    let mut fields = Vec::new();
+    for part in &form.parts {
+        let line = part.value.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
+        for name in [&part.name].into_iter().chain(&part.aliases) {
+            fields.push((name.to_ascii_lowercase(), String::from_utf8_lossy(line).into_owned()));
+        }
+    }
+    fields
+}
+
+/// The lines that a lenient backend may take for values in a malformed multipart form. One could be
+/// the path of a gated route.
+fn possible_values(bytes: &[u8]) -> Vec<Field> {
+    let text = String::from_utf8_lossy(bytes);
+    let lines = text.lines().zip(text.lines().skip(1));
+    let values = lines.filter(|(previous, line)| previous.is_empty() && line.contains('/'));
+    values.map(|(_, line)| (String::new(), line.to_owned())).collect()
+}
+
+/// ASCII-compatible charsets. In others, such as UTF-7, a string can hide a name.
+const ASCII_CHARSETS: [&str; 5] = ["utf-8", "utf8", "us-ascii", "iso-8859-1", "windows-1252"];
+
+/// The kind of a lower-case content type, and whether all backends interpret it the same way. Some
+/// look for a word anywhere in it.
+fn kind(content_type: &str) -> (BodyKind, bool) {
+    let has = |word: &str| content_type.contains(word);
+    // The bare letters `json` can appear in a random boundary, and in `application/grpc+json`.
+    let needs_slash = content_type.starts_with("multipart/") || has("application/grpc");
+    let json = if needs_slash { "/json" } else { "json" };
+    let kinds = ["application/grpc", "multipart", "urlencoded", json];
+    let kind = match content_type.trim() {
+        _ if kinds.into_iter().filter(|word| has(word)).count() > 1 => BodyKind::Mixed,
+        text if text.starts_with("application/grpc") => BodyKind::Other,
+        _ if has("multipart") => BodyKind::Multipart,
+        _ if has("json") => BodyKind::Json,
+        _ if has("form") => BodyKind::Form,
+        _ => BodyKind::Other,
+    };
+    let mut parts = content_type.split(';').map(str::trim);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/+-._".contains(c);
+    let is_usual = |parameter: &str| match parameter.strip_prefix("charset=") {
+        Some(charset) => ASCII_CHARSETS.contains(&charset.trim_matches('"')),
+        None => !parameter.contains("charset"),
+    };
+    (kind, parts.next().is_some_and(|media| media.chars().all(is_plain)) && parts.all(is_usual))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MAX_BODY_BYTES: usize = 40;
+
+    fn read<'a>(headers: &'a [(&'a str, &'a str)], body: &'a str) -> Body<'a> {
+        let body = body.as_bytes();
+        let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
+        Body::read(&request, MAX_BODY_BYTES, false)
+    }
+
+    #[test]
+    fn content_type_is_recognised_in_its_usual_forms() {
+        for (content_type, expected, is_usual) in [
+            ("APPLICATION/JSON ; charset=\"UTF-8\"", BodyKind::Json, true),
+            ("application/vnd.api+json; profile=x", BodyKind::Json, true),
+            ("application/x-www-form-urlencoded", BodyKind::Form, true),
+            ("application/grpc-web+json", BodyKind::Other, true),
+            ("multipart/related; boundary=x", BodyKind::Multipart, true),
+            ("text/plain", BodyKind::Other, true),
+            ("application/json; charset=utf-7", BodyKind::Json, false),
+            ("application/json; charset='utf-8'", BodyKind::Json, false),
+            ("application/json; charset*=utf-8''utf-7", BodyKind::Json, false),
+            ("text/plain, application/json", BodyKind::Json, false),
+            ("application/x-www-form-urlencoded x", BodyKind::Form, false),
+        ] {
+            let found = kind(&content_type.to_ascii_lowercase());
+            assert_eq!(found, (expected, is_usual), "{content_type}");
+        }
+        let empty = [("content-type", "application/json"), ("content-length", "0")];
+        assert_eq!(read(&empty, "").kind, BodyKind::Empty);
+        assert_eq!(read(&[("content-type", "APPLICATION/JSON")], "{}").kind, BodyKind::Json);
+    }
+
+    #[test]
+    fn fields_are_found_in_json_forms_and_multipart() {
+        let names = |headers: &[(&str, &str)], body: &str| {
+            let body = read(headers, body);
+            let fields = body.members().into_iter().chain(body.form);
+            fields.map(|(name, value)| format!("{name}={value}|")).collect::<String>()
+        };
+        assert_eq!(names(&[], r#"{"a":"&b=1&"}"#), r#"a=&b=1&|{"a":"=|b=1|"}=|"#);
+        let form = "--x\r\nContent-Disposition: form-data; name=\"a b\"; filename=\"c\"\r\n\r\n1\r\n2\r\n--x--";
+        let multipart = [("content-type", "multipart/form-data; boundary=x")];
+        assert_eq!(names(&multipart, form), "a b=1|c=1|");
+        assert_eq!(names(&[("content-type", "text/plain")], "a=1"), "");
+    }
+
+    #[test]
+    fn ambiguous_body_is_an_error() {
+        for (content_type, body, is_error) in [
+            ("application/json", r#"{"a":1,"a":2}"#, true),
+            ("application/json", "{'a':1}", true),
+            ("application/json; charset=utf-7", "{}", true),
+            ("application/x-www-form-urlencoded", "{}", true),
+            ("text/plain", r#"{"a":1,"a":2}"#, false),
+        ] {
+            let headers = [("content-type", content_type)];
+            assert_eq!(read(&headers, body).error.is_some(), is_error, "{content_type} {body}");
+        }
+        let gzip = [("content-type", "application/json"), ("content-encoding", "gzip")];
+        assert!(read(&gzip, "{}").error.is_some());
+    }
+
+    #[test]
+    fn body_is_complete_if_its_length_or_closing_bracket_proves_it() {
+        let grpc = ("content-type", "application/grpc");
+        let partial = "x-envoy-auth-partial-body";
+        let long = format!("[{}]", " ".repeat(MAX_BODY_BYTES - 2));
+        for (headers, body, expected) in [
+            (&[][..], "", true),
+            (&[("content-length", "2")], "ab", true),
+            (&[("content-length", "3")], "ab", false),
+            (&[("content-length", "x")], "ab", false),
+            (&[("content-length", "2"), (partial, "true")], "ab", false),
+            (&[(partial, "false")], "ab", false),
+            (&[("transfer-encoding", "chunked")], "", false),
+            (&[("content-type", "text/plain")], "", false),
+            (&[("content-type", "text/plain"), ("content-length", "0")], "", true),
+            (&[grpc], "\0\0\0\0\x02ab", true),
+            (&[grpc], "\0\0\0\0\x03ab", false),
+            (&[grpc], "\0\0", false),
+            (&[("content-type", "application/json")], r#"{"a":1} "#, true),
+            (&[("content-type", "application/json")], r#"{"a":1}{"#, false),
+            (&[("content-type", "application/json")], "1", false),
+            (&[("content-type", "application/json")], &long, false),
+            (&[(partial, "true")], "{}", false),
+            (&[("content-length", "3")], "{}", false),
+        ] {
+            let body = body.as_bytes();
+            let request = HttpRequest { method: "POST", headers, body, ..HttpRequest::default() };
+            assert_eq!(
+                Body::read(&request, MAX_BODY_BYTES, false).is_complete,
+                expected,
+                "{headers:?} {body:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! The lines that an MCP client writes to a server's standard input.
+
+use approval_api::json;
+use serde_json::{Value, value::RawValue};
+
+use super::tool_call::ToolCall;
+use crate::{HttpRequest, ParsedRequest, Refusal, Transport};
+
+/// Why a line cannot be forwarded. The message completes the sentence "the line ...".
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct InvalidLine(String);
+
+/// A line from an MCP client, classified without the policy.
+#[derive(Debug)]
+pub enum StdioMessage<'a> {
+    /// The policy's tools decide.
+    ToolCall { id: Value, name: String, arguments: Option<&'a RawValue> },
+    /// A response to the server that could determine what a tool does. It is allowed only if the
+    /// policy gates no tool.
+    Answer,
+    /// It is allowed under every policy.
+    Other,
+}
+
+impl<'a> StdioMessage<'a> {
+    /// Classifies a line, without its line feed.
+    ///
+    /// # Errors
+    ///
+    /// If the line is not one unambiguous JSON-RPC message.
+    pub fn classify(line: &'a [u8]) -> Result<Self, InvalidLine> {
+        let message = Some(one_message(line).map_err(InvalidLine)?);
+        let call = ToolCall::find(message, true, false).map_err(InvalidLine)?;
+        let if_gated = ToolCall::find(message, true, true);
+        match (call, if_gated) {
+            (Some(ToolCall { client, name, arguments, .. }), _) => {
+                Ok(Self::ToolCall { id: client.id, name, arguments })
+            }
+            (None, Err(_)) => Ok(Self::Answer),
+            (None, Ok(_)) => Ok(Self::Other),
+        }
+    }
+}
+
+/// The JSON of a line, if every server reads it as one message.
+fn one_message(line: &[u8]) -> Result<&RawValue, String> {
+    // JSON allows both as white space, and servers end a line at either.
+    if line.strip_suffix(b"\r").unwrap_or(line).iter().any(|byte| b"\r\n".contains(byte)) {
+        return Err("must not contain a line break".to_owned());
+    }
+    json::written(line).map_err(|error| format!("must be exactly one JSON-RPC message: {error}"))
+}
+
+impl<'a> HttpRequest<'a> {
+    /// The request for a line of an MCP client.
+    pub fn stdio(line: &'a [u8]) -> Self {
+        let headers = &[("content-type", "application/json")];
+        Self { headers, body: line, transport: Transport::McpStdio, ..Self::default() }
+    }
+}
+
+impl ParsedRequest<'_> {
+    /// Checks that the line is unambiguous. Returns its tool call.
+    pub(crate) fn check_stdio(&self) -> Result<Option<ToolCall<'_>>, Refusal> {
+        let invalid = |why| Refusal::Invalid(format!("the line {why}"));
+        let message = one_message(self.request.body).map_err(invalid)?;
+        self.body.check_complete(self.request.sent, true)?;
+        let has_gates = self.policy.index.has_gated_tools;
+        let mut call = ToolCall::find(Some(message), true, has_gates).map_err(invalid)?;
+        if let Some(call) = &mut call {
+            // The call waits for the decision instead.
+            call.client.shows_pages = false;
+        }
+        Ok(call)
+    }
+}

@@ -1,0 +1,340 @@
+//! Recognises calls of MCP tools.
+
+use std::collections::BTreeMap;
+
+use approval_api::json;
+use serde::Deserialize;
+use serde_json::{Map, Value, value::RawValue};
+use uuid::Uuid;
+
+use super::{form_fields::member, path::is_same};
+use crate::build::tool_meta::BoundMeta;
+
+/// The fields of a JSON-RPC request. An approval would not cover any others.
+const JSON_RPC_FIELDS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
+
+/// The parameter with a client's responses to what it was asked before.
+const INPUT_RESPONSES_PARAM: &str = "inputResponses";
+
+/// The metadata with a client's capabilities.
+const CAPABILITIES_META_KEY: &str = "io.modelcontextprotocol/clientCapabilities";
+
+/// The capability to show pages to the user: elicitation in URL mode (MCP 2026-07-28).
+const URL_ELICITATION_POINTER: &str = "/elicitation/url";
+
+/// The prefix of the elicitation key that asks a client to show an approval's page. The approval's
+/// id follows.
+pub const ELICITATION_KEY_PREFIX: &str = "approval-";
+
+/// The fields of a message.
+type Message<'a> = BTreeMap<String, &'a RawValue>;
+
+/// The parts of an MCP client's tool call that the response depends on.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClientRequest {
+    pub id: Value,
+    /// Whether the client can show a page to its user and then retry the call.
+    pub shows_pages: bool,
+    /// The approval whose page the client showed before retrying the call.
+    pub shown: Option<Uuid>,
+}
+
+/// A JSON-RPC request that calls a tool.
+#[derive(Debug)]
+pub(crate) struct ToolCall<'a> {
+    /// The client's part.
+    pub(crate) client: ClientRequest,
+    pub(crate) name: String,
+    pub(crate) arguments: Option<&'a RawValue>,
+    /// The other parameters in compact form. Without metadata that differs in each attempt, and
+    /// without the client's response to our own request to show a page.
+    pub(crate) others: BTreeMap<String, String>,
+    /// The names of the parameters that prevent a case from allowing the call.
+    pub(crate) unnamed: Vec<String>,
+}
+
+impl<'a> ToolCall<'a> {
+    /// Finds the call in a body. `is_for_mcp`: the body must be exactly one JSON-RPC message.
+    /// `has_gates`: some tools are gated.
+    pub(crate) fn find(
+        body: Option<&'a RawValue>,
+        is_for_mcp: bool,
+        has_gates: bool,
+    ) -> Result<Option<Self>, String> {
+        let Some(message) = body.and_then(json::members) else {
+            let batch = body.and_then(json::items).unwrap_or_default();
+            let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
+            return if is_for_mcp {
+                Err("must be exactly one JSON-RPC message".to_owned())
+            } else if batch.into_iter().filter_map(json::members).any(matters) {
+                Err("must not contain a tool call or a response in a batch".to_owned())
+            } else {
+                Ok(None)
+            };
+        };
+        if is_for_mcp && !is_json_rpc(&message) {
+            return Err("must be a JSON-RPC 2.0 message".to_owned());
+        }
+        if has_gates && chooses(&message) {
+            return Err(
+                "must not be a response to the server, which could change what a tool does"
+                    .to_owned(),
+            );
+        }
+        if !calls_tool(&message) {
+            return Ok(None);
+        }
+        if message.keys().any(|name| !JSON_RPC_FIELDS.contains(&&**name)) {
+            return Err("must have only JSON-RPC fields in a tool call".to_owned());
+        }
+        let mut params = message.get("params").and_then(|params| json::members(params));
+        let params = params.as_mut().ok_or("must have an object in params")?;
+        let name = member(params, "name")?.and_then(json::text);
+        let name = name.ok_or("must name the tool that it calls")?;
+        let arguments = member(params, "arguments")?;
+        let meta = params.get("_meta").and_then(|meta| json::members(meta)).unwrap_or_default();
+        let capabilities =
+            meta.get(CAPABILITIES_META_KEY).and_then(|all| serde_json::from_str(all.get()).ok());
+        let capabilities: Value = capabilities.unwrap_or_default();
+        params.retain(|name, _| !["name", "arguments", "_meta"].contains(&&**name));
+        let shown = params.get(INPUT_RESPONSES_PARAM).and_then(|responses| shown_page(responses));
+        if shown.is_some() {
+            params.remove(INPUT_RESPONSES_PARAM);
+        }
+        // The server may be asking its own questions. Ours would replace them.
+        let shows_pages = params.is_empty()
+            && capabilities.pointer(URL_ELICITATION_POINTER).is_some_and(Value::is_object);
+        let compact = |(name, value): (&String, &&RawValue)| (name.clone(), json::compact(value));
+        let mut others: BTreeMap<String, String> = params.iter().map(compact).collect();
+        let mut unnamed: Vec<String> = others.keys().cloned().collect();
+        if let Some(meta) = BoundMeta::of(meta) {
+            unnamed.extend((!meta.is_conversation).then(|| "_meta".to_owned()));
+            others.insert("_meta".to_owned(), meta.json);
+        }
+        let id = message.get("id").and_then(|id| serde_json::from_str(id.get()).ok());
+        match id {
+            Some(id @ (Value::String(_) | Value::Number(_))) => {
+                let client = ClientRequest { id, shows_pages, shown };
+                Ok(Some(Self { client, name, arguments, others, unnamed }))
+            }
+            Some(_) | None => Err("must have an id in a tool call".to_owned()),
+        }
+    }
+}
+
+/// The approval whose page was shown, if that is the client's only response.
+fn shown_page(responses: &RawValue) -> Option<Uuid> {
+    let responses = json::members(responses).filter(|all| all.len() == 1)?;
+    let (name, response) = responses.into_iter().next()?;
+    let response: ElicitationResponse = serde_json::from_str(response.get()).ok()?;
+    let is_empty = response.content.is_none_or(|content| content.is_empty());
+    name.strip_prefix(ELICITATION_KEY_PREFIX).filter(|_| is_empty)?.parse().ok()
+}
+
+/// The response of a client that was asked to show a page.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ElicitationResponse {
+    action: ElicitationAction,
+    content: Option<Map<String, Value>>,
+}
+
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum ElicitationAction {
+    Accept,
+    Decline,
+    Cancel,
+}
+
+fn is_json_rpc(message: &Message<'_>) -> bool {
+    message.get("jsonrpc").and_then(|version| json::text(version)).is_some_and(|text| text == "2.0")
+}
+
+/// Whether a message answers a question that a server asks in the middle of a call (MCP 2025-06-18
+/// and older), other than with "no" or a list of roots. It does not say which tool asks.
+fn chooses(message: &Message<'_>) -> bool {
+    let mut answers = message.iter().filter(|(name, _)| is_same(name, "result"));
+    let is_empty_or_no = |answer: &RawValue| {
+        let says_no =
+            serde_json::from_str(answer.get()).is_ok_and(|answer: ElicitationResponse| {
+                answer.action != ElicitationAction::Accept
+                    && answer.content.is_none_or(|all| all.is_empty())
+            });
+        says_no || json::compact(answer) == "{}"
+    };
+    // A server may accept a response without `jsonrpc`. An MCP response has an id, and its result
+    // is an object.
+    let has_id = message.keys().any(|name| is_same(name, "id"));
+    let is_answer =
+        |answer: &RawValue| is_json_rpc(message) || has_id && json::members(answer).is_some();
+    answers.any(|(name, answer)| {
+        is_answer(answer) && !is_empty_or_no(answer) && !(name == "result" && lists_roots(answer))
+    })
+}
+
+/// Whether a result is the answer to `roots/list`, and nothing more. A server cannot mistake it for
+/// the answer to another question.
+fn lists_roots(result: &RawValue) -> bool {
+    let is_root = |root: Message<'_>| {
+        let is_known = |name: &str| ["uri", "name"].contains(&name);
+        root.contains_key("uri")
+            && root.iter().all(|(name, value)| is_known(name) && json::text(value).is_some())
+    };
+    let members = json::members(result).filter(|members| members.len() == 1);
+    let roots = members.and_then(|members| json::items(members.get("roots")?));
+    roots
+        .is_some_and(|roots| roots.into_iter().all(|root| json::members(root).is_some_and(is_root)))
+}
+
+/// Whether any field that a server may read as the method names a tool call.
+fn calls_tool(message: &Message<'_>) -> bool {
+    let mut methods = message.iter().filter(|(name, _)| is_same(name, "method"));
+    methods
+        .any(|(_, method)| json::text(method).is_some_and(|method| is_same(&method, "tools/call")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The id, the tool and its arguments.
+    fn find(text: &str, is_for_mcp: bool) -> Result<Option<(Value, String, String)>, String> {
+        let call = ToolCall::find(json::written(text.as_bytes()).ok(), is_for_mcp, true)?;
+        let arguments = |call: &ToolCall<'_>| call.arguments.map_or("", RawValue::get).to_owned();
+        Ok(call.map(|call| (call.client.id.clone(), call.name.clone(), arguments(&call))))
+    }
+
+    #[test]
+    fn a_call_is_found_on_every_path() {
+        let call = r#"{"jsonrpc":"2.0","id":7,"method":"tools/call",
+            "params":{"name":"drop","arguments":{"a":1},"_meta":{"progressToken":3}}}"#;
+        for is_for_mcp in [true, false] {
+            let expected = (7.into(), "drop".to_owned(), r#"{"a":1}"#.to_owned());
+            assert_eq!(find(call, is_for_mcp), Ok(Some(expected)));
+        }
+        let other = r#"{"jsonrpc":"2.0","id":7,"method":"tools/list"}"#;
+        assert_eq!(find(other, true), Ok(None));
+        for ordinary in ["[1]", "1", r#"{"name":"x"}"#, ""] {
+            assert_eq!(find(ordinary, false), Ok(None), "{ordinary}");
+            assert!(find(ordinary, true).is_err(), "{ordinary}");
+        }
+    }
+
+    #[test]
+    fn only_the_response_about_our_own_page_is_left_out() {
+        let id = "01890000-0000-7000-8000-000000000000";
+        let find = |params: &str| {
+            let text = format!(
+                r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop",{params}}}}}"#
+            );
+            let body = json::written(text.as_bytes()).expect("JSON");
+            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            let others: Vec<String> = call.others.into_keys().collect();
+            (call.client.shows_pages, call.client.shown.is_some(), others.join(" "))
+        };
+        let responses = |name: &str, response: &str| {
+            find(&format!(r#""inputResponses":{{"{name}":{response}}}"#))
+        };
+        let ours = format!("approval-{id}");
+        for response in [r#"{"action":"accept"}"#, r#"{"action":"decline","content":{}}"#] {
+            assert_eq!(responses(&ours, response), (false, true, String::new()), "{response}");
+        }
+        let bound = (false, false, "inputResponses".to_owned());
+        for (name, response) in [
+            (&*ours, r#"{"action":"accept","content":{"all":true}}"#),
+            (&ours, r#"{"action":"accept","also":1}"#),
+            (&ours, r#"{"action":"drop"}"#),
+            (&ours, r#"{"action":"accept"},"other":{"action":"accept"}"#),
+            ("approval", r#"{"action":"accept"}"#),
+            ("approval-1", r#"{"action":"accept"}"#),
+        ] {
+            assert_eq!(responses(name, response), bound, "{name} {response}");
+        }
+        let meta =
+            r#""_meta":{"io.modelcontextprotocol/clientCapabilities":{"elicitation":{"url":{}}}}"#;
+        assert_eq!(find(meta), (true, false, String::new()));
+        let in_a_dialogue = find(&format!(r#"{meta},"requestState":"s""#));
+        assert_eq!(in_a_dialogue, (false, false, "requestState".to_owned()));
+        assert_eq!(find(&meta.replace("url", "form")), (false, false, String::new()));
+        let version = r#""_meta":{"progressToken":1,"fastmcp":{"version":"1"}}"#;
+        assert_eq!(find(version), (false, false, "_meta".to_owned()));
+    }
+
+    #[test]
+    fn repeated_call_of_a_coding_agent_is_the_same_call() {
+        let read = |meta: &str| {
+            let text = format!(
+                r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop","_meta":{meta}}}}}"#
+            );
+            let body = json::written(text.as_bytes()).expect("JSON");
+            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            (call.others, call.unnamed)
+        };
+        // `#` is replaced with the attempt's number.
+        let claude = r##"{"claudecode/toolUseId":"toolu_#","progressToken":#}"##;
+        let vscode = r##"{"vscode.conversationId":"chat","vscode.requestId":"request_#"}"##;
+        let codex = r##"{"callId":"call_#","itemId":"fc_#","progressToken":#,"threadId":"thread",
+            "sessionId":"session","windowId":"thread:#","x-codex-turn-metadata":{"turn_id":"t#",
+            "turn_started_at_unix_ms":#,"model":"m#","sandbox_mode":"read-only",
+            "workspaces":{"/srv/shop":{"has_changes":#}}}}"##;
+        for meta in [claude, vscode, codex] {
+            let first = read(&meta.replace('#', "1"));
+            assert_eq!(first, read(&meta.replace('#', "2")));
+            assert!(first.1.is_empty(), "{first:?}");
+        }
+        let codex = codex.replace('#', "1");
+        for value in [r#""thread""#, r#""session""#, r#""read-only""#, r#""/srv/shop""#] {
+            assert_ne!(read(&codex).0, read(&codex.replace(value, r#""other""#)).0, "{value}");
+        }
+        assert_eq!(read(&codex.replace("callId", "tenant")).1, ["_meta"]);
+    }
+
+    #[test]
+    fn response_to_a_server_may_only_decline_or_list_roots() {
+        let answer = |members: &str| {
+            let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
+            ToolCall::find(json::written(text.as_bytes()).ok(), true, true).is_ok()
+        };
+        for members in [
+            r#""result":{}"#,
+            r#""result":{"action":"decline"}"#,
+            r#""result":{"action":"cancel","content":null}"#,
+            r#""result":{"roots":[]}"#,
+            r#""result":{"roots":[{"uri":"file:///a"},{"name":"b","uri":"file:///b"}]}"#,
+            r#""error":{"code":-1,"message":"no"}"#,
+        ] {
+            assert!(answer(members), "{members}");
+        }
+        for members in [
+            r#""result":{"action":"accept"}"#,
+            r#""result":{"action":"decline","content":{"all":true}}"#,
+            r#""Result":{"roots":[]}"#,
+            r#""Result":{},"result":{"action":"accept"}"#,
+            r#""result":7"#,
+            r#""result":{"roots":[],"action":"accept"}"#,
+            r#""result":{"roots":[{"uri":"file:///a","action":"accept"}]}"#,
+            r#""result":{"roots":[{"uri":{"action":"accept"}}]}"#,
+            r#""result":{"roots":[{"name":"a"}]}"#,
+            r#""result":{"roots":[["file:///a","a"]]}"#,
+            r#""result":{"roots":{"uri":"file:///a"}}"#,
+            r#""Result":{"action":"accept"},"result":{"roots":[]}"#,
+        ] {
+            assert!(!answer(members), "{members}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_tool_call_is_refused() {
+        for text in [
+            r#"[{"method":"ping"},{"method":"tools/call","id":1,"params":{"name":"drop"}}]"#,
+            r#"{"method":"ping","Method":"tools/call","id":1,"params":{"name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{"name":"list","Name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{}}"#,
+            r#"{"method":"tools/call","params":{"name":"drop"}}"#,
+            r#"{"method":"tools/call","id":1,"params":{"name":"drop"},"name":"x"}"#,
+        ] {
+            assert!(find(text, false).is_err(), "{text}");
+        }
+    }
+}
