@@ -2,9 +2,8 @@
 //!
 //! This informs approvers, and is best effort. Only the gate sees the call itself.
 
-use approval_api::names::Text;
 use approval_core::{
-    approval::{Proxied, Request, Terms, workspace::Placement},
+    approval::{Operation, Proxied, Request, Terms, workspace::Placement},
     error::Error,
 };
 
@@ -51,15 +50,12 @@ impl Policy {
             return Some(PolicyChange::Refused(reason));
         }
         let is_proxied = operation.own_denial_hash().is_some();
-        let mildest = is_proxied.then(|| Proxied { is_fully_declared: true, ..Proxied::default() });
-        // The next call can bring a reason, even if the request has none.
-        let reason = Text::parse("any").ok()?;
         let is_stricter = |terms: Terms| {
             let approvers_from = groups_in(&terms.approvers_from, &request.namespace);
             let terms = Terms { approvers_from, ..terms };
             terms.are_stricter_than(request)
         };
-        match self.requirement(operation, mildest.as_ref(), &reason, placement) {
+        match self.mildest_requirement(operation, is_proxied, placement) {
             Ok(Requirement::Gated(terms)) => {
                 // An ambiguous request gets the action's own terms. If it meets those, the gate may
                 // keep it, so approvers must be able to approve it.
@@ -78,6 +74,22 @@ impl Policy {
             }
             Err(error) => Some(PolicyChange::Refused(error.to_string())),
         }
+    }
+
+    /// The mildest requirement that the next call for an operation can have. That call can bring a
+    /// reason, even if the recorded request has none.
+    fn mildest_requirement(
+        &self,
+        operation: &Operation,
+        is_proxied: bool,
+        placement: Option<&Placement>,
+    ) -> Result<Requirement, Error> {
+        let Some(rule) = self.gating_rule(&operation.action)? else {
+            return Ok(Requirement::Unlisted);
+        };
+        self.check_operation(rule, operation)?;
+        let proxied = is_proxied.then(|| Proxied { is_fully_declared: true, ..Proxied::default() });
+        Ok(self.choose_terms(rule, operation, proxied.as_ref(), placement))
     }
 
     /// Whether [`Policy::change_since`] may forbid approving a request, whatever its placement is.

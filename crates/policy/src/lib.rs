@@ -337,26 +337,41 @@ impl Policy {
         reason: &Text,
         placement: Option<&Placement>,
     ) -> Result<Requirement, Error> {
-        let rule = match (self.actions.get(&operation.action), self.unlisted_actions) {
-            (Some(rule), _) => rule,
-            (None, UnlistedActions::Gate) => &self.defaults,
-            (None, UnlistedActions::Allow) => return Ok(Requirement::Unlisted),
-            (None, UnlistedActions::Refuse) => return Err(Error::ActionUnknown),
+        let Some(rule) = self.gating_rule(&operation.action)? else {
+            return Ok(Requirement::Unlisted);
         };
-        let missing = self.missing(rule, operation, reason);
-        if !missing.is_empty() {
-            return Err(Error::Invalid(missing));
+        self.check_required(rule, operation, reason)?;
+        Ok(self.choose_terms(rule, operation, proxied, placement))
+    }
+
+    /// The rule under which an action is gated. `None`: it is unlisted, and the policy allows it.
+    fn gating_rule(&self, action: &Action) -> Result<Option<&Rule>, Error> {
+        match (self.actions.get(action), self.unlisted_actions) {
+            (Some(rule), _) => Ok(Some(rule)),
+            (None, UnlistedActions::Gate) => Ok(Some(&self.defaults)),
+            (None, UnlistedActions::Allow) => Ok(None),
+            (None, UnlistedActions::Refuse) => Err(Error::ActionUnknown),
         }
+    }
+
+    /// Applies the refusals and cases of a rule to an operation that has all its required fields.
+    fn choose_terms(
+        &self,
+        rule: &Rule,
+        operation: &Operation,
+        proxied: Option<&Proxied>,
+        placement: Option<&Placement>,
+    ) -> Requirement {
         if let Some(reason) = rule.refusal(operation, proxied, placement) {
             let terms = Terms { refusal: Some(reason), ..self.terms(rule, operation) };
-            return Ok(Requirement::Gated(terms));
+            return Requirement::Gated(terms);
         }
         let (charges, case) = rule.case(operation, proxied, placement);
         let terms = Terms { charges, ..self.terms(rule, operation) };
         let Some(Case { when, terms: milder, .. }) = case else {
-            return Ok(Requirement::Gated(terms));
+            return Requirement::Gated(terms);
         };
-        Ok(match milder {
+        match milder {
             CaseTerms::Allow => Requirement::Exempt,
             CaseTerms::Approvals { required, from, self_approval } => Requirement::Gated(Terms {
                 approvals_required: *required,
@@ -365,7 +380,7 @@ impl Policy {
                 condition: Some(when.text().clone()),
                 ..terms
             }),
-        })
+        }
     }
 
     /// Whether the terms of an action depend on the workspace's path or tags.
