@@ -34,7 +34,7 @@ use self::{
         body::{Body, BodyKind},
         call::Call,
         form_fields::Field,
-        tool_call::ToolCall,
+        tool_call::{McpMessage, ToolCall},
     },
 };
 pub use self::{
@@ -353,15 +353,17 @@ impl ParsedRequest<'_> {
                 other => other,
             })?;
         }
-        let has_gates = policy.index.has_gated_tools;
         // Approvers would see invalid JSON with its secrets. A compressed body is only hashed.
         let is_shown_json = gate.is_some()
             && body.kind == BodyKind::Json
             && request.header("content-encoding").is_none();
-        let call = match body.error {
+        let json = if has_tools { body.json } else { None };
+        let message = match body.error {
             Some(why) if (is_read || is_shown_json) && !is_message => Err(why.to_owned()),
-            _ => ToolCall::find(body.json.filter(|_| has_tools), is_message, has_gates),
+            _ if is_message => McpMessage::parse(json),
+            _ => McpMessage::find(json),
         };
+        let call = message.and_then(|message| policy.check_message(message));
         call.map_err(|why| Refusal::Invalid(format!("the body {why}")))
     }
 

@@ -3,7 +3,7 @@
 use approval_api::json;
 use serde_json::{Value, value::RawValue};
 
-use super::tool_call::ToolCall;
+use super::tool_call::{EXTRA_FIELD_ERROR, McpMessage, Response, ToolCall};
 use crate::{HttpRequest, ParsedRequest, Refusal, Transport};
 
 /// Why a line cannot be forwarded. The message completes the sentence "the line ...".
@@ -30,15 +30,16 @@ impl<'a> StdioMessage<'a> {
     ///
     /// If the line is not one unambiguous JSON-RPC message.
     pub fn classify(line: &'a [u8]) -> Result<Self, InvalidLine> {
-        let message = Some(one_message(line).map_err(InvalidLine)?);
-        let call = ToolCall::find(message, true, false).map_err(InvalidLine)?;
-        let if_gated = ToolCall::find(message, true, true);
-        match (call, if_gated) {
-            (Some(ToolCall { client, name, arguments, .. }), _) => {
+        let message = one_message(line).map_err(InvalidLine)?;
+        match McpMessage::parse(Some(message)).map_err(InvalidLine)? {
+            McpMessage::ToolCall(ToolCall { client, name, arguments, .. }) => {
                 Ok(Self::ToolCall { id: client.id, name, arguments })
             }
-            (None, Err(_)) => Ok(Self::Answer),
-            (None, Ok(_)) => Ok(Self::Other),
+            McpMessage::Response(Response::Alone | Response::InBatch) => Ok(Self::Answer),
+            McpMessage::Response(Response::InToolCall) => {
+                Err(InvalidLine(EXTRA_FIELD_ERROR.to_owned()))
+            }
+            McpMessage::Other => Ok(Self::Other),
         }
     }
 }
@@ -66,8 +67,8 @@ impl ParsedRequest<'_> {
         let invalid = |why| Refusal::Invalid(format!("the line {why}"));
         let message = one_message(self.request.body).map_err(invalid)?;
         self.body.check_complete(self.request.sent, true)?;
-        let has_gates = self.policy.index.has_gated_tools;
-        let mut call = ToolCall::find(Some(message), true, has_gates).map_err(invalid)?;
+        let message = McpMessage::parse(Some(message)).map_err(invalid)?;
+        let mut call = self.policy.check_message(message).map_err(invalid)?;
         if let Some(call) = &mut call {
             // The call waits for the decision instead.
             call.client.shows_pages = false;

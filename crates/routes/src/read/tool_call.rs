@@ -8,7 +8,7 @@ use serde_json::{Map, Value, value::RawValue};
 use uuid::Uuid;
 
 use super::{form_fields::member, path::is_same};
-use crate::build::tool_meta::BoundMeta;
+use crate::{Routes, build::tool_meta::BoundMeta};
 
 /// The fields of a JSON-RPC request. An approval would not cover any others.
 const JSON_RPC_FIELDS: [&str; 4] = ["id", "jsonrpc", "method", "params"];
@@ -25,6 +25,11 @@ const URL_ELICITATION_POINTER: &str = "/elicitation/url";
 /// The prefix of the elicitation key that asks a client to show an approval's page. The approval's
 /// id follows.
 pub const ELICITATION_KEY_PREFIX: &str = "approval-";
+
+const BATCH_ERROR: &str = "must not contain a tool call or a response in a batch";
+const RESPONSE_ERROR: &str =
+    "must not be a response to the server, which could change what a tool does";
+pub(super) const EXTRA_FIELD_ERROR: &str = "must have only JSON-RPC fields in a tool call";
 
 /// The fields of a message.
 type Message<'a> = BTreeMap<String, &'a RawValue>;
@@ -53,39 +58,87 @@ pub(crate) struct ToolCall<'a> {
     pub(crate) unnamed: Vec<String>,
 }
 
-impl<'a> ToolCall<'a> {
-    /// Finds the call in a body. `is_for_mcp`: the body must be exactly one JSON-RPC message.
-    /// `has_gates`: some tools are gated.
-    pub(crate) fn find(
-        body: Option<&'a RawValue>,
-        is_for_mcp: bool,
-        has_gates: bool,
-    ) -> Result<Option<Self>, String> {
-        let Some(message) = body.and_then(json::members) else {
-            let batch = body.and_then(json::items).unwrap_or_default();
-            let matters = |one: Message<'_>| calls_tool(&one) || has_gates && chooses(&one);
-            return if is_for_mcp {
-                Err("must be exactly one JSON-RPC message".to_owned())
-            } else if batch.into_iter().filter_map(json::members).any(matters) {
-                Err("must not contain a tool call or a response in a batch".to_owned())
-            } else {
-                Ok(None)
-            };
-        };
-        if is_for_mcp && !is_json_rpc(&message) {
+/// What a body says to an MCP server.
+#[derive(Debug)]
+pub(crate) enum McpMessage<'a> {
+    ToolCall(ToolCall<'a>),
+    /// A response to the server that could change what a tool does.
+    Response(Response),
+    Other,
+}
+
+/// How a body carries a response.
+#[derive(Debug)]
+pub(crate) enum Response {
+    Alone,
+    InBatch,
+    /// In a message that also calls a tool, which no policy allows.
+    InToolCall,
+}
+
+impl<'a> McpMessage<'a> {
+    /// Parses a body that must be exactly one JSON-RPC message.
+    pub(crate) fn parse(body: Option<&'a RawValue>) -> Result<Self, String> {
+        let message = body.and_then(json::members).ok_or("must be exactly one JSON-RPC message")?;
+        if !is_json_rpc(&message) {
             return Err("must be a JSON-RPC 2.0 message".to_owned());
         }
-        if has_gates && chooses(&message) {
-            return Err(
-                "must not be a response to the server, which could change what a tool does"
-                    .to_owned(),
-            );
+        Self::of(&message)
+    }
+
+    /// Looks for a message in any other body, because a tool can be called on any path.
+    pub(crate) fn find(body: Option<&'a RawValue>) -> Result<Self, String> {
+        if let Some(message) = body.and_then(json::members) {
+            return Self::of(&message);
         }
-        if !calls_tool(&message) {
-            return Ok(None);
+        let batch = body.and_then(json::items).unwrap_or_default();
+        let mut found = Self::Other;
+        for message in batch.into_iter().filter_map(json::members) {
+            if calls_tool(&message) {
+                return Err(BATCH_ERROR.to_owned());
+            }
+            if chooses(&message) {
+                found = Self::Response(Response::InBatch);
+            }
         }
+        Ok(found)
+    }
+
+    fn of(message: &Message<'a>) -> Result<Self, String> {
+        Ok(match (chooses(message), calls_tool(message)) {
+            (true, true) => Self::Response(Response::InToolCall),
+            (true, false) => Self::Response(Response::Alone),
+            (false, true) => Self::ToolCall(ToolCall::parse(message)?),
+            (false, false) => Self::Other,
+        })
+    }
+}
+
+impl Routes {
+    /// The tool call in a message. A response is refused if any tool is gated, because it does not
+    /// say which tool asked.
+    pub(crate) fn check_message<'a>(
+        &self,
+        message: McpMessage<'a>,
+    ) -> Result<Option<ToolCall<'a>>, String> {
+        match message {
+            McpMessage::ToolCall(call) => Ok(Some(call)),
+            McpMessage::Response(response) if self.index.has_gated_tools => Err(match response {
+                Response::Alone | Response::InToolCall => RESPONSE_ERROR.to_owned(),
+                Response::InBatch => BATCH_ERROR.to_owned(),
+            }),
+            McpMessage::Response(Response::InToolCall) => Err(EXTRA_FIELD_ERROR.to_owned()),
+            McpMessage::Response(Response::Alone | Response::InBatch) | McpMessage::Other => {
+                Ok(None)
+            }
+        }
+    }
+}
+
+impl<'a> ToolCall<'a> {
+    fn parse(message: &Message<'a>) -> Result<Self, String> {
         if message.keys().any(|name| !JSON_RPC_FIELDS.contains(&&**name)) {
-            return Err("must have only JSON-RPC fields in a tool call".to_owned());
+            return Err(EXTRA_FIELD_ERROR.to_owned());
         }
         let mut params = message.get("params").and_then(|params| json::members(params));
         let params = params.as_mut().ok_or("must have an object in params")?;
@@ -115,7 +168,7 @@ impl<'a> ToolCall<'a> {
         match id {
             Some(id @ (Value::String(_) | Value::Number(_))) => {
                 let client = ClientRequest { id, shows_pages, shown };
-                Ok(Some(Self { client, name, arguments, others, unnamed }))
+                Ok(Self { client, name, arguments, others, unnamed })
             }
             Some(_) | None => Err("must have an id in a tool call".to_owned()),
         }
@@ -198,9 +251,17 @@ fn calls_tool(message: &Message<'_>) -> bool {
 mod tests {
     use super::*;
 
+    /// The call in a body, under routes that gate a tool.
+    fn call_in(body: Option<&RawValue>, is_for_mcp: bool) -> Result<Option<ToolCall<'_>>, String> {
+        let mut routes = Routes::default();
+        routes.index.has_gated_tools = true;
+        let message = if is_for_mcp { McpMessage::parse(body) } else { McpMessage::find(body) };
+        routes.check_message(message?)
+    }
+
     /// The id, the tool and its arguments.
     fn find(text: &str, is_for_mcp: bool) -> Result<Option<(Value, String, String)>, String> {
-        let call = ToolCall::find(json::written(text.as_bytes()).ok(), is_for_mcp, true)?;
+        let call = call_in(json::written(text.as_bytes()).ok(), is_for_mcp)?;
         let arguments = |call: &ToolCall<'_>| call.arguments.map_or("", RawValue::get).to_owned();
         Ok(call.map(|call| (call.client.id.clone(), call.name.clone(), arguments(&call))))
     }
@@ -229,7 +290,7 @@ mod tests {
                 r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop",{params}}}}}"#
             );
             let body = json::written(text.as_bytes()).expect("JSON");
-            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            let call = call_in(Some(body), true).expect("valid").expect("a call");
             let others: Vec<String> = call.others.into_keys().collect();
             (call.client.shows_pages, call.client.shown.is_some(), others.join(" "))
         };
@@ -268,7 +329,7 @@ mod tests {
                 r#"{{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{{"name":"drop","_meta":{meta}}}}}"#
             );
             let body = json::written(text.as_bytes()).expect("JSON");
-            let call = ToolCall::find(Some(body), true, true).expect("valid").expect("a call");
+            let call = call_in(Some(body), true).expect("valid").expect("a call");
             (call.others, call.unnamed)
         };
         // `#` is replaced with the attempt's number.
@@ -294,7 +355,7 @@ mod tests {
     fn response_to_a_server_may_only_decline_or_list_roots() {
         let answer = |members: &str| {
             let text = format!(r#"{{"jsonrpc":"2.0","id":7,{members}}}"#);
-            ToolCall::find(json::written(text.as_bytes()).ok(), true, true).is_ok()
+            call_in(json::written(text.as_bytes()).ok(), true).is_ok()
         };
         for members in [
             r#""result":{}"#,
