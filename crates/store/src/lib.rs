@@ -1,5 +1,8 @@
 //! The database. Only this crate contains SQL. Each module holds the statements of one table or
 //! task, and [`postgres`] runs a private PostgreSQL.
+//!
+//! No public type gives access to a connection, so other crates can run only the statements that
+//! are written here.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -41,8 +44,10 @@ mod subtrees;
 pub mod tree_changes;
 pub mod workspaces;
 
-pub use client::connection::{Connection, Lease};
-use client::{connection::Connector, url::Url};
+use client::{
+    connection::{Connection, Connector, Lease},
+    url::Url,
+};
 pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
 
 /// Connections for lookups before a decision. The feed's tails and the background jobs share the

@@ -18,9 +18,7 @@ use approval_core::{
 use approval_runtime::telemetry::{metrics::METRICS, traces};
 use approval_store::{
     Store, StoreError, WRITE_OUTAGE,
-    batch::{self, BatchReads, LOCK_RETRY_TIMEOUT, LockMode, Subjects},
-    client::transaction::Transaction,
-    log::append::NewEvents,
+    batch::{self, BatchReads, BatchTransaction, LOCK_RETRY_TIMEOUT, LockMode, Subjects},
 };
 use futures_util::{FutureExt, StreamExt, stream};
 use jiff::Timestamp;
@@ -158,7 +156,7 @@ async fn attempt(
         tx.rollback().await?;
         return Ok(BTreeSet::new());
     }
-    let new_events = NewEvents::new(&tx, events, heads)?;
+    let new_events = tx.new_events(events, heads)?;
     let start = Instant::now();
     match batch::write_and_commit(tx, &new_events, &changes, &rescheduled).await {
         Err(StoreError::Unknown) => {
@@ -202,7 +200,7 @@ async fn begin(
     store: &Store,
     jobs: &[Job],
     is_shared: bool,
-) -> Result<(Transaction, BatchReads), StoreError> {
+) -> Result<(BatchTransaction, BatchReads), StoreError> {
     let keys = |which: fn(&Job) -> bool| {
         jobs.iter().filter(move |job| which(job)).filter_map(Job::named).collect()
     };

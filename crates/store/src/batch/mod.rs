@@ -10,7 +10,7 @@ use approval_api::{
     names::{Namespace, WorkspaceId},
 };
 use approval_core::approval::{
-    Approval, ApprovalKey,
+    Approval, ApprovalKey, Entry,
     batch::{Changes, Snapshot},
     gate::{Require, RequireInputs},
     series::SeriesKey,
@@ -161,6 +161,65 @@ pub struct BatchReads {
     has_stops: bool,
 }
 
+/// The transaction of a batch, which holds its locks. Dropping it closes its connection and changes
+/// nothing.
+///
+/// Its holder can pass it to [`write_and_commit`], or end it:
+///
+/// ```
+/// # use approval_store::{Store, StoreError, batch::{LockMode, Subjects}};
+/// # async fn example(store: &Store, subjects: &Subjects<'_>) -> Result<(), StoreError> {
+/// let (tx, _) = store.lock_and_read(subjects, LockMode::Wait).await?;
+/// tx.rollback().await?;
+/// # Ok(())
+/// # }
+/// ```
+///
+/// It cannot run SQL of its own:
+///
+/// ```compile_fail,E0599
+/// # use approval_store::{Store, StoreError, batch::{LockMode, Subjects}};
+/// # async fn example(store: &Store, subjects: &Subjects<'_>) -> Result<(), StoreError> {
+/// let (tx, _) = store.lock_and_read(subjects, LockMode::Wait).await?;
+/// tx.batch_execute("DELETE FROM approval_authority.stops").await?;
+/// # Ok(())
+/// # }
+/// ```
+pub struct BatchTransaction(Transaction);
+
+impl BatchTransaction {
+    /// Numbers and seals events. `heads` has the last revision of each log that is locked.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Internal`] if an event's log is not locked, or if an event cannot be sealed.
+    pub fn new_events<'a>(
+        &self,
+        entries: &'a [(Namespace, Entry)],
+        heads: BTreeMap<Namespace, i64>,
+    ) -> Result<NewEvents<'a>, StoreError> {
+        NewEvents::new(&self.0, entries, heads)
+    }
+
+    /// Commits without writing anything.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Unknown`] if the server did not confirm it.
+    pub async fn commit(self) -> Result<(), StoreError> {
+        self.0.commit().await
+    }
+
+    /// Releases the locks, and returns the connection to the pool.
+    ///
+    /// # Errors
+    ///
+    /// If the connection has failed. Nothing was changed.
+    pub async fn rollback(self) -> Result<(), StoreError> {
+        self.0.rollback().await
+    }
+}
+
 impl Store {
     /// Begins a transaction: locks approvals, then logs, each in a fixed order. Then reads what the
     /// commands depend on.
@@ -175,7 +234,7 @@ impl Store {
         &self,
         subjects: &Subjects<'_>,
         lock_mode: LockMode,
-    ) -> Result<(Transaction, BatchReads), StoreError> {
+    ) -> Result<(BatchTransaction, BatchReads), StoreError> {
         let mut to_lock: BTreeSet<ApprovalKey> =
             subjects.named.union(&subjects.found).cloned().collect();
         loop {
@@ -227,7 +286,7 @@ impl Store {
             lookup::add_path_variants(&tx, &subjects.calls, inputs).await?;
             lookup::add_denials_of_named(&tx, inputs).await?;
             stops::add_stops_of_retries(&tx, &subjects.calls, inputs).await?;
-            return Ok((tx, found));
+            return Ok((BatchTransaction(tx), found));
         }
     }
 
@@ -321,11 +380,12 @@ async fn add_placements(
 /// [`StoreError::Unknown`] if the server did not confirm it. `events` are the entries of `changes`.
 /// `rescheduled` are the approvals whose deadlines were checked.
 pub async fn write_and_commit(
-    tx: Transaction,
+    tx: BatchTransaction,
     events: &NewEvents<'_>,
     changes: &Changes,
     rescheduled: &[ApprovalKey],
 ) -> Result<(), StoreError> {
+    let BatchTransaction(tx) = tx;
     tx.commit_with(prepare_writes(&tx, events, changes, rescheduled).await?).await
 }
 

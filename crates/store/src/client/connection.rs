@@ -54,7 +54,7 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(6);
 const PIPELINE_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// A session with the database, and how many warnings the server has sent on it.
-pub struct Connection {
+pub(crate) struct Connection {
     client: ClientWrapper,
     warnings: Arc<AtomicU64>,
     pub(crate) generation: Generation,
@@ -90,7 +90,7 @@ impl Deref for Connection {
 
 /// A connection borrowed from the pool. It returns to the pool, unless a statement failed, timed
 /// out or left a transaction open. Then it is closed, which rolls back.
-pub struct Lease {
+pub(crate) struct Lease {
     connection: Option<Object<Connector>>,
     is_broken: AtomicBool,
     _permits: [Option<OwnedSemaphorePermit>; 2],

@@ -9,5 +9,5 @@ pub mod pooler;
 pub(super) mod rows;
 mod standby;
 pub(super) mod tls;
-pub mod transaction;
+pub(super) mod transaction;
 pub(super) mod url;

@@ -42,7 +42,7 @@ const BEGIN_SNAPSHOT: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; \
 
 /// A transaction. Dropped without [`commit`](Self::commit), it closes its connection and changes
 /// nothing.
-pub struct Transaction {
+pub(crate) struct Transaction {
     lease: Lease,
     /// Whether it may write while `migrate --new-history` keeps servers from writing.
     pub(crate) writes_new_history: bool,
@@ -54,7 +54,7 @@ pub struct Transaction {
 
 impl Store {
     /// Begins a transaction that writes.
-    pub async fn begin(&self) -> Result<Transaction, StoreError> {
+    pub(crate) async fn begin(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.writing_connection().await?, BEGIN).await
     }
 
@@ -76,7 +76,7 @@ impl Store {
     }
 
     /// Begins a transaction whose reads all see one snapshot.
-    pub async fn begin_snapshot(&self) -> Result<Transaction, StoreError> {
+    pub(crate) async fn begin_snapshot(&self) -> Result<Transaction, StoreError> {
         self.begin_on(self.reading_connection().await?, BEGIN_SNAPSHOT).await
     }
 
@@ -174,7 +174,7 @@ impl Transaction {
     /// [`StoreError::Unknown`] if the server did not confirm it: the connection died, it timed out,
     /// or the response had a warning, as when the wait for the standby is cancelled. Never call
     /// this after a failed statement: PostgreSQL answers such a COMMIT with ROLLBACK and no error.
-    pub async fn commit(self) -> Result<(), StoreError> {
+    pub(crate) async fn commit(self) -> Result<(), StoreError> {
         self.commit_with(std::future::ready(Ok(()))).await
     }
 
@@ -224,7 +224,7 @@ impl Transaction {
         }
     }
 
-    pub async fn rollback(self) -> Result<(), StoreError> {
+    pub(crate) async fn rollback(self) -> Result<(), StoreError> {
         self.end().await.map(drop)
     }
 

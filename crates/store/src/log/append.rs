@@ -63,7 +63,7 @@ pub struct NewEvents<'a> {
 
 impl<'a> NewEvents<'a> {
     /// Numbers and seals events. `heads` has the last revision of each log that `tx` has locked.
-    pub fn new(
+    pub(crate) fn new(
         tx: &Transaction,
         entries: &'a [(Namespace, Entry)],
         mut heads: BTreeMap<Namespace, i64>,

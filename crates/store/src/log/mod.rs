@@ -109,7 +109,7 @@ impl Log {
     }
 
     /// Checks that a position without an event is the beginning of the log.
-    pub fn begins_at(&self, position: Position) -> Result<(), Error> {
+    fn begins_at(&self, position: Position) -> Result<(), Error> {
         if self.floor > position.revision {
             return Err(Error::CursorExpired);
         }
@@ -207,7 +207,7 @@ pub(super) async fn lock_for_batch(
 /// # Errors
 ///
 /// [`StoreError::NoLog`] if nothing was ever written in the namespace.
-pub async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
+async fn lock(tx: &Transaction, namespace: &Namespace) -> Result<(), StoreError> {
     lock_each(tx, &[namespace.as_str()]).await
 }
 

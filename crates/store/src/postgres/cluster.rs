@@ -141,6 +141,8 @@ impl Cluster {
 
     /// Creates a login if there is none, and makes it a member of a role.
     pub async fn add_login(&self, login: &str, role: &str) -> Result<()> {
+        check_identifier(login)?;
+        check_identifier(role)?;
         let exists_query = "SELECT 1 FROM pg_catalog.pg_roles AS r WHERE r.rolname = $1";
         let create = format!("CREATE ROLE {login} LOGIN IN ROLE {role}");
         self.create_unless(exists_query, login, &create).await.map(drop)
@@ -154,12 +156,13 @@ impl Cluster {
 
     /// Creates a database if there is none. Returns whether it did.
     pub async fn create_database(&self, database: &str) -> Result<bool> {
+        check_identifier(database)?;
         let exists_query = "SELECT 1 FROM pg_catalog.pg_database AS d WHERE d.datname = $1";
         self.create_unless(exists_query, database, &format!("CREATE DATABASE {database}")).await
     }
 
     /// Drops a database and terminates its sessions.
-    pub async fn drop_database(&self, database: &str) -> Result<()> {
+    pub(super) async fn drop_database(&self, database: &str) -> Result<()> {
         let (client, driver) = tokio_postgres::connect(&self.url("postgres"), NoTls).await?;
         let driver = tokio::spawn(driver);
         client.batch_execute(&format!("DROP DATABASE {database} WITH (FORCE)")).await?;
@@ -269,5 +272,25 @@ pub(super) fn try_lock(file: &File) -> io::Result<bool> {
         Ok(()) => Ok(true),
         Err(TryLockError::WouldBlock) => Ok(false),
         Err(TryLockError::Error(error)) => Err(error),
+    }
+}
+
+/// `CREATE` takes no parameters, so a name becomes part of the statement.
+fn check_identifier(name: &str) -> Result<()> {
+    if !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+        bail!("the name {name:?} may contain only letters, digits and underscores");
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn name_cannot_contain_sql() {
+        assert!(check_identifier("approvals_2").is_ok());
+        assert!(check_identifier("a SUPERUSER").is_err());
+        assert!(check_identifier("a;b").is_err());
     }
 }

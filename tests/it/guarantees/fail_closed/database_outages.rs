@@ -353,7 +353,7 @@ async fn reads_do_not_delay_decisions() {
     let held = service.pending().await;
     let mut readers = Vec::new();
     let a_while = Duration::from_millis(500);
-    while let Ok(reader) = tokio::time::timeout(a_while, service.store.begin_snapshot()).await {
+    while let Ok(reader) = tokio::time::timeout(a_while, service.store.log_reader()).await {
         readers.push(reader.expect("begun"));
     }
     assert!(!readers.is_empty());

@@ -11,7 +11,7 @@ use approval_engine::auth::{
     jwks::Keys,
     jwt::{Issuer, Issuers},
 };
-use approval_store::log;
+use approval_store::batch::{LockMode, Subjects};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::{Code, Status};
@@ -297,8 +297,10 @@ async fn a_server_that_hangs_with_the_lock_of_a_log_delays_a_stop_by_seconds() {
     let alice = server.caller("alice").await;
     backend.require("w1", "delete_workspace").await;
     // Simulates a server that freezes between its reads and its writes.
-    let hanging = database.store().begin().await.expect("begun");
-    log::lock(&hanging, &Namespace::default_namespace()).await.expect("locked");
+    let namespaces = [Namespace::default_namespace()].into();
+    let subjects = Subjects { namespaces, ..Subjects::default() };
+    let (hanging, _) =
+        database.store().lock_and_read(&subjects, LockMode::Wait).await.expect("locked");
     let stopped = tokio::time::timeout(Duration::from_secs(5), stop(&alice, "", "")).await;
     stopped.expect("in time").expect("stopped");
     hanging.commit().await.expect_err("PostgreSQL has ended it");

@@ -58,7 +58,7 @@ async fn a_decision_before_the_feed_begins_ends_the_wait() {
     // A feed whose only connection is taken, so that its tailer cannot begin.
     let config = StoreConfig::new(service.database.url.clone(), 1);
     let store = Store::new(&config).expect("a store");
-    let taken = store.begin_snapshot().await.expect("a connection");
+    let taken = store.log_reader().await.expect("a connection");
     let feed = Feed::new(store);
     tokio::spawn(feed.clone().run());
     let mut waits = pin!(wait(&service, &feed));
