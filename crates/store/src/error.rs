@@ -19,13 +19,29 @@ pub static WRITE_OUTAGE: Outage = Outage::with_recovery_time(
     Duration::from_secs(2),
 );
 
-/// The message prefix if the database rejects the user or the password.
-const LOGIN_REFUSED: &str = "the login was refused";
+/// Why the database is unavailable, where that changes what the server does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// It accepts no writes, like a demoted primary. All sessions have to leave it.
+    ReadOnly,
+    /// It rejects the user or the password.
+    LoginRefused,
+    Other,
+}
+
+impl Cause {
+    fn of(error: &tokio_postgres::Error) -> Self {
+        match error.code() {
+            Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => Self::ReadOnly,
+            _ => Self::Other,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub enum StoreError {
     /// The database cannot be reached, or cannot work now. Nothing was changed. Try again.
-    Unavailable(String),
+    Unavailable { cause: Cause, message: String },
     /// The database has no space left. Nothing was changed.
     Full(String),
     /// The database refused a statement. Nothing was changed. Trying again does not help.
@@ -47,45 +63,74 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// [`Unavailable`](Self::Unavailable), with a cause that needs no special handling.
+    pub fn unavailable(message: impl Into<String>) -> Self {
+        Self::Unavailable { cause: Cause::Other, message: message.into() }
+    }
+
     /// A connection could not be made.
     pub(super) fn connecting(error: tokio_postgres::Error) -> Self {
-        let why = explain_rejected_certificate(&error).unwrap_or_else(|| describe(&error));
-        let is_refused = error.code().is_some_and(|code| code.code().starts_with("28"));
-        Self::Unavailable(if is_refused { format!("{LOGIN_REFUSED}: {why}") } else { why })
+        let message = explain_rejected_certificate(&error).unwrap_or_else(|| describe(&error));
+        // Class 28 is "invalid authorization specification".
+        if error.code().is_some_and(|code| code.code().starts_with("28")) {
+            let message = format!("the login was refused: {message}");
+            return Self::Unavailable { cause: Cause::LoginRefused, message };
+        }
+        Self::Unavailable { cause: Cause::of(&error), message }
     }
 
     /// The same error as PostgreSQL returns for a write to such a database.
     pub(super) fn read_only() -> Self {
         let code = SqlState::READ_ONLY_SQL_TRANSACTION;
-        Self::Unavailable(format!("the database is read-only ({})", code.code()))
+        let message = format!("the database is read-only ({})", code.code());
+        Self::Unavailable { cause: Cause::ReadOnly, message }
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        let suffix = format!("({})", SqlState::READ_ONLY_SQL_TRANSACTION.code());
-        matches!(self, Self::Unavailable(why) if why.ends_with(&suffix))
+        matches!(self, Self::Unavailable { cause: Cause::ReadOnly, .. })
     }
 
     /// Logs a failure of work that will be retried.
     pub fn log(&self, work: &str) {
         match self {
-            Self::Unavailable(why) if why.contains(LOGIN_REFUSED) => {
-                CONNECTION_OUTAGE.record_refusal(why)
+            Self::Unavailable { cause: Cause::LoginRefused, message } => {
+                CONNECTION_OUTAGE.record_refusal(message)
             }
-            Self::Unavailable(why) => CONNECTION_OUTAGE.record_failure(why),
+            Self::Unavailable { message, .. } => CONNECTION_OUTAGE.record_failure(message),
             Self::NeedsNewHistory => CONNECTION_OUTAGE.record_refusal(self),
             Self::Full(why) => WRITE_OUTAGE.record_refusal(why),
             failure => tracing::warn!(%failure, "{work}"),
         }
     }
 
+    /// Combines the failures of several hosts. The last one decides the variant and the cause,
+    /// except that a refused login counts on any host, because the others may be standbys.
+    pub(super) fn of_hosts<'a>(failures: impl Iterator<Item = (&'a str, Self)>) -> Self {
+        let mut all = None;
+        let mut is_refused = false;
+        for (host, failure) in failures {
+            is_refused |= matches!(failure, Self::Unavailable { cause: Cause::LoginRefused, .. });
+            all = Some(failure.of_host(host, all.as_ref()));
+        }
+        match all {
+            Some(Self::Unavailable { message, .. }) if is_refused => {
+                Self::Unavailable { cause: Cause::LoginRefused, message }
+            }
+            Some(all) => all,
+            None => Self::unavailable("the URL has no host"),
+        }
+    }
+
     /// Adds the host, and the failures of the hosts before it.
-    pub(super) fn of_host(self, host: &str, before: Option<&Self>) -> Self {
+    fn of_host(self, host: &str, before: Option<&Self>) -> Self {
         let with_host = |why: &str| match before.and_then(Self::why) {
             Some(before) => format!("{before}; {host}: {why}"),
             None => format!("{host}: {why}"),
         };
         match self {
-            Self::Unavailable(why) => Self::Unavailable(with_host(&why)),
+            Self::Unavailable { cause, message } => {
+                Self::Unavailable { cause, message: with_host(&message) }
+            }
             Self::Full(why) => Self::Full(with_host(&why)),
             Self::Internal(why) => Self::Internal(with_host(&why)),
             Self::Corrupt(why) => Self::Corrupt(with_host(&why)),
@@ -100,7 +145,7 @@ impl StoreError {
 
     fn why(&self) -> Option<&str> {
         match self {
-            Self::Unavailable(why)
+            Self::Unavailable { message: why, .. }
             | Self::Full(why)
             | Self::Internal(why)
             | Self::Corrupt(why)
@@ -122,7 +167,7 @@ impl StoreError {
 impl std::fmt::Display for StoreError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Unavailable(why) => write!(f, "database unavailable: {why}"),
+            Self::Unavailable { message, .. } => write!(f, "database unavailable: {message}"),
             Self::Full(why) => write!(f, "database full: {why}"),
             Self::Busy(why) => write!(f, "database busy: {why}"),
             Self::Internal(why) | Self::Corrupt(why) => write!(f, "database error: {why}"),
@@ -145,13 +190,15 @@ impl From<tokio_postgres::Error> for StoreError {
     fn from(error: tokio_postgres::Error) -> Self {
         match error.code() {
             // No answer: the connection is gone.
-            None => Self::Unavailable(describe(&error)),
+            None => Self::unavailable(describe(&error)),
             Some(&(SqlState::LOCK_NOT_AVAILABLE | SqlState::QUERY_CANCELED)) => {
                 Self::Busy(describe(&error))
             }
             Some(&SqlState::DISK_FULL) => Self::Full(describe(&error)),
             Some(&SqlState::INSUFFICIENT_PRIVILEGE) => Self::Denied(describe(&error)),
-            Some(code) if is_transient(code) => Self::Unavailable(describe(&error)),
+            Some(code) if is_transient(code) => {
+                Self::Unavailable { cause: Cause::of(&error), message: describe(&error) }
+            }
             Some(_) => Self::Internal(describe(&error)),
         }
     }
@@ -160,7 +207,7 @@ impl From<tokio_postgres::Error> for StoreError {
 impl From<StoreError> for Error {
     fn from(failure: StoreError) -> Self {
         match failure {
-            StoreError::Unavailable(_) | StoreError::Busy(_) => {
+            StoreError::Unavailable { .. } | StoreError::Busy(_) => {
                 failure.log("a call failed");
                 Self::StoreUnavailable
             }
@@ -201,5 +248,61 @@ fn describe(error: &tokio_postgres::Error) -> String {
             Some(source) => format!("{error}: {source}"),
             None => error.to_string(),
         },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncWriteExt;
+    use tokio_postgres::{Config, NoTls};
+
+    use super::*;
+
+    /// The driver's error for an `ErrorResponse` with this code. It has no public constructor.
+    async fn server_error(code: &str) -> tokio_postgres::Error {
+        let fields = format!("SFATAL\0C{code}\0Mno\0\0");
+        let (client, mut server) = tokio::io::duplex(1024);
+        server.write_u8(b'E').await.unwrap();
+        server.write_u32(4 + u32::try_from(fields.len()).unwrap()).await.unwrap();
+        server.write_all(fields.as_bytes()).await.unwrap();
+        Config::new().user("u").connect_raw(client, NoTls).await.map(drop).unwrap_err()
+    }
+
+    fn cause(error: StoreError) -> Cause {
+        match error {
+            StoreError::Unavailable { cause, .. } => cause,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn read_only_database_is_recognised_by_its_code() {
+        assert!(StoreError::read_only().is_read_only());
+        assert!(StoreError::from(server_error("25006").await).is_read_only());
+        assert!(StoreError::connecting(server_error("25006").await).is_read_only());
+        assert!(!StoreError::from(server_error("57P01").await).is_read_only());
+    }
+
+    #[test]
+    fn message_does_not_decide_the_cause() {
+        assert!(!StoreError::unavailable("the database is read-only (25006)").is_read_only());
+    }
+
+    #[test]
+    fn cause_of_the_last_host_is_kept() {
+        let failures = [("a", StoreError::unavailable("down")), ("b", StoreError::read_only())];
+        let all = StoreError::of_hosts(failures.into_iter());
+        assert_eq!(all.why(), Some("a: down; b: the database is read-only (25006)"));
+        assert_eq!(cause(all), Cause::ReadOnly);
+    }
+
+    #[tokio::test]
+    async fn refused_login_counts_on_any_host() {
+        let failures = [
+            ("a", StoreError::connecting(server_error("28P01").await)),
+            ("b", StoreError::Internal("broken".to_owned())),
+            ("c", StoreError::unavailable("down")),
+        ];
+        assert_eq!(cause(StoreError::of_hosts(failures.into_iter())), Cause::LoginRefused);
     }
 }

@@ -48,7 +48,7 @@ use client::{
     connection::{Connection, Connector, Lease},
     url::Url,
 };
-pub use error::{CONNECTION_OUTAGE, StoreError, WRITE_OUTAGE};
+pub use error::{CONNECTION_OUTAGE, Cause, StoreError, WRITE_OUTAGE};
 
 /// Connections for lookups before a decision. The feed's tails and the background jobs share the
 /// same number.
@@ -157,7 +157,7 @@ pub struct Store {
 /// Waits for a permit among the users of the pool with the same purpose.
 async fn acquire_permit(permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, StoreError> {
     let permit = permits.clone().acquire_owned().await;
-    permit.map_err(|closed| StoreError::Unavailable(closed.to_string()))
+    permit.map_err(|closed| StoreError::unavailable(closed.to_string()))
 }
 
 fn new_pool(connector: &Connector, size: usize) -> Result<Pool<Connector>, BuildError> {
@@ -321,7 +321,7 @@ impl Store {
             match self.pool.get().await {
                 Ok(connection) => Ok(Lease::new(connection, permits)),
                 Err(PoolError::Backend(failure)) => Err(failure),
-                Err(error) => Err(StoreError::Unavailable(error.to_string())),
+                Err(error) => Err(StoreError::unavailable(error.to_string())),
             }
         })
     }

@@ -358,7 +358,7 @@ async fn check_login(store: &Store) -> Result<CheckResult> {
 
 fn retry_if_unavailable(failure: StoreError) -> Result<CheckResult> {
     match failure {
-        StoreError::Unavailable(_) => Ok(Err(failure)),
+        StoreError::Unavailable { .. } => Ok(Err(failure)),
         failure => Err(failure.into()),
     }
 }

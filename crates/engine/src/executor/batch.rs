@@ -83,7 +83,7 @@ async fn run_together(shared: &Arc<Shared>, mut jobs: Vec<Job>, is_shared: bool)
                 tracing::warn!(%failure, "a batch failed; running its commands one by one");
                 return jobs;
             }
-            Err(failure @ StoreError::Unavailable(_)) if attempts < MAX_ATTEMPTS => {
+            Err(failure @ StoreError::Unavailable { .. }) if attempts < MAX_ATTEMPTS => {
                 failure.log("retrying a batch");
             }
             Err(StoreError::Unknown) => {
@@ -163,7 +163,7 @@ async fn attempt(
             let outcome = find_outcome(store, &new_events, start).await;
             let counter = match &outcome {
                 Ok(()) => &METRICS.unknown_commit_committed,
-                Err(StoreError::Unavailable(_)) => &METRICS.unknown_commit_rolled_back,
+                Err(StoreError::Unavailable { .. }) => &METRICS.unknown_commit_rolled_back,
                 Err(_) => &METRICS.unknown_commit_unresolved,
             };
             // Once for each namespace, regardless of which others share the batch.
@@ -231,7 +231,7 @@ async fn begin(
                 if Instant::now() >= deadline {
                     // After `Busy`, the commands that don't need that approval run on their own.
                     return Err(if reads.heads.is_empty() {
-                        StoreError::Unavailable("another session has locked the log".to_owned())
+                        StoreError::unavailable("another session has locked the log")
                     } else {
                         StoreError::Busy("another session has locked an approval".to_owned())
                     });

@@ -28,7 +28,7 @@ pub(super) async fn find_outcome(
         match store.is_committed(events).await {
             Ok(true) => return Ok(()),
             Ok(false) => {
-                return Err(StoreError::Unavailable("the batch was rolled back".to_owned()));
+                return Err(StoreError::unavailable("the batch was rolled back"));
             }
             Err(failure) => failure.log("the outcome of a batch is not known yet"),
         }

@@ -310,7 +310,8 @@ impl Shared {
         let calls: Vec<&Require> = jobs.iter().filter_map(Job::call).collect();
         let lookup = async {
             let found = self.store.look_up(&calls).await;
-            let Err(failure @ (StoreError::Unavailable(_) | StoreError::Busy(_))) = &found else {
+            let Err(failure @ (StoreError::Unavailable { .. } | StoreError::Busy(_))) = &found
+            else {
                 return found;
             };
             // A connection may have died unnoticed; the next one may work.

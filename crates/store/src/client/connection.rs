@@ -333,11 +333,8 @@ impl Connector {
             }
             attempts.push(attempt_after(CONNECTION_ATTEMPT_DELAY, index));
         }
-        let named = self.hosts.iter().zip(failures.into_iter().flatten());
-        let all = named.fold(None, |before: Option<StoreError>, (host, failure)| {
-            Some(failure.of_host(&host.name, before.as_ref()))
-        });
-        Err(all.unwrap_or_else(|| StoreError::Unavailable("the URL has no host".to_owned())))
+        let names = self.hosts.iter().map(|host| &*host.name);
+        Err(StoreError::of_hosts(names.zip(failures.into_iter().flatten())))
     }
 
     /// Opens a session for the pool, on a primary whose commits are durable.
@@ -442,7 +439,7 @@ fn each_host(url: &Url) -> Result<Vec<DatabaseHost>, String> {
 }
 
 fn timeout_error() -> StoreError {
-    StoreError::Unavailable("the database did not respond in time".to_owned())
+    StoreError::unavailable("the database did not respond in time")
 }
 
 /// Unknown severities count as warnings.

@@ -111,8 +111,7 @@ fn missing_settings() -> String {
 /// The column `value` of the first row. Without a prepared statement.
 async fn query_string(client: &Client, query: &str) -> Result<Option<String>, StoreError> {
     let messages = timeout(PROBE_TIMEOUT, client.simple_query(query)).await;
-    let messages =
-        messages.map_err(|_| StoreError::Unavailable("the pooler has no session".to_owned()))??;
+    let messages = messages.map_err(|_| StoreError::unavailable("the pooler has no session"))??;
     Ok(messages.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get("value").map(str::to_owned),
         _ => None,

@@ -48,7 +48,7 @@ impl Lease {
         let stuck = self.with_timeout(self.simple_query(STUCK_COMMITS)).await?;
         if stuck.iter().any(|message| matches!(message, SimpleQueryMessage::Row(_))) {
             let why = "earlier commits are still waiting for the synchronous standby";
-            return Err(StoreError::Unavailable(why.to_owned()));
+            return Err(StoreError::unavailable(why));
         }
         self.closed_sessions.checked.fetch_max(count, Ordering::AcqRel);
         Ok(())

@@ -140,7 +140,7 @@ impl Lease {
         let messages = answer.map_err(|_| self.mark_timed_out())??;
         if self.warnings() != warnings {
             let why = "the standby has not confirmed the data that was read";
-            return Err(StoreError::Unavailable(why.to_owned()));
+            return Err(StoreError::unavailable(why));
         }
         self.mark_healthy();
         let read_only = messages.iter().find_map(|message| match message {

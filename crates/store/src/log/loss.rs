@@ -77,7 +77,7 @@ impl HistoryStatus {
 
 /// The error of a session that lacks a confirmed event, before the loss is verified.
 pub(super) fn missing_event_error() -> StoreError {
-    StoreError::Unavailable("a session lacks an event that this server has seen".to_owned())
+    StoreError::unavailable("a session lacks an event that this server has seen")
 }
 
 impl Store {

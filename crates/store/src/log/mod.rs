@@ -197,7 +197,7 @@ pub(super) async fn lock_for_batch(
     lock_mode: LockMode,
 ) -> Result<BTreeSet<Namespace>, StoreError> {
     lock_all(tx, statement, namespaces).await.map_err(|failure| match failure {
-        StoreError::Busy(why) if lock_mode == LockMode::Wait => StoreError::Unavailable(why),
+        StoreError::Busy(why) if lock_mode == LockMode::Wait => StoreError::unavailable(why),
         failure => failure,
     })
 }

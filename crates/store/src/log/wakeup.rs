@@ -109,7 +109,7 @@ impl Store {
     /// wake-ups may be lost.
     pub async fn receive_wake_ups(&self, connected: impl FnOnce()) -> StoreError {
         match self.listen(connected).await {
-            Ok(()) => StoreError::Unavailable("the listening connection was closed".to_owned()),
+            Ok(()) => StoreError::unavailable("the listening connection was closed"),
             Err(failure) => failure,
         }
     }
@@ -162,6 +162,6 @@ async fn with_timeout<T>(
 ) -> Result<T, StoreError> {
     match tokio::time::timeout(PING_INTERVAL, statement).await {
         Ok(done) => Ok(done?),
-        Err(_) => Err(StoreError::Unavailable("the listening connection timed out".to_owned())),
+        Err(_) => Err(StoreError::unavailable("the listening connection timed out")),
     }
 }

@@ -137,7 +137,7 @@ pub(super) fn check_durability(fsync: &str, synchronous_commit: &str) -> Result<
 }
 
 fn refuse(why: String) -> Result<(), StoreError> {
-    Err(StoreError::Unavailable(why))
+    Err(StoreError::unavailable(why))
 }
 
 impl Store {
@@ -191,7 +191,7 @@ impl Store {
                     applied.extend(names);
                     break;
                 }
-                Err(failure @ (StoreError::Unavailable(_) | StoreError::Denied(_))) => {
+                Err(failure @ (StoreError::Unavailable { .. } | StoreError::Denied(_))) => {
                     return Err(failure);
                 }
                 Err(failure) if attempt < max_attempts => {

@@ -117,7 +117,7 @@ impl TlsDatabase {
 /// The error from connecting to a database.
 async fn refused(store: Store) -> String {
     match store.schema_status().await {
-        Err(StoreError::Unavailable(why)) => why,
+        Err(StoreError::Unavailable { message: why, .. }) => why,
         other => panic!("{other:?}"),
     }
 }

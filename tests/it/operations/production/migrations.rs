@@ -164,7 +164,9 @@ async fn a_database_that_can_lose_commits_is_refused() {
     let forget = format!("ALTER DATABASE {name} SET synchronous_commit = off");
     database.connect().await.batch_execute(&forget).await.expect("altered");
     match database.store().schema_status().await {
-        Err(StoreError::Unavailable(why)) => assert!(why.contains("synchronous_commit"), "{why}"),
+        Err(StoreError::Unavailable { message: why, .. }) => {
+            assert!(why.contains("synchronous_commit"), "{why}")
+        }
         other => panic!("{other:?}"),
     }
 }
