@@ -21,7 +21,7 @@ use oauth2::{
     AsyncHttpClient, AuthorizationCode, ClientId, ClientSecret, HttpRequest, HttpResponse,
     PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenUrl,
 };
-use reqwest::{Client, RequestBuilder, Response, Url};
+use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
@@ -90,12 +90,26 @@ pub enum LoginError {
     Unreachable(String, String),
     #[error("{0} answered {1}")]
     Refused(String, String),
+    #[error("{provider} answered {status}: {code}")]
+    ErrorCode {
+        provider: String,
+        status: StatusCode,
+        /// Such as `invalid_client` or `invalid_grant` (RFC 6749, section 5.2).
+        code: String,
+    },
     #[error("{0} gave a login that is not valid for this page; the log says why")]
     Invalid(String),
     #[error("the client secret cannot be read: {0}")]
     Secret(String),
     #[error("the code is not one that this page has given to a terminal")]
     Code,
+}
+
+impl LoginError {
+    /// Whether the provider rejects our client id or secret.
+    fn is_invalid_client(&self) -> bool {
+        matches!(self, Self::ErrorCode { code, .. } if code == "invalid_client")
+    }
 }
 
 /// The PKCE challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login,
@@ -183,8 +197,8 @@ impl OidcProvider {
         let tokens = self.exchange_code(url, code, verifier).await;
         match &tokens {
             Ok(_) => self.secret_outage.record_success(),
-            Err(refusal @ LoginError::Refused(_, why)) if why.ends_with("invalid_client") => {
-                self.secret_outage.record_refusal(refusal);
+            Err(refusal) if refusal.is_invalid_client() => {
+                self.secret_outage.record_refusal(refusal)
             }
             // Anyone can submit an invalid code.
             Err(_) => {}
@@ -313,10 +327,13 @@ impl OidcProvider {
         let status = response.status();
         let json = body(response).await.map_err(unreachable)?;
         if !status.is_success() {
-            // Such as invalid_client or invalid_grant (RFC 6749, section 5.2).
-            let error: Option<ErrorResponse> = serde_json::from_slice(&json).ok();
-            let error = error.map_or_else(String::new, |refusal| format!(": {}", refusal.error));
-            return Err(LoginError::Refused(self.name.clone(), format!("{status}{error}")));
+            let provider = self.name.clone();
+            return Err(match serde_json::from_slice(&json) {
+                Ok(ErrorResponse { error: code }) => {
+                    LoginError::ErrorCode { provider, status, code }
+                }
+                Err(_) => LoginError::Refused(provider, status.to_string()),
+            });
         }
         Ok(json)
     }
@@ -383,5 +400,18 @@ mod tests {
             "RFC 7636, appendix B"
         );
         assert_eq!(challenge("too short").len(), 43);
+    }
+
+    #[test]
+    fn rejected_secret_is_recognised_by_the_code_of_the_provider() {
+        let error = |code: &str| LoginError::ErrorCode {
+            provider: "corp".to_owned(),
+            status: StatusCode::UNAUTHORIZED,
+            code: code.to_owned(),
+        };
+        let rejected = error("invalid_client");
+        assert!(rejected.is_invalid_client());
+        assert_eq!(rejected.to_string(), "corp answered 401 Unauthorized: invalid_client");
+        assert!(!error("invalid_grant").is_invalid_client());
     }
 }
