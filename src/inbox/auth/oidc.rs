@@ -14,20 +14,21 @@ use std::{
 use approval_engine::auth::{Access, Identity, http_client, jwt::ExpectedLogin};
 use approval_runtime::telemetry::outage::Outage;
 use aws_lc_rs::hmac;
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use futures_util::future::BoxFuture;
-use jiff::Timestamp;
-use oauth2::{
-    AsyncHttpClient, AuthorizationCode, ClientId, ClientSecret, HttpRequest, HttpResponse,
-    PkceCodeVerifier, RedirectUrl, RequestTokenError, TokenUrl,
+use base64::{
+    Engine,
+    engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
-use reqwest::{Client, RequestBuilder, Response, StatusCode, Url};
+use jiff::Timestamp;
+use reqwest::{
+    Client, RequestBuilder, Response, StatusCode, Url,
+    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue},
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
-use super::token_response::{OAuthClient, OidcTokens};
+use super::token_response::OidcTokens;
 use crate::config::{InboxConfig, is_secure_url};
 
 /// How long the provider's metadata is cached.
@@ -55,7 +56,7 @@ pub struct OidcProvider {
     secret_file: Option<PathBuf>,
     scopes: String,
     /// The URL to which the provider redirects after a login.
-    redirect_uri: RedirectUrl,
+    redirect_uri: String,
     client: Client,
     /// The last discovery result or error. Concurrent logins share one request.
     endpoints: Mutex<Option<(Instant, Result<ProviderMetadata, LoginError>)>>,
@@ -114,9 +115,6 @@ impl LoginError {
 
 /// The PKCE challenge of a verifier (RFC 7636, section 4.2). It is also the nonce of the login,
 /// because both are unique to it.
-///
-/// `oauth2` has this function too, but it panics if the verifier has the wrong length, and here the
-/// verifier is untrusted input.
 pub(super) fn challenge(verifier: &str) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(verifier))
 }
@@ -131,7 +129,7 @@ impl OidcProvider {
             client_id: config.client_id.clone(),
             secret_file: config.client_secret_file.clone(),
             scopes: config.scopes.join(" "),
-            redirect_uri: RedirectUrl::new(config.public_url.join("/callback"))?,
+            redirect_uri: config.public_url.join("/callback"),
             client,
             endpoints: Mutex::default(),
             codes: Semaphore::new(MAX_CONCURRENT_EXCHANGES),
@@ -211,7 +209,7 @@ impl OidcProvider {
         let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
         let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
-            match self.fetch::<Value>(self.client.get(url).bearer_auth(token.secret())).await {
+            match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
                 Ok(userinfo) => {
                     let userinfo = userinfo.to_string();
                     access.issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
@@ -222,29 +220,44 @@ impl OidcProvider {
         Ok(LoggedIn { identity, token: id_token })
     }
 
+    /// Sends the token request (RFC 6749, section 4.1.3).
     async fn exchange_code(
         &self,
         url: String,
         code: &str,
         verifier: &str,
     ) -> Result<OidcTokens, LoginError> {
-        let refused = |why| LoginError::Refused(self.name.clone(), why);
-        let mut client = OAuthClient::new(ClientId::new(self.client_id.clone()))
-            .set_token_uri(TokenUrl::new(url).map_err(|error| refused(error.to_string()))?)
-            .set_redirect_uri(self.redirect_uri.clone());
-        if let Some(secret) = self.secret().await? {
-            client = client.set_client_secret(ClientSecret::new(secret));
-        }
+        let secret = self.secret().await?;
+        let request = self.token_request(url, code, verifier, secret.as_deref())?;
         // The semaphore is never closed.
         let _permit = self.codes.acquire().await;
-        let request = client
-            .exchange_code(AuthorizationCode::new(code.to_owned()))
-            .set_pkce_verifier(PkceCodeVerifier::new(verifier.to_owned()));
-        request.request_async(self).await.map_err(|error| match error {
-            RequestTokenError::Request(error) => error,
-            RequestTokenError::Parse(error, _) => self.invalid_json(error.inner()),
-            other => refused(other.to_string()),
-        })
+        let json = self.send(request).await?;
+        OidcTokens::parse(&json).map_err(|error| self.invalid_json(&error))
+    }
+
+    /// A client with a secret authenticates in a header. One without names itself in the form.
+    fn token_request(
+        &self,
+        url: String,
+        code: &str,
+        verifier: &str,
+        secret: Option<&str>,
+    ) -> Result<RequestBuilder, LoginError> {
+        let mut headers = HeaderMap::new();
+        headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+        let mut form = form_urlencoded::Serializer::new(String::new());
+        form.append_pair("grant_type", "authorization_code")
+            .append_pair("code", code)
+            .append_pair("code_verifier", verifier);
+        if let Some(secret) = secret {
+            headers.insert(AUTHORIZATION, basic_credentials(&self.client_id, secret)?);
+        } else {
+            form.append_pair("client_id", &self.client_id);
+        }
+        form.append_pair("redirect_uri", &self.redirect_uri);
+        // `headers` replaces the credentials of a URL. `basic_auth` would add a second header.
+        Ok(self.client.post(url).headers(headers).body(form.finish()))
     }
 
     /// The code for a terminal, with proof that the person has clicked the link on our page. The
@@ -345,18 +358,14 @@ impl OidcProvider {
     }
 }
 
-/// Token requests get the same timeout, size limit and errors as the other requests.
-impl<'c> AsyncHttpClient<'c> for OidcProvider {
-    type Error = LoginError;
-    type Future = BoxFuture<'c, Result<HttpResponse, LoginError>>;
-
-    fn call(&'c self, request: HttpRequest) -> Self::Future {
-        let (head, body) = request.into_parts();
-        let request = self.client.request(head.method, head.uri.to_string());
-        let request = request.headers(head.headers).body(body);
-        // Response headers are dropped because `oauth2` rejects JSON with the wrong content type.
-        Box::pin(async move { self.send(request).await.map(HttpResponse::new) })
-    }
+/// Unlike plain HTTP Basic, OAuth form-encodes both parts first (RFC 6749, section 2.3.1).
+fn basic_credentials(client_id: &str, secret: &str) -> Result<HeaderValue, LoginError> {
+    let encode = |part: &str| String::from_iter(form_urlencoded::byte_serialize(part.as_bytes()));
+    let credentials = STANDARD.encode(format!("{}:{}", encode(client_id), encode(secret)));
+    let mut value = HeaderValue::try_from(format!("Basic {credentials}"))
+        .map_err(|error| LoginError::Secret(error.to_string()))?;
+    value.set_sensitive(true);
+    Ok(value)
 }
 
 #[derive(Deserialize)]
@@ -400,6 +409,53 @@ mod tests {
             "RFC 7636, appendix B"
         );
         assert_eq!(challenge("too short").len(), 43);
+    }
+
+    fn token_request(url: &str, secret: Option<&str>) -> reqwest::Request {
+        let provider = OidcProvider {
+            name: "corp".to_owned(),
+            issuer: "http://localhost".to_owned(),
+            client_id: "in:box".to_owned(),
+            secret_file: None,
+            scopes: String::new(),
+            redirect_uri: "https://inbox/callback".to_owned(),
+            client: http_client::new(&Url::parse(url).unwrap()).unwrap(),
+            endpoints: Mutex::default(),
+            codes: Semaphore::new(1),
+            outage: Outage::of("oidc_provider", "the login".into()),
+            secret_outage: Outage::of("oidc_client_secret", "the secret".into()),
+        };
+        provider.token_request(url.to_owned(), "a&b", "v", secret).unwrap().build().unwrap()
+    }
+
+    fn form(request: &reqwest::Request) -> &str {
+        str::from_utf8(request.body().unwrap().as_bytes().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn client_with_a_secret_authenticates_in_one_header() {
+        let request = token_request("http://user:password@localhost/token", Some("s3 +/é"));
+        let credentials = STANDARD.encode("in%3Abox:s3+%2B%2F%C3%A9");
+        let sent = Vec::from_iter(request.headers().get_all(AUTHORIZATION));
+        assert_eq!(sent, [&format!("Basic {credentials}")]);
+        assert!(!format!("{request:?}").contains(&credentials));
+        assert_eq!(request.headers()[ACCEPT], "application/json");
+        assert_eq!(
+            form(&request),
+            "grant_type=authorization_code&code=a%26b&code_verifier=v\
+             &redirect_uri=https%3A%2F%2Finbox%2Fcallback"
+        );
+    }
+
+    #[test]
+    fn client_without_a_secret_names_itself_in_the_form() {
+        let request = token_request("http://localhost/token", None);
+        assert!(!request.headers().contains_key(AUTHORIZATION));
+        assert_eq!(
+            form(&request),
+            "grant_type=authorization_code&code=a%26b&code_verifier=v&client_id=in%3Abox\
+             &redirect_uri=https%3A%2F%2Finbox%2Fcallback"
+        );
     }
 
     #[test]

@@ -1,55 +1,21 @@
 //! The response of an OpenID provider's token endpoint.
 
-use std::{fmt, sync::LazyLock, time::Duration};
+use std::fmt;
 
-use oauth2::{
-    AccessToken, RefreshToken, Scope, StandardRevocableToken, TokenResponse,
-    basic::{
-        BasicErrorResponse, BasicRevocationErrorResponse, BasicTokenIntrospectionResponse,
-        BasicTokenType,
-    },
-};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
-pub(in crate::inbox) type OAuthClient = oauth2::Client<
-    BasicErrorResponse,
-    OidcTokens,
-    BasicTokenIntrospectionResponse,
-    StandardRevocableToken,
-    BasicRevocationErrorResponse,
->;
-
-/// Only the fields that a login uses. `oauth2::StandardTokenResponse` would fail the login if a
-/// provider omits the access token or deviates from RFC 6749 in an unused field: see the test.
-#[derive(Deserialize, Serialize)]
+/// Only the fields that a login uses, because some providers omit the access token or deviate from
+/// RFC 6749 in other fields: see the test.
+#[derive(Deserialize)]
 pub(in crate::inbox) struct OidcTokens {
     pub(in crate::inbox) id_token: String,
-    pub(in crate::inbox) access_token: Option<AccessToken>,
+    pub(in crate::inbox) access_token: Option<String>,
 }
 
-/// `oauth2` requires these methods, but does not call them during a code exchange.
-impl TokenResponse for OidcTokens {
-    type TokenType = BasicTokenType;
-
-    fn access_token(&self) -> &AccessToken {
-        static EMPTY: LazyLock<AccessToken> = LazyLock::new(|| AccessToken::new(String::new()));
-        self.access_token.as_ref().unwrap_or(&EMPTY)
-    }
-
-    fn token_type(&self) -> &BasicTokenType {
-        &BasicTokenType::Bearer
-    }
-
-    fn expires_in(&self) -> Option<Duration> {
-        None
-    }
-
-    fn refresh_token(&self) -> Option<&RefreshToken> {
-        None
-    }
-
-    fn scopes(&self) -> Option<&Vec<Scope>> {
-        None
+impl OidcTokens {
+    /// Ignores anything that follows the JSON value.
+    pub(super) fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        Self::deserialize(&mut serde_json::Deserializer::from_slice(json))
     }
 }
 
@@ -61,8 +27,6 @@ impl fmt::Debug for OidcTokens {
 
 #[cfg(test)]
 mod tests {
-    use oauth2::basic::BasicTokenResponse;
-
     use super::*;
 
     #[test]
@@ -73,8 +37,12 @@ mod tests {
             r#"{"id_token":"i","access_token":"a","token_type":"Bearer","expires_in":"3599"}"#,
             r#"{"id_token":"i","access_token":"a","token_type":"Bearer","scope":["openid"]}"#,
         ] {
-            assert!(serde_json::from_str::<BasicTokenResponse>(json).is_err(), "{json}");
             assert_eq!(serde_json::from_str::<OidcTokens>(json).expect(json).id_token, "i");
         }
+    }
+
+    #[test]
+    fn text_after_the_response_is_ignored() {
+        assert_eq!(OidcTokens::parse(br#"{"id_token":"i"} 0"#).unwrap().id_token, "i");
     }
 }
