@@ -9,7 +9,7 @@ use std::{
 use approval_core::error::Error;
 use approval_store::{
     Store,
-    log::{confirmed::ConfirmedEvent, events::LoggedEvent, tails::TailPage},
+    log::{confirmed::ConfirmedEvent, events::LoggedEvent, loss::EventPresence, tails::TailPage},
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -170,8 +170,8 @@ async fn verify_loss(store: &Store, tail: &Tail) -> Error {
         after_restore: None,
     };
     match store.verify_event(&event).await {
-        Ok(true) => Error::StoreUnavailable,
-        Ok(false) => Error::HistoryChanged,
+        Ok(EventPresence::Present) => Error::StoreUnavailable,
+        Ok(EventPresence::Missing) => Error::HistoryChanged,
         Err(failure) => failure.into(),
     }
 }

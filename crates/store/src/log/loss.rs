@@ -5,10 +5,7 @@
 //! That is an outage, so a missing event alone is not enough: an old session may sit on a deposed
 //! primary, and a restore loses events on purpose.
 
-use std::sync::{
-    OnceLock,
-    atomic::{AtomicBool, Ordering},
-};
+use std::mem;
 
 use approval_api::names::Namespace;
 use approval_core::error::Error;
@@ -49,18 +46,46 @@ ON CONFLICT DO NOTHING";
 #[derive(Default)]
 pub(crate) struct LossDetector {
     pub(crate) confirmed: Mutex<ConfirmedEvents>,
-    /// The latest restore at the first poll. Operators' commands don't poll, and report no loss.
-    restore_at_start: OnceLock<Option<Timestamp>>,
-    /// The latest restore at the last poll.
-    pub(super) last_restore: Mutex<Option<Timestamp>>,
-    /// Whether the last poll found the marker.
-    has_marker: AtomicBool,
-    /// Stays set until the server restarts, even if the marker cannot be written.
-    has_found_loss: AtomicBool,
+    state: Mutex<HistoryState>,
     /// Each verification opens a connection, so they take turns.
     verifying: tokio::sync::Mutex<()>,
 }
 
+impl LossDetector {
+    /// The latest restore at the last poll.
+    pub(super) fn last_restore(&self) -> Option<Timestamp> {
+        self.state.lock().last_restore
+    }
+}
+
+#[derive(Default)]
+struct HistoryState {
+    /// The result of the first poll. Operators' commands don't poll, and report no loss.
+    at_start: Option<HistoryStatus>,
+    /// The latest restore at the last poll.
+    last_restore: Option<Timestamp>,
+    /// Whether the last poll found the marker.
+    has_marker: bool,
+    /// Stays set until the server restarts, even if the marker cannot be written.
+    has_found_loss: bool,
+}
+
+impl HistoryState {
+    fn record_poll(&mut self, status: HistoryStatus) {
+        self.at_start.get_or_insert(status);
+        self.last_restore = status.last_restore;
+        self.has_marker = status.has_marker;
+    }
+}
+
+/// Whether the current primary has an event.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventPresence {
+    Present,
+    Missing,
+}
+
+#[derive(Clone, Copy)]
 pub(crate) struct HistoryStatus {
     has_marker: bool,
     last_restore: Option<Timestamp>,
@@ -83,12 +108,13 @@ pub(super) fn missing_event_error() -> StoreError {
 impl Store {
     /// Whether this server must refuse every operation, because it has found a loss or the marker.
     pub fn needs_new_history(&self) -> bool {
-        self.losses.has_found_loss.load(Ordering::Acquire) || self.has_marker()
+        let state = self.losses.state.lock();
+        state.has_found_loss || state.has_marker
     }
 
     /// Whether the last poll found the marker, so that a loss needs no further report.
     pub fn has_marker(&self) -> bool {
-        self.losses.has_marker.load(Ordering::Acquire)
+        self.losses.state.lock().has_marker
     }
 
     /// Acts on a poll. If this fails, nothing else that the poll has read may be used.
@@ -97,9 +123,7 @@ impl Store {
         status: HistoryStatus,
         missing: Option<&ConfirmedEvent>,
     ) -> Result<(), StoreError> {
-        self.losses.restore_at_start.get_or_init(|| status.last_restore);
-        *self.losses.last_restore.lock() = status.last_restore;
-        self.losses.has_marker.store(status.has_marker, Ordering::Release);
+        self.losses.state.lock().record_poll(status);
         if let Some(event) = missing {
             self.verify_event(event).await?;
         }
@@ -109,12 +133,14 @@ impl Store {
         if missing.is_some() { Err(missing_event_error()) } else { Ok(()) }
     }
 
-    /// Asks the current primary for an event that a session lacks, and returns whether it is there.
-    /// If so, the old sessions are retired. Otherwise this [reports the loss](Self::report_loss).
+    /// Asks the current primary for an event that a session lacks. If it is present, the old
+    /// sessions are retired. Otherwise this [reports the loss](Self::report_loss). Once the marker
+    /// is set, every event counts as missing.
+    ///
     /// After an error, the next poll asks again, and no batch commits without the event.
-    pub async fn verify_event(&self, event: &ConfirmedEvent) -> Result<bool, StoreError> {
+    pub async fn verify_event(&self, event: &ConfirmedEvent) -> Result<EventPresence, StoreError> {
         if self.has_marker() {
-            return Ok(false);
+            return Ok(EventPresence::Missing);
         }
         self.losses.confirmed.lock().expect_everywhere(event);
         let _turn = self.losses.verifying.lock().await;
@@ -123,13 +149,12 @@ impl Store {
         let (logs, revisions, tags) = expected.parameters();
         let rows = primary.connection().await?.rows(VERIFY, &[&logs, &revisions, &tags]).await?;
         let row = rows.first().ok_or_else(|| StoreError::corrupt("no row"))?;
-        let is_present = expected.missing(&Columns::of(row))?.is_none();
-        if is_present {
+        if expected.missing(&Columns::of(row))?.is_none() {
             self.retire_sessions();
-        } else {
-            primary.report_loss(&event.namespace, event.epoch, event.after_restore).await?;
+            return Ok(EventPresence::Present);
         }
-        Ok(is_present)
+        primary.report_loss(&event.namespace, event.epoch, event.after_restore).await?;
+        Ok(EventPresence::Missing)
     }
 
     /// Refuses all further operations, raises the alert and sets the marker, unless a restore has
@@ -141,7 +166,7 @@ impl Store {
         epoch: Uuid,
         after_restore: Option<Timestamp>,
     ) -> Result<(), StoreError> {
-        let at_start = self.losses.restore_at_start.get().ok_or_else(missing_event_error)?;
+        let at_start = self.losses.state.lock().at_start.ok_or_else(missing_event_error)?;
         let lease = self.connection().await?;
         let rows = lease.rows(STATUS, &[&namespace.as_str()]).await?;
         let columns = Columns::of(rows.first().ok_or_else(|| StoreError::corrupt("no row"))?);
@@ -149,17 +174,18 @@ impl Store {
         // A deposed primary can look writable, but its synchronous standby no longer answers.
         lease.confirm().await?;
         if has_marker {
-            self.losses.has_marker.store(true, Ordering::Release);
+            self.losses.state.lock().has_marker = true;
             return Ok(());
         }
         // Another epoch alone proves nothing, because a lost log may have been created again.
-        if last_restore > after_restore.max(*at_start)
+        if last_restore > after_restore.max(at_start.last_restore)
             && columns.get::<Option<Uuid>>("epoch")? != Some(epoch)
         {
             self.losses.confirmed.lock().forget(epoch);
             return Ok(());
         }
-        if !self.losses.has_found_loss.swap(true, Ordering::AcqRel) {
+        let was_known = mem::replace(&mut self.losses.state.lock().has_found_loss, true);
+        if !was_known {
             METRICS.lost_histories.inc();
             tracing::error!(%namespace, "events that this server has seen are missing: {}", Error::NeedsNewHistory);
         }

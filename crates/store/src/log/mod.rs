@@ -231,7 +231,7 @@ pub(super) async fn heads_and_time(
     let mut now = Timestamp::MIN;
     let mut is_stopped = false;
     let mut ends = BTreeMap::new();
-    let after_restore = *tx.losses.last_restore.lock();
+    let after_restore = tx.losses.last_restore();
     let expected = tx.losses.confirmed.lock().expected(namespaces);
     let (logs, revisions, tags) = expected.parameters();
     for row in &tx.query(statement, &[&logs, &revisions, &tags, &namespaces]).await? {
