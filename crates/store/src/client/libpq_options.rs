@@ -1,66 +1,86 @@
 //! The TLS options that providers put into their URLs, and that tokio-postgres does not know.
 
-use tokio_postgres::{Config, Error};
+use percent_encoding::percent_decode_str;
+use tokio_postgres::Config;
+
+#[derive(Debug)]
+pub(super) enum ParseError {
+    /// The value of `sslmode` or `sslrootcert` cannot be decoded.
+    MalformedValue,
+    Driver(tokio_postgres::Error),
+}
+
+/// One `key=value`.
+struct Setting<'a> {
+    /// As it was written, for the driver.
+    text: &'a str,
+    /// Empty if there is no `=`.
+    key: &'a str,
+    /// Without quotes and escapes. `None` if it is malformed.
+    value: Option<String>,
+}
 
 /// Parses a `postgres://` URL or a `key=value` list, and also returns its `sslrootcert`.
 /// `sslmode=verify-full` becomes `require`, because we always verify certificates.
-pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), Error> {
+pub(super) fn parse(text: &str) -> Result<(Config, Option<String>), ParseError> {
     let is_url = text.starts_with("postgres://") || text.starts_with("postgresql://");
-    let (address, options) = if is_url { split_url(text) } else { ("", split_list(text)) };
-    // The driver removes quotes and escapes, so that all options follow the same rules.
-    let decode = |value: &str| {
-        let prefix = if is_url { "postgres://@?" } else { "" };
-        let config: Config = format!("{prefix}application_name={value}").parse()?;
-        Ok::<_, Error>(config.get_application_name().unwrap_or_default().to_owned())
-    };
+    let (address, settings) = if is_url { split_url(text) } else { ("", split_list(text)) };
     let mut root_certificate = None;
     let mut known = Vec::new();
-    for option in options {
-        match option.split_once('=').map(|(key, value)| (key.trim(), value)) {
-            Some(("sslrootcert", value)) => root_certificate = Some(decode(value)?),
-            Some(("sslmode", value)) if decode(value)? == "verify-full" => {
-                known.push("sslmode=require");
-            }
-            _ => known.push(option),
+    for Setting { text, key, value } in settings {
+        match (key, value) {
+            ("sslrootcert" | "sslmode", None) => return Err(ParseError::MalformedValue),
+            ("sslrootcert", file) => root_certificate = file,
+            ("sslmode", Some(mode)) if mode == "verify-full" => known.push("sslmode=require"),
+            _ => known.push(text),
         }
     }
     let known = known.join(if is_url { "&" } else { " " });
-    Ok((format!("{address}{known}").parse()?, root_certificate.filter(|file| !file.is_empty())))
+    let config = format!("{address}{known}").parse().map_err(ParseError::Driver)?;
+    Ok((config, root_certificate.filter(|file| !file.is_empty())))
 }
 
-/// Returns everything up to and including the `?`, and the options. A password can contain a `?`.
-fn split_url(url: &str) -> (&str, Vec<&str>) {
+/// Returns everything up to and including the `?`, and the settings. A password can contain a `?`.
+fn split_url(url: &str) -> (&str, Vec<Setting<'_>>) {
     let host_start = url.find('@').unwrap_or(0);
-    match url[host_start..].split_once('?') {
-        Some((_, query)) => (&url[..url.len() - query.len()], query.split('&').collect()),
-        None => (url, Vec::new()),
-    }
+    let Some((_, query)) = url[host_start..].split_once('?') else { return (url, Vec::new()) };
+    let settings = query.split('&').map(|text| {
+        let (key, value) = text.split_once('=').unwrap_or_default();
+        let value = percent_decode_str(value).decode_utf8().ok().map(String::from);
+        Setting { text, key: key.trim(), value }
+    });
+    (&url[..url.len() - query.len()], settings.collect())
 }
 
-/// A malformed end becomes the last option, so that the driver refuses it.
-fn split_list(mut list: &str) -> Vec<&str> {
-    let mut options = Vec::new();
+/// A malformed end becomes the last setting, so that the driver refuses it.
+fn split_list(mut list: &str) -> Vec<Setting<'_>> {
+    let mut settings = Vec::new();
     while !list.is_empty() {
-        let rest = list.split_once('=').map_or("", |(_, value)| skip_value(value.trim_start()));
-        options.push(&list[..list.len() - rest.len()]);
+        let (key, after_key) = list.split_once('=').unwrap_or_default();
+        let (value, rest) = read_value(after_key.trim_start());
+        settings.push(Setting { text: &list[..list.len() - rest.len()], key: key.trim(), value });
         list = rest;
     }
-    options
+    settings
 }
 
-fn skip_value(text: &str) -> &str {
+/// Decodes the value at the start of `text`, and also returns the rest. As in the driver, a quote
+/// must be closed, and only a quoted value may be empty.
+fn read_value(text: &str) -> (Option<String>, &str) {
     let quoted = text.strip_prefix('\'');
+    let is_quoted = quoted.is_some();
     let mut characters = quoted.unwrap_or(text).chars();
+    let mut value = String::new();
     while let Some(character) = characters.next() {
-        let is_end = if quoted.is_some() { character == '\'' } else { character.is_whitespace() };
-        if is_end {
-            break;
-        }
-        if character == '\\' {
-            characters.next();
+        match character {
+            '\'' if is_quoted => return (Some(value), characters.as_str()),
+            '\\' => value.extend(characters.next()),
+            _ if !is_quoted && character.is_whitespace() => break,
+            _ => value.push(character),
         }
     }
-    characters.as_str()
+    let is_valid = !is_quoted && !value.is_empty();
+    (is_valid.then_some(value), characters.as_str())
 }
 
 #[cfg(test)]
@@ -89,6 +109,22 @@ mod tests {
             "host=h password= sslrootcert=x",
         ] {
             assert_eq!(parse(text).expect(text), (text.parse().unwrap(), None), "{text}");
+        }
+    }
+
+    #[test]
+    fn values_are_decoded_as_the_driver_decodes_them() {
+        let in_list = ["", "''", "'", "'a", r"'a\'", r"'a\'b'", r"\", r"a\", r"a\\b", "a'b", " é "];
+        let in_url = ["", "a+b", "%", "%2", "%zz", "%C3%A9", "%ff", "a=b", "'a'"];
+        for (start, values) in [("host=h ", &in_list[..]), ("postgres://u@h?", &in_url[..])] {
+            for value in values {
+                let driver = format!("{start}application_name={value}").parse::<Config>();
+                let expected =
+                    driver.map(|config| config.get_application_name().unwrap().to_owned());
+                let parsed = parse(&format!("{start}sslrootcert={value}"));
+                let file = parsed.map(|(_, file)| file.unwrap_or_default());
+                assert_eq!(file.ok(), expected.ok(), "{value}");
+            }
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio_postgres::{
     config::{ChannelBinding, Host, LoadBalanceHosts, SslMode, TargetSessionAttrs},
 };
 
-use super::libpq_options;
+use super::libpq_options::{self, ParseError};
 
 /// The value of `sslrootcert` that stands for the system's CAs.
 const SYSTEM_ROOTS: &str = "system";
@@ -143,8 +143,11 @@ impl Url {
 
 /// Describes why tokio-postgres cannot parse a URL. Its own error includes the names of unknown
 /// options, which can be parts of a password.
-fn describe_parse_error(error: &tokio_postgres::Error) -> String {
-    let cause = error.source().map(ToString::to_string).unwrap_or_default();
+fn describe_parse_error(error: &ParseError) -> String {
+    let cause = match error {
+        ParseError::Driver(error) => error.source().map(ToString::to_string).unwrap_or_default(),
+        ParseError::MalformedValue => String::new(),
+    };
     if cause == "invalid value for option `sslmode`" {
         "must have sslmode=verify-full, require, prefer or disable; certificates are always verified".to_owned()
     } else if cause.starts_with("invalid value for option") {
