@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use approval_runtime::{
     admin::{self, Readiness},
     logs,
@@ -195,8 +195,11 @@ async fn prepare(
     };
     let store = open_store(config)?;
     store.register_metrics()?;
-    while let Err(failure) = check_schema(&store, config.database.migrate_on_start).await? {
-        failure.log("waiting for the database");
+    while let Err(error) = check_schema(&store, config.database.migrate_on_start).await {
+        match error {
+            StartError::Retry(failure) => failure.log("waiting for the database"),
+            StartError::Fatal(error) => return Err(error),
+        }
         tokio::time::sleep(DATABASE_RETRY_DELAY).await;
     }
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
@@ -275,43 +278,54 @@ fn limits(config: &Config) -> Result<Limits> {
     Ok(limits)
 }
 
-type CheckResult = std::result::Result<(), StoreError>;
+/// Why the server cannot start with its database.
+enum StartError {
+    /// The database is unavailable, so a later attempt may succeed.
+    Retry(StoreError),
+    Fatal(anyhow::Error),
+}
 
-/// Checks the schema. The inner error may be transient, for example if the database is down.
-async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
-    let status = match store.schema_status().await {
-        Ok(SchemaStatus::TooOld(needed)) if migrate => match store.migrate().await {
-            Ok(applied) => {
-                tracing::info!(?applied, "migrated");
-                store.schema_status().await
-            }
-            Err(StoreError::Denied(why)) => bail!(
-                "the schema is missing migrations up to V{needed}, and the role of database.url \
-                 may not apply them: {why}; run `approval-authority migrate` as the owner of \
-                 the schema"
-            ),
-            Err(failure) => Err(failure),
-        },
+impl From<StoreError> for StartError {
+    fn from(failure: StoreError) -> Self {
+        match failure {
+            StoreError::Unavailable { .. } => Self::Retry(failure),
+            failure => Self::Fatal(failure.into()),
+        }
+    }
+}
+
+/// Checks the schema, and then the login. With `migrate`, it first applies missing migrations.
+async fn check_schema(store: &Store, migrate: bool) -> Result<(), StartError> {
+    let status = match store.schema_status().await? {
+        SchemaStatus::TooOld(needed) if migrate => {
+            let applied = store.migrate().await.map_err(|failure| match failure {
+                StoreError::Denied(why) => StartError::Fatal(anyhow!(
+                    "the schema is missing migrations up to V{needed}, and the role of \
+                     database.url may not apply them: {why}; run `approval-authority migrate` as \
+                     the owner of the schema"
+                )),
+                failure => failure.into(),
+            })?;
+            tracing::info!(?applied, "migrated");
+            store.schema_status().await?
+        }
         status => status,
     };
-    match status {
-        Ok(SchemaStatus::Compatible) => check_login(store).await,
-        Ok(SchemaStatus::TooOld(needed)) => {
-            bail!(
-                "the schema is missing migrations up to V{needed}: run `approval-authority \
-                 migrate`"
-            )
-        }
-        Ok(SchemaStatus::NeedsNewerServer(version)) => {
-            bail!("the schema needs a server of version {version} or newer")
-        }
-        Ok(SchemaStatus::NotGranted(name)) => bail!(
-            "the database role {name} may not use the schema: run `approval-authority migrate` as its owner, \
-             then GRANT {ROLE} TO {name}"
+    let problem = match status {
+        SchemaStatus::Compatible => return check_login(store).await,
+        SchemaStatus::TooOld(needed) => anyhow!(
+            "the schema is missing migrations up to V{needed}: run `approval-authority migrate`"
         ),
-        Ok(SchemaStatus::HistoryUnfinished) => Err(StoreError::NeedsNewHistory.into()),
-        Err(failure) => retry_if_unavailable(failure),
-    }
+        SchemaStatus::NeedsNewerServer(version) => {
+            anyhow!("the schema needs a server of version {version} or newer")
+        }
+        SchemaStatus::NotGranted(name) => anyhow!(
+            "the database role {name} may not use the schema: run `approval-authority migrate` as \
+             its owner, then GRANT {ROLE} TO {name}"
+        ),
+        SchemaStatus::HistoryUnfinished => StoreError::NeedsNewHistory.into(),
+    };
+    Err(StartError::Fatal(problem))
 }
 
 /// Refuses a pooler that drops session state that the service needs, and a login that could not
@@ -319,46 +333,39 @@ async fn check_schema(store: &Store, migrate: bool) -> Result<CheckResult> {
 ///
 /// Warns if an attacker with the database password could change events. This is not an error,
 /// because `migrate_on_start` needs such a login.
-async fn check_login(store: &Store) -> Result<CheckResult> {
-    match store.session_mode().await {
-        Ok(SessionMode::Dedicated | SessionMode::Pooled) => {}
-        Ok(SessionMode::WithoutSettings(statements)) => {
+async fn check_login(store: &Store) -> Result<(), StartError> {
+    match store.session_mode().await? {
+        SessionMode::Dedicated | SessionMode::Pooled => {}
+        SessionMode::WithoutSettings(statements) => {
             failing("pooler_settings").set(1);
             tracing::warn!(
                 "the pooler does not keep session settings, so set them on the role: {statements}"
             );
         }
-        Ok(SessionMode::WithoutNotifications) => bail!(
-            "the server receives no notifications from the database: set database.notify_url to \
-             a URL that bypasses the pooler"
-        ),
-        Ok(SessionMode::WithoutStatements) => bail!(
-            "the pooler does not keep prepared statements: use PgBouncer 1.21 or newer, with \
-             max_prepared_statements, or pool_mode = session"
-        ),
-        Err(failure) => return retry_if_unavailable(failure),
+        SessionMode::WithoutNotifications => {
+            return Err(StartError::Fatal(anyhow!(
+                "the server receives no notifications from the database: set database.notify_url \
+                 to a URL that bypasses the pooler"
+            )));
+        }
+        SessionMode::WithoutStatements => {
+            return Err(StartError::Fatal(anyhow!(
+                "the pooler does not keep prepared statements: use PgBouncer 1.21 or newer, with \
+                 max_prepared_statements, or pool_mode = session"
+            )));
+        }
     }
-    match store.missing_grant().await {
-        Ok(None) => {}
-        Ok(Some(grant)) => bail!(
+    if let Some(grant) = store.missing_grant().await? {
+        return Err(StartError::Fatal(anyhow!(
             "the database role may not call a function that streams and notifications need; ask a \
              database administrator to run: {grant}"
-        ),
-        Err(failure) => return retry_if_unavailable(failure),
+        )));
     }
-    match store.privileges().await {
-        Ok(LogPrivileges::Rewrite(name)) => tracing::warn!(
+    match store.privileges().await? {
+        LogPrivileges::Rewrite(name) => tracing::warn!(
             "the database role {name} can change events; give the service a login that is only a member of {ROLE}"
         ),
-        Ok(LogPrivileges::Append | LogPrivileges::Insufficient(_)) => {}
-        Err(failure) => return retry_if_unavailable(failure),
+        LogPrivileges::Append | LogPrivileges::Insufficient(_) => {}
     }
-    Ok(Ok(()))
-}
-
-fn retry_if_unavailable(failure: StoreError) -> Result<CheckResult> {
-    match failure {
-        StoreError::Unavailable { .. } => Ok(Err(failure)),
-        failure => Err(failure.into()),
-    }
+    Ok(())
 }
