@@ -1,7 +1,7 @@
 //! Follows `docs/tutorials/gate-an-api.md` with a real Gitea, `tea` and `git`. Only the ports
 //! differ.
 
-use std::{fs, path::Path};
+use std::{fs, path::Path, thread, vec};
 
 use approval_client::proto::{ApprovalState, ListApprovalsRequest, RequireApprovalRequest};
 use tokio::process::Command;
@@ -23,25 +23,73 @@ const ELLIPSIS: &str = "…";
 /// The shell's output, in its home directory.
 const SCREEN: &str = "screen";
 
+/// A code block of the guide.
+#[derive(Debug, PartialEq)]
+struct Block {
+    /// The heading of its section.
+    heading: String,
+    language: String,
+    text: String,
+}
+
+fn blocks(guide: &str) -> Vec<Block> {
+    let mut blocks = Vec::new();
+    let mut heading = "";
+    let mut parts = guide.split("```");
+    while let (Some(prose), Some(block)) = (parts.next(), parts.next()) {
+        heading = prose.lines().rev().find_map(|line| line.strip_prefix("## ")).unwrap_or(heading);
+        let (language, text) = block.split_once('\n').expect("a language");
+        blocks.push(Block {
+            heading: heading.to_owned(),
+            language: language.to_owned(),
+            text: text.to_owned(),
+        });
+    }
+    blocks
+}
+
 /// A reader who follows the guide, block by block.
 struct Reader<'a> {
     shell: Shell,
     home: &'a Path,
-    /// The language and the content of each remaining block.
-    blocks: std::vec::IntoIter<(String, String)>,
+    /// The remaining blocks.
+    blocks: vec::IntoIter<Block>,
+    /// The heading above the block that was begun last.
+    heading: String,
+}
+
+impl Drop for Reader<'_> {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            eprintln!("the guide failed at \"{}\"", self.heading);
+        }
+    }
 }
 
 impl Reader<'_> {
-    /// Follows the next blocks. Each command in an `sh` block must succeed.
-    async fn follow(&mut self, languages: &[&str]) {
-        for expected in languages {
-            let (language, block) = self.blocks.next().expect("another block");
-            assert_eq!(language, *expected, "{block}");
+    /// Follows all blocks before a heading.
+    async fn follow_until(&mut self, heading: &str) {
+        let count = self.blocks.as_slice().iter().position(|block| block.heading == heading);
+        self.follow(count.unwrap_or_else(|| panic!("no later block is under \"{heading}\""))).await;
+    }
+
+    /// Follows the blocks up to and including the next one that has a command.
+    async fn follow_through(&mut self, command: &str) {
+        let index = self.blocks.as_slice().iter().position(|block| block.text.contains(command));
+        self.follow(index.unwrap_or_else(|| panic!("no later block has `{command}`")) + 1).await;
+    }
+
+    /// Each command in an `sh` block must succeed.
+    async fn follow(&mut self, count: usize) {
+        for _ in 0..count {
+            let Block { heading, language, text } = self.blocks.next().expect("another block");
+            self.heading = heading;
             match language.as_str() {
-                "sh" => drop(self.shell.run(&block).await),
-                "console" => self.compare_output(&block).await,
-                "diff" => self.edit_policy(&block),
-                _ => assert!(self.policy().contains(&block), "the policy lacks {block}"),
+                "sh" => drop(self.shell.run(&text).await),
+                "console" => self.compare_output(&text).await,
+                "diff" => self.edit_policy(&text),
+                "toml" => assert!(self.policy().contains(&text), "the policy lacks {text}"),
+                other => panic!("cannot follow a block of {other}: {text}"),
             }
         }
     }
@@ -105,8 +153,6 @@ async fn gate_an_api_guide_works() {
         .replace("127.0.0.1:3000", &gitea.address.to_string())
         .replace("127.0.0.1:8081", &proxy.to_string())
         .replace(" dev --", &format!(" dev --listen {authority} --inbox {inbox} --"));
-    let blocks = guide.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
-    let blocks: Vec<_> = blocks.map(|(kind, text)| (kind.to_owned(), text.to_owned())).collect();
 
     let programs = [crate::program::ctl().display().to_string(), tool("tea")];
     let dirs =
@@ -122,37 +168,43 @@ async fn gate_an_api_guide_works() {
         ("EMAIL", "agent@example.com"),
     ];
     let shell = Shell::start(home.path(), &variables);
-    let mut reader = Reader { shell, home: home.path(), blocks: blocks.into_iter() };
+    let mut reader = Reader {
+        shell,
+        home: home.path(),
+        blocks: blocks(&guide).into_iter(),
+        heading: String::new(),
+    };
     let client = reqwest::Client::builder().no_proxy().build().expect("a client");
     let repository = format!("http://{}/api/v1/repos/agent/demo", gitea.address);
     let status = async || client.get(&repository).send().await.expect("Gitea").status();
 
-    reader.follow(&["sh"]).await;
+    reader.follow_through("approval-authority dev").await;
     reader.wait_until(&format!("grep -q ^Ctrl-C {SCREEN}")).await;
     let token = fs::read_to_string(home.path().join("gate/alice.token")).expect("written by dev");
     let alice = Caller::with_token(authority, token.trim()).await;
-    reader.follow(&["sh", "sh", "toml", "sh"]).await;
+    reader.follow_through("approvalctl proxy").await;
     reader.wait_until(&format!("grep -q 'listening on {proxy}' {SCREEN}")).await;
 
     // While the backend is observed, no call fails and nobody is asked.
-    reader.follow(&["sh"]).await;
+    reader.follow_until("4. See what would have happened").await;
     assert_eq!(states(&alice).await, []);
     reader.wait_until("approvalctl observed | grep -q '/issues: 1 request'").await;
-    reader.follow(&["console", "sh", "diff", "diff", "diff", "sh", "sh"]).await;
+    reader.follow_until("5. Switch the gate on").await;
+    reader.follow_through("git -C demo pull").await;
     assert_eq!(states(&alice).await, []);
 
-    reader.follow(&["console"]).await;
+    reader.follow_through("tea repo delete").await;
     assert_eq!(states(&alice).await, [ApprovalState::Pending]);
-    reader.follow(&["console"]).await;
+    reader.follow_through("approvalctl approve").await;
     assert_eq!(status().await, 200);
-    reader.follow(&["console"]).await;
+    reader.follow_until("6. Take the token away from the agent").await;
     assert_eq!(status().await, 404);
     reader.shell.run("tea repo delete --owner agent --name demo --force || true").await;
     assert_eq!(states(&alice).await, [ApprovalState::Pending, ApprovalState::Consumed]);
 
-    reader.follow(&["sh"]).await;
+    reader.follow_through("approvalctl proxy").await;
     reader.wait_until(&format!("[ $(grep -c 'listening on {proxy}' {SCREEN}) = 2 ]")).await;
-    reader.follow(&["sh", "console"]).await;
+    reader.follow_through("tea login add --name direct").await;
     assert_eq!(reader.blocks.next(), None);
     let token = fs::read_to_string(home.path().join("agent.token")).unwrap();
     let create = async |token: &str| {
