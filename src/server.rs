@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_engine::{
-    auth::Access,
+    auth::{Access, SignIn},
     background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::Feed,
@@ -115,6 +115,7 @@ impl Server {
             has_passkeys,
             &draining,
         );
+        let sign_in = SignIn::new(self.access.clone());
         let traffic = Traffic::new(self.store.clone());
         let approvals = Arc::new(ApprovalService {
             store: self.store.clone(),
@@ -172,7 +173,7 @@ impl Server {
         background.spawn(revoke_distrusted(self.store, executor, self.access).boxed());
         background.spawn(call_limits.unread().clone().close_overdue().boxed());
         if let Some(settings) = self.inbox {
-            background.spawn(inbox::serve(settings, approvals).boxed());
+            background.spawn(inbox::serve(settings, approvals, sign_in).boxed());
         }
 
         let stopping = async {

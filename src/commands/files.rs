@@ -11,7 +11,6 @@ use approval_api::digest::sha256_hex;
 use approval_command::files::{FileErrors, named_by, read};
 use approval_engine::auth::{
     Access,
-    commit_permissions::Commits,
     jwks::{KeySet, Keys, RefreshPolicy, RemoteKeys},
     jwt::Issuer,
     mtls,
@@ -50,7 +49,7 @@ pub(super) fn access(
     let mut hangups = signal(SignalKind::hangup())?;
     let files = AccessFiles::of(config, |_| true)?;
     let (first, _) = files.read()?;
-    announce(&first.policy);
+    announce(first.policy());
     let (active, access) = watch::channel(Arc::new(first));
     tokio::spawn(async move {
         loop {
@@ -69,7 +68,7 @@ pub(super) fn access(
 pub(super) fn check(config: &Config) -> Result<(Arc<Policy>, String), FileErrors> {
     let files = AccessFiles::of(config, |keys| matches!(keys, JwksSource::File(_)));
     let (access, fingerprint) = files.map_err(|why| FileErrors(vec![why.to_string()]))?.read()?;
-    Ok((access.policy, fingerprint))
+    Ok((access.policy().clone(), fingerprint))
 }
 
 /// Reads a policy, and the descriptor sets that it names.
@@ -106,7 +105,7 @@ async fn reload_on_request(
         return sleep(WRONG_FINGERPRINT_DELAY).await;
     };
     files.fetch_keys().await;
-    let digest = access.policy.digest().to_owned();
+    let digest = access.policy().digest().to_owned();
     replace(active, access).await;
     // The sender may have stopped waiting.
     let _ = request.reply.send(digest);
@@ -114,11 +113,11 @@ async fn reload_on_request(
 
 /// Activates the new files. When this returns, no commit relies on the old ones any more.
 async fn replace(active: &watch::Sender<Arc<Access>>, access: Access) {
-    let policy = access.policy.clone();
+    let policy = access.policy().clone();
     announce(&policy);
     failing("policy_reload").set(0);
     let old = active.send_replace(Arc::new(access));
-    old.commits.close().await;
+    old.retire().await;
     tracing::info!(policy_digest = policy.digest(), "reloaded the policy and the tokens");
 }
 
@@ -248,9 +247,7 @@ impl AccessFiles {
         match (policy, tokens) {
             (Some(policy), Some((tokens, tokens_text))) if errors.is_empty() => {
                 let fingerprint = fingerprint(&policy, &key_digests, &tokens_text);
-                let policy = Arc::new(policy);
-                let commits = Commits::default();
-                Ok((Access { tokens, mtls: self.mtls, issuers, policy, commits }, fingerprint))
+                Ok((Access::new(tokens, issuers, self.mtls, Arc::new(policy)), fingerprint))
             }
             _ => Err(FileErrors(errors)),
         }

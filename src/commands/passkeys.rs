@@ -10,10 +10,7 @@ use approval_api::{
 };
 use approval_core::approval::{EntryKind, EventKind, stop::is_everywhere};
 use approval_display as display;
-use approval_engine::{
-    auth::{PASSKEYS, commit_permissions::CommitPermissions},
-    executor::Executor,
-};
+use approval_engine::{auth::PASSKEYS, executor::Executor};
 use approval_policy::Policy;
 use approval_store::{
     Store, StoreError,
@@ -193,8 +190,7 @@ pub(super) async fn remove_records(
         print_line!("{done} {}  {}  {}", record.id, record.principal.subject(), describe(record));
     }
     let people = policy.map(|policy| policy.people().clone()).unwrap_or_default();
-    let permissions = CommitPermissions { people, ..CommitPermissions::default() };
-    let voided = Executor::new(owner.clone()).void_verdicts(&ids, &permissions).await;
+    let voided = Executor::new(owner.clone()).void_verdicts(&ids, people).await;
     voided.context("requests may still show the removed verdicts; run this command again")?;
     let effects = owner.passkey_effects(&ids).await?;
     if effects.is_empty() {

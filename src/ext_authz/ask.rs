@@ -90,7 +90,7 @@ impl AuthorizationService {
                 let hints = match answer.outcome() {
                     Outcome::Pending => Hints {
                         other_headers: self.other_headers(&call.namespace, &call.operation).await,
-                        unnamed_values: caller.policy.unread_values(
+                        unnamed_values: caller.policy().unread_values(
                             &call.operation,
                             call.proxied.as_ref(),
                             &unnamed,

@@ -16,10 +16,10 @@ pub(super) fn named_backend<'a>(
     caller: &'a Caller,
     users: &UserSource,
 ) -> Result<&'a Backend, Refusal> {
-    let backend = caller.policy.backends().get(extensions.backend.as_deref());
+    let backend = caller.policy().backends().get(extensions.backend.as_deref());
     let backend = backend.map_err(|error| Refusal::Unlisted(error.to_string()))?;
     let name = &backend.name;
-    let why = if !backend.principals.selects(&caller.principal) {
+    let why = if !backend.principals.selects(caller.principal()) {
         format!("the proxy is not among the principals of the backend {name}")
     } else if caller.scope(&backend.namespace).is_none() {
         // Its ungated requests would evade every stop.

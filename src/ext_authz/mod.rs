@@ -150,7 +150,7 @@ impl authorization_server::Authorization for AuthorizationService {
     ) -> Result<Response<CheckResponse>, Status> {
         let deadline = timeout_header::of(call.metadata());
         let authenticated = auth_layer::authenticated(&mut call).map_err(to_status)?;
-        if authenticated.caller.policy.backends().is_empty() {
+        if authenticated.caller.policy().backends().is_empty() {
             return Err(Status::unimplemented("the policy has no routes or tools"));
         }
         let (metadata, _, request) = call.into_parts();
@@ -389,9 +389,9 @@ impl AuthorizationService {
         let owner = format!("{}\0{user}", backend.name.as_str());
         let key = request.header(IDEMPOTENCY_KEY_HEADER).map(|key| idempotency_key(&owner, key));
         let key = key.transpose()?;
-        let sender = format!("{}\0{user}", caller.principal);
+        let sender = format!("{}\0{user}", caller.principal());
         backend.routes.bind_to_sender(&mut gated, request, settings, &sender);
-        let operation = gated.operation(caller.principal.clone(), on_behalf_of);
+        let operation = gated.operation(caller.principal().clone(), on_behalf_of);
         let proxied = Some(gated.proxied());
         let GatedRequest { namespace, reason, .. } = gated;
         let (reason, wait) = match &check.stdio {

@@ -26,7 +26,7 @@ impl Sender {
     pub(super) fn stops(&self, caller: &Caller, active: &StopsByNamespace) -> Vec<Arc<Stop>> {
         let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
             let requester = caller.actor();
-            let people = caller.policy.people();
+            let people = caller.policy().people();
             StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
         };
         let stops = self.stopped_namespaces.iter().flat_map(|namespace| active.of(namespace));

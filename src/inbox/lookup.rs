@@ -79,7 +79,7 @@ impl Inbox {
         size: usize,
     ) -> Result<Page, Error> {
         let caller = user.caller.calling(Rpc::ListApprovals);
-        let _turn = self.service.store.page_turn(&caller.principal).await?;
+        let _turn = self.service.store.page_turn(caller.principal()).await?;
         self.service.find(&caller, &user.namespace, search, before, size).await
     }
 
@@ -98,7 +98,7 @@ impl Inbox {
         loop {
             let count = page.approvals.len();
             left -= count;
-            found.add(page.approvals.into_iter().filter(|one| matches(one)), &user.caller.policy);
+            found.add(page.approvals.into_iter().filter(|one| matches(one)), user.caller.policy());
             found.rest = page.rest;
             if found.rest.is_none() || left == 0 || count == 0 {
                 return Ok(found);
@@ -114,7 +114,7 @@ impl Inbox {
         user: &CurrentUser,
         mut pending: Vec<ApprovalView>,
     ) -> Result<Vec<Card>, Error> {
-        let policy = &user.caller.policy;
+        let policy = user.caller.policy();
         let actor = user.caller.actor();
         pending.retain(|one| !one.has_expired(user.now));
         pending.sort_by_cached_key(|one| {
@@ -134,7 +134,7 @@ impl Inbox {
         let reader =
             self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
         let mut cards: Vec<Card> = approvals.iter().map(|one| Card::new(one, &reader)).collect();
-        distinguish(&mut cards, &user.caller.policy);
+        distinguish(&mut cards, user.caller.policy());
         Ok(cards)
     }
 
@@ -163,7 +163,7 @@ impl Inbox {
             .service
             .reader(&caller, namespace, std::slice::from_ref(&approval), user.now)
             .await?;
-        let store = self.service.store.for_reader(&caller.principal);
+        let store = self.service.store.for_reader(caller.principal());
         let path = reader.path(&approval);
         let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
         let can_list = scope.is_some();
@@ -196,7 +196,7 @@ impl Inbox {
         card.previous_denial = denied.map(|denied| reader.summary(&denied));
         let summary = card.summary.clone();
         let shown = approval.clone();
-        let policy = caller.policy.clone();
+        let policy = caller.policy().clone();
         // A requester can make each diff run until its timeout, and the gate shares these threads.
         let details = tokio::task::spawn_blocking(move || {
             OperationDetails::new(
@@ -227,8 +227,8 @@ impl Inbox {
                 &approval,
                 path,
                 visible_workspaces,
-                &caller.policy,
-                &caller.principal,
+                caller.policy(),
+                caller.principal(),
                 card.buttons.is_mine(),
             );
         }
@@ -244,16 +244,16 @@ impl Inbox {
         id: Uuid,
     ) -> Result<Option<(String, String)>, Error> {
         let CurrentUser { caller, namespace, .. } = user;
-        let store = self.service.store.for_reader(&caller.principal);
+        let store = self.service.store.for_reader(caller.principal());
         let approval = store.approval(namespace, id).await?;
         let is_for_them = |approval: &ApprovalView| {
             let name = approval.request.operation.on_behalf_of.as_ref();
-            name.is_some_and(|name| caller.policy.people().is_name_of(name, &caller.actor()))
+            name.is_some_and(|name| caller.policy().people().is_name_of(name, &caller.actor()))
         };
         let now = user.now;
         Ok(approval.filter(is_for_them).map(|approval| {
-            let summary = as_of(now, convert::summary(&approval, &caller.policy), &approval);
-            let title = caller.policy.title_alone(&approval.request.operation);
+            let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);
+            let title = caller.policy().title_alone(&approval.request.operation);
             let state = display::state_alone(&summary, now);
             match display::progress(&summary).as_str() {
                 "" => (title, state),
@@ -272,7 +272,7 @@ impl Inbox {
         if !caller.is_in_many_namespaces() {
             return Ok(Vec::new());
         }
-        let store = self.service.store.for_reader(&caller.principal);
+        let store = self.service.store.for_reader(caller.principal());
         // One more, because the current namespace may be among them.
         let pending =
             store.namespaces_with_pending(&caller.namespaces(), MAX_OTHER_NAMESPACES + 1).await?;

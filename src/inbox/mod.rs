@@ -15,6 +15,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use approval_engine::auth::SignIn;
 use approval_runtime::http_server::{self, HttpLimits};
 use approval_store::Store;
 use axum::{
@@ -70,6 +71,7 @@ impl Settings {
 
 struct Inbox {
     service: Arc<ApprovalService>,
+    sign_in: SignIn,
     public_url: PublicUrl,
     login: LoginMethod,
     /// Limits how many pages render concurrently.
@@ -94,14 +96,22 @@ impl Inbox {
 }
 
 /// Serves the inbox until it is dropped.
-pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>) {
+pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>, sign_in: SignIn) {
     let Settings { listener, public_url, login } = settings;
     let sessions = service.store.with_own_share();
     let pages = Semaphore::new(MAX_CONCURRENT_RENDERS);
     let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
     let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
-    let inbox =
-        Arc::new(Inbox { service, public_url, login, pages, refresh_streams, exports, sessions });
+    let inbox = Arc::new(Inbox {
+        service,
+        sign_in,
+        public_url,
+        login,
+        pages,
+        refresh_streams,
+        exports,
+        sessions,
+    });
     http_server::serve(listener, router(inbox), LIMITS).await;
 }
 

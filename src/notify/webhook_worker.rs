@@ -168,7 +168,7 @@ impl EndpointWorker {
     ) -> Result<(), SendError> {
         // A restored database reuses revisions for other events, so the tag distinguishes them.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
-        let policy = self.access.borrow().policy.clone();
+        let policy = self.access.borrow().policy().clone();
         let json =
             body(namespace, logged, &policy, &self.endpoint).map_err(SendError::retryable)?;
         webhook.send(&id, &json).await

@@ -14,11 +14,7 @@ use approval_core::{
 };
 use approval_engine::{
     attempt::{Attempt, RetryCause},
-    auth::{
-        Caller,
-        commit_permissions::{CommitPermissions, ScopeCheck},
-        permissions::READERS_AND_REQUESTER,
-    },
+    auth::{Caller, permissions::READERS_AND_REQUESTER},
 };
 use approval_policy::PolicyChange;
 use uuid::Uuid;
@@ -41,7 +37,7 @@ impl ApprovalService {
             let reason = fields.check("reason", Text::parse(&request.reason));
             Some((namespace?, id?, reason?))
         })?;
-        let command = Command::Withdraw { requester: caller.principal.clone(), reason };
+        let command = Command::Withdraw { requester: caller.principal().clone(), reason };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::WithdrawApprovalResponse { approval: Some(approval) })
     }
@@ -53,7 +49,7 @@ impl ApprovalService {
     ) -> Result<proto::RevokeApprovalResponse, Error> {
         let (namespace, id, reason) =
             parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
-        let command = Command::Revoke { approver: caller.principal.clone(), reason };
+        let command = Command::Revoke { approver: caller.principal().clone(), reason };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::RevokeApprovalResponse { approval: Some(approval) })
     }
@@ -68,7 +64,7 @@ impl ApprovalService {
         let command = Command::LiftDenial {
             approver: caller.actor(),
             reason,
-            passkeys: caller.passkeys.clone(),
+            passkeys: caller.passkeys().to_vec(),
         };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
@@ -86,7 +82,7 @@ impl ApprovalService {
             let detail = fields.detail(&request.detail);
             Some((namespace?, id?, result?, detail?))
         })?;
-        let command = Command::Report { reporter: caller.principal.clone(), result, detail };
+        let command = Command::Report { reporter: caller.principal().clone(), result, detail };
         let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
         Ok(proto::ReportResultResponse { approval: Some(approval) })
     }
@@ -116,25 +112,25 @@ impl ApprovalService {
         command: Command,
         last_cause: Option<RetryCause>,
     ) -> Result<Attempt<proto::Approval>, Error> {
-        if command.can_permit() && !caller.may_approve {
-            tracing::info!(principal = %caller.principal, "the token has no alias, so it cannot approve");
+        if command.can_permit() && !caller.may_approve() {
+            tracing::info!(principal = %caller.principal(), "the token has no alias, so it cannot approve");
             return Err(Error::NotAnApprover);
         }
-        let scope_check = ScopeCheck::of(&caller, namespace, &command);
-        if scope_check.is_some() {
+        let mut permissions = caller.command_permissions(namespace, &command);
+        if permissions.has_scope_check() {
             // Otherwise unauthorised callers could lock other people's approvals and create logs.
             self.read_in_scope(&caller, namespace, id).await?;
         }
-        let mut permissions = CommitPermissions { scope_check, ..caller.commit_permissions() };
         if last_cause == Some(RetryCause::TermsUnchecked) {
             self.check_can_run(&caller, namespace, id).await?;
         } else if matches!(command, Command::Decide { decision: Decision::Approve, .. }) {
             // The executor looks at the locked row, so only a doubtful request costs another read.
-            permissions.terms_check = Some(caller.policy.clone());
+            permissions = permissions.with_terms_check(caller.policy().clone());
         }
         match self.executor.command(namespace, id, command, permissions).await? {
             Attempt::Done(changed) => {
-                convert::approval(&changed, &changed.annotations, &caller.policy).map(Attempt::Done)
+                convert::approval(&changed, &changed.annotations, caller.policy())
+                    .map(Attempt::Done)
             }
             Attempt::Again(cause) => Ok(Attempt::Again(cause)),
         }
@@ -153,12 +149,12 @@ impl ApprovalService {
             return Ok(());
         }
         let operation = &approval.request.operation;
-        let placement = if caller.policy.reads_placement(&operation.action) {
+        let placement = if caller.policy().reads_placement(&operation.action) {
             Some(self.store.placement(namespace, &operation.workspace_id).await?)
         } else {
             None
         };
-        let change = caller.policy.change_since(&approval.request, placement.as_ref());
+        let change = caller.policy().change_since(&approval.request, placement.as_ref());
         change.and_then(PolicyChange::into_error).map_or(Ok(()), Err)
     }
 

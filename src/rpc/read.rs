@@ -45,9 +45,9 @@ pub(super) fn get_policy(
 ) -> Result<proto::GetPolicyResponse, Error> {
     let AuthenticatedCall { caller, slot } = auth_layer::authenticated(&mut request)?;
     slot.complete();
-    let mut response = describe_policy(&caller.policy);
+    let mut response = describe_policy(caller.policy());
     if caller.bindings().any(Binding::may_read_policy) {
-        response.text = caller.policy.text().to_owned();
+        response.text = caller.policy().text().to_owned();
     }
     Ok(response)
 }
@@ -63,7 +63,7 @@ impl ApprovalService {
             let id = fields.approval_id(&request.approval_id);
             Some((namespace?, id?))
         })?;
-        let _turn = self.store.page_turn(&caller.principal).await?;
+        let _turn = self.store.page_turn(caller.principal()).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let notices = self.notices_from_history(&caller, &approval).await?;
         let page = std::slice::from_ref(&approval);
@@ -79,7 +79,7 @@ impl ApprovalService {
         id: Uuid,
     ) -> Result<bool, Error> {
         let Some(scope) = caller.scope(namespace) else { return Ok(false) };
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         match store.budget_use(namespace, id).await? {
             Some(used) => is_in_scope(&scope, &store, namespace, &used.workspace_id).await,
             None => Ok(false),
@@ -106,7 +106,7 @@ impl ApprovalService {
             budget_uses,
         } = search;
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
         let filter = Filter {
             workspaces: selected,
@@ -168,7 +168,7 @@ impl ApprovalService {
             let before = last?.or(before_id?);
             Some((namespace?, search, before, size?))
         })?;
-        let _turn = self.store.page_turn(&caller.principal).await?;
+        let _turn = self.store.page_turn(caller.principal()).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
         let (response, rest) = list_response(&found, &reader)?;
@@ -209,7 +209,7 @@ pub(crate) fn list_response(
             response.approvals.push(message);
             last = Some(approval.id());
         } else if let Some(event) = uses.next() {
-            let message = convert::budget_use(event, &reader.caller.policy)?;
+            let message = convert::budget_use(event, reader.caller.policy())?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }

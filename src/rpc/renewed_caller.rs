@@ -103,7 +103,7 @@ impl RenewedCaller {
     }
 
     fn schedule(&mut self) {
-        let remaining = self.caller.expires.map_or(RECHECK_INTERVAL, |expires| {
+        let remaining = self.caller.expires().map_or(RECHECK_INTERVAL, |expires| {
             let remaining = expires.duration_since(Timestamp::now());
             Duration::try_from(remaining).unwrap_or(Duration::ZERO)
         });

@@ -130,7 +130,7 @@ impl ParsedRequire {
             let wait = fields.wait(request.wait);
             let on_behalf_of = fields
                 .optional("on_behalf_of", &request.on_behalf_of, |name| OnBehalfOf::parse(name));
-            let principal = caller.principal.clone();
+            let principal = caller.principal().clone();
             Some(Self {
                 namespace: namespace?,
                 operation: Operation::new(
@@ -152,7 +152,7 @@ impl ParsedRequire {
     /// The command for the executor.
     fn call(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, proxied, reason, key, consumes, .. } = self.clone();
-        let requester_alias = caller.alias.clone();
+        let requester_alias = caller.alias().cloned();
         Require { namespace, operation, proxied, requester_alias, reason, key, consumes, terms }
     }
 }
@@ -176,7 +176,7 @@ impl ApprovalService {
         let _cancel_on_disconnect = disconnected.clone().drop_guard();
         let service = self.clone();
         let until = (!wait.is_zero()).then(|| Instant::now() + wait);
-        let on_timeout = OnTimeout::Cancel(caller.call.clone());
+        let on_timeout = OnTimeout::Cancel(caller.call().clone());
         let work = Box::pin(async move {
             let _contexts = contexts;
             let _wait_slot = wait_slot;
@@ -193,7 +193,7 @@ impl ApprovalService {
         caller: &Caller,
         parsed: &ParsedRequire,
     ) -> Option<Approval> {
-        let call = parsed.call(caller, caller.policy.terms_of(&parsed.operation));
+        let call = parsed.call(caller, caller.policy().terms_of(&parsed.operation));
         let (inputs, _) = self.store.look_up(&[&call]).await.ok()?.pop()?;
         let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
         inputs.consumed_with_key.or(inputs.named.filter(is_own))
@@ -261,7 +261,7 @@ impl ApprovalService {
             GateOutcome::Denied { .. } => METRICS.gate_denied.inc(),
         }
         let blocked_reason = self.blocked_reason(&caller, &outcome).await;
-        convert::gate_response(&outcome, blocked_reason, &caller.policy, self.inbox.as_ref())
+        convert::gate_response(&outcome, blocked_reason, caller.policy(), self.inbox.as_ref())
             .map(Attempt::Done)
     }
 
@@ -271,9 +271,9 @@ impl ApprovalService {
         let GateOutcome::Pending { approval, .. } = outcome else { return None };
         let workspace = &approval.request.operation.workspace_id;
         // Ancestors only add approvers, so the tree is read only if there are too few without them.
-        caller.policy.blocked_reason(approval, std::slice::from_ref(workspace))?;
+        caller.policy().blocked_reason(approval, std::slice::from_ref(workspace))?;
         let path = self.store.path(&approval.request.namespace, workspace).await.ok()?;
-        caller.policy.blocked_reason(approval, &path)
+        caller.policy().blocked_reason(approval, &path)
     }
 
     /// Asks the gate until there is a decision, each time under the current policy.
@@ -314,7 +314,7 @@ impl ApprovalService {
         let subject = StopSubject {
             requester: caller.actor(),
             on_behalf_of: operation.on_behalf_of.as_ref(),
-            people: caller.policy.people(),
+            people: caller.policy().people(),
         };
         self.stops.check(namespace, operation, proxied.as_ref(), &subject).await?;
         // Nothing may wait between these two checks and the response.
@@ -340,7 +340,7 @@ pub(crate) async fn apply_policy(
     let Operation { workspace_id, action, .. } = operation;
     let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
     let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
-    let placement = if !names_workspace || caller.policy.reads_placement(action) {
+    let placement = if !names_workspace || caller.policy().reads_placement(action) {
         Some(Arc::new(store.placement(namespace, workspace_id).await?))
     } else {
         None
@@ -350,7 +350,7 @@ pub(crate) async fn apply_policy(
     {
         return Err(Error::RoleMissing);
     }
-    let terms = match caller.policy.requirement(
+    let terms = match caller.policy().requirement(
         operation,
         proxied.as_ref(),
         reason,
@@ -363,7 +363,7 @@ pub(crate) async fn apply_policy(
                 approvals_required: 1,
                 approvers_from: [].into(),
                 self_approval: true,
-                ..caller.policy.terms_of(operation)
+                ..caller.policy().terms_of(operation)
             }
         }
         ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),

@@ -47,7 +47,7 @@ impl ApprovalService {
         period: Period,
     ) -> Result<v1alpha::GetStatsResponse, Error> {
         let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         let period = stats::period(period.since, period.until, store.clock().await?)
             .map_err(|why| Error::invalid("start_time", why.to_string()))?;
         let selection = select(&store, namespace, &scope, workspaces, include_descendants).await?;

@@ -26,17 +26,17 @@ impl ApprovalService {
         let mut status = proto::GetStatusResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             inbox_url: self.inbox.as_ref().map(|url| url.join("/")).unwrap_or_default(),
-            principal: caller.principal.to_string(),
-            alias: caller.alias.as_ref().map(ToString::to_string).unwrap_or_default(),
-            groups: caller.groups.iter().map(ToString::to_string).collect(),
-            expire_time: caller.expires.map(convert::timestamp),
+            principal: caller.principal().to_string(),
+            alias: caller.alias().as_ref().map(ToString::to_string).unwrap_or_default(),
+            groups: caller.groups().iter().map(ToString::to_string).collect(),
+            expire_time: caller.expires().map(convert::timestamp),
             warnings: [write_warnings(&self.store), warnings(&caller, &namespace)].concat(),
             roles,
             ..Default::default()
         };
         let read_scope = caller.calling(Rpc::WatchApprovals).read_scope(&namespace);
         if let Some(ReadScope { scope, requested_by }) = read_scope {
-            let store = self.store.for_reader(&caller.principal);
+            let store = self.store.for_reader(caller.principal());
             let workspaces = selection(&scope);
             let visible = (&workspaces, requested_by.as_ref());
             let (pending, _) = store.pending(&namespace, visible, &Selection::All).await?;
@@ -57,15 +57,16 @@ impl ApprovalService {
     ) -> Result<Vec<proto::Stop>, Error> {
         let reader = caller.calling(Rpc::ListStops);
         let requester = caller.calling(Rpc::RequireApproval);
-        let store = self.store.for_reader(&caller.principal);
-        let _turn = store.page_turn(&caller.principal).await?;
+        let store = self.store.for_reader(caller.principal());
+        let _turn = store.page_turn(caller.principal()).await?;
         let stops = store.active_stops_in(namespace).await?;
         let as_reader = StopVisibility::read(&store, &reader, namespace, &stops).await?;
         let as_requester = StopVisibility::read(&store, &requester, namespace, &stops).await?;
         let actor = caller.actor();
         let view = |stop: &Stop| {
             // A refused call reveals the same information: who stopped it, and why.
-            if as_requester.overlaps(stop) && stop.applies_to(&actor, None, caller.policy.people())
+            if as_requester.overlaps(stop)
+                && stop.applies_to(&actor, None, caller.policy().people())
             {
                 Some(convert::stop(stop))
             } else {
@@ -114,15 +115,15 @@ fn warnings(caller: &Caller, namespace: &Namespace) -> Vec<String> {
         warnings
             .push(format!("you have no role in the namespace {namespace}; use one of: {others}"));
     }
-    if caller.policy.people().distrusted.contains(&caller.principal) {
+    if caller.policy().people().distrusted.contains(caller.principal()) {
         let warning = "the policy distrusts you, so you cannot decide; ask the policy's maintainer";
         warnings.push(warning.to_owned());
     }
-    if !caller.may_approve && caller.bindings().any(|binding| binding.role == Role::Approver) {
+    if !caller.may_approve() && caller.bindings().any(|binding| binding.role == Role::Approver) {
         let warning = "you cannot approve, because your token lacks the claim that identifies you; \
                        ask the operator to check the issuer's alias_claim";
         warnings.push(warning.to_owned());
     }
-    warnings.extend(caller.no_groups.clone());
+    warnings.extend(caller.no_groups().map(str::to_owned));
     warnings
 }

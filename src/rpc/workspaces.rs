@@ -75,7 +75,7 @@ impl WorkspaceService {
         // Logged, because approvers of the new parent can decide its requests from now on.
         let parent = workspace.parent_id.as_ref().map(|id| Visible(id.as_str()));
         let parent = parent.map(tracing::field::display);
-        tracing::info!(actor = %caller.principal, namespace = %workspace.namespace,
+        tracing::info!(actor = %caller.principal(), namespace = %workspace.namespace,
             workspace = %Visible(workspace.id.as_str()), parent, "workspace put");
         Ok(proto::PutWorkspaceResponse { workspace: Some(convert::workspace(&workspace)) })
     }
@@ -124,7 +124,7 @@ impl WorkspaceService {
         })?;
         self.change(&caller, &namespace, id.clone(), ChangeKind::Delete { force: request.force })
             .await?;
-        tracing::info!(actor = %caller.principal, %namespace, workspace = %Visible(id.as_str()), "workspace deleted");
+        tracing::info!(actor = %caller.principal(), %namespace, workspace = %Visible(id.as_str()), "workspace deleted");
         Ok(proto::DeleteWorkspaceResponse {})
     }
 
@@ -135,7 +135,7 @@ impl WorkspaceService {
         id: WorkspaceId,
         kind: ChangeKind,
     ) -> Result<Node, Error> {
-        let change = &Change { id, kind, actor: caller.principal.clone() };
+        let change = &Change { id, kind, actor: caller.principal().clone() };
         let executor = &self.approvals.executor;
         let submit = |caller: Caller, _| async move {
             let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;

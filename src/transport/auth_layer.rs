@@ -124,7 +124,7 @@ impl AuthLayer {
         let caller = require_role(caller)?;
         let is_stream = call.uri.path() == Rpc::WatchApprovals.path();
         let kind = if is_stream { CallKind::Stream } else { CallKind::Unary };
-        let slot = self.call_limits.take(kind, &caller.principal, &peer.connection)?;
+        let slot = self.call_limits.take(kind, caller.principal(), &peer.connection)?;
         Ok(AuthenticatedCall { caller, slot })
     }
 }
@@ -153,9 +153,13 @@ fn require_role(caller: Caller) -> Result<Caller, Error> {
     if caller.has_any_role() {
         return Ok(caller);
     }
-    let Caller { principal, groups, no_groups, .. } = &caller;
-    tracing::info!(%principal, groups = groups.len(), no_groups, "no role for the call");
-    Err(refusal(caller.grants))
+    tracing::info!(
+        principal = %caller.principal(),
+        groups = caller.groups().len(),
+        no_groups = caller.no_groups(),
+        "no role for the call"
+    );
+    Err(refusal(caller.grants()))
 }
 
 /// The bearer token. A request with two tokens is refused.

@@ -84,7 +84,7 @@ where
     let AuthenticatedCall { caller, slot } =
         auth_layer::authenticated(&mut request).map_err(to_status)?;
     let context = slot.reserve(CONTEXT_BYTES).map_err(to_status)?;
-    let on_timeout = on_timeout(caller.call.clone());
+    let on_timeout = on_timeout(caller.call().clone());
     let work = work(service.clone(), caller, request.into_inner());
     let work = Box::pin(async move {
         let _context = context;

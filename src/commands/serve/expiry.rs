@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::timeout};
 pub(super) async fn follow_tokens(mut access: watch::Receiver<Arc<Access>>) {
     loop {
         let now_active = access.borrow_and_update().clone();
-        let ends = now_active.tokens.expiry_times();
+        let ends = now_active.tokens().expiry_times();
         report("token", ends.map(|(principal, end)| (principal.as_str(), end)));
         if let Ok(Err(_)) = timeout(REMINDER_INTERVAL, access.changed()).await {
             return;

@@ -34,7 +34,7 @@ pub(super) fn list_observed_backends(
     if !caller.bindings().any(|binding| binding.namespaces.selects(&namespace)) {
         return Err(Error::RoleMissing);
     }
-    let observed_backends = caller.policy.backends().observed_in(&namespace);
+    let observed_backends = caller.policy().backends().observed_in(&namespace);
     caller.check_again()?;
     Ok(v1alpha::ListObservedBackendsResponse { observed_backends })
 }
@@ -55,13 +55,13 @@ pub(super) async fn traffic_report(
     }
     // So that an operator sees the request that they have just sent.
     service.traffic.store().await;
-    let store = service.store.for_reader(&caller.principal);
-    let policy = caller.policy.clone();
+    let store = service.store.for_reader(caller.principal());
+    let policy = caller.policy().clone();
     let is_wanted = |backend: &Backend| {
         backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
     };
     let mut stored = Vec::new();
-    for (index, backend) in caller.policy.backends().iter().enumerate() {
+    for (index, backend) in caller.policy().backends().iter().enumerate() {
         if is_wanted(backend) {
             let counts = store.request_groups(&namespace, backend.name.as_str(), since).await?;
             stored.push((index, counts));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use approval_display::letters;
-use approval_engine::auth::{Credentials, Identity, permissions::ANYBODY};
+use approval_engine::auth::Identity;
 use approval_store::sessions::{KeyHash, LIFETIME, Session};
 use askama::Template;
 use axum::{
@@ -167,9 +167,9 @@ impl Inbox {
     ) -> Result<Response, Problem> {
         let provider = self.provider()?;
         let state = new_key();
-        let access = self.service.access.borrow().clone();
+        let issuers = self.sign_in.issuers();
         let url = provider
-            .login_url(&state, challenge, force_login, &access)
+            .login_url(&state, challenge, force_login, &issuers)
             .await
             .map_err(login_problem)?;
         let next: String = form_urlencoded::byte_serialize(next.as_bytes()).collect();
@@ -279,14 +279,15 @@ pub(in crate::inbox) async fn callback(
         };
         return Ok(render(StatusCode::OK, &page));
     }
-    let access = inbox.service.access.borrow().clone();
+    let issuers = inbox.sign_in.issuers();
     let logged_in =
-        provider.redeem(code, pending.verifier, &access).await.map_err(login_problem)?;
+        provider.redeem(code, pending.verifier, &issuers).await.map_err(login_problem)?;
     // The provider may have redirected a user whose login there is old.
     let is_fresh =
         logged_in.identity.login_time.is_some_and(|time| time >= pending.time - CLOCK_LEEWAY);
-    let mut response =
-        inbox.sign_in(logged_in.identity, None, local_path(&next), is_fresh, &headers).await?;
+    let mut response = inbox
+        .begin_session(logged_in.identity, None, local_path(&next), is_fresh, &headers)
+        .await?;
     add_cookies(&mut response, &[inbox.set_cookie(&login_cookie_name(pending.state), "", 0)]);
     Ok(response)
 }
@@ -302,9 +303,9 @@ pub(in crate::inbox) async fn issue_terminal_token(
     PostedForm(form): PostedForm,
 ) -> Result<Response, Response> {
     let provider = inbox.provider().map_err(IntoResponse::into_response)?;
-    let access = inbox.service.access.borrow().clone();
+    let issuers = inbox.sign_in.issuers();
     let logged_in = match provider.verify_code(form.get("code")).await {
-        Ok(code) => provider.redeem(code, form.get("verifier"), &access).await,
+        Ok(code) => provider.redeem(code, form.get("verifier"), &issuers).await,
         Err(failure) => Err(failure),
     };
     match logged_in {
@@ -325,18 +326,16 @@ pub(in crate::inbox) async fn open_link(
     if !link.take(query.get("key")) {
         return Err(link_required());
     }
-    let access = inbox.service.access.borrow().clone();
     let now = Timestamp::now();
-    let credentials = Credentials { bearer: Some(&link.token), certificate: None };
-    let caller = access.authenticate(credentials, ANYBODY, now).await.map_err(|error| {
+    let caller = inbox.sign_in.holder_of(&link.token, now).await.map_err(|error| {
         Problem::new(StatusCode::UNAUTHORIZED, "You are not signed in", error.to_string())
     })?;
     let identity = Identity {
-        groups: caller.groups,
+        groups: caller.groups().to_vec(),
         login_time: Some(now),
-        ..Identity::new(caller.principal, None)
+        ..Identity::new(caller.principal().clone(), None)
     };
-    inbox.sign_in(identity, None, "/", false, &headers).await
+    inbox.begin_session(identity, None, "/", false, &headers).await
 }
 
 pub(in crate::inbox) async fn logout(
@@ -354,7 +353,7 @@ pub(in crate::inbox) async fn logout(
 impl Inbox {
     /// Starts a session with a new key, and redirects to a page. `is_fresh` means that the person
     /// has just logged in for this page.
-    pub(in crate::inbox) async fn sign_in(
+    pub(in crate::inbox) async fn begin_session(
         &self,
         identity: Identity,
         passkey: Option<Uuid>,
@@ -363,8 +362,7 @@ impl Inbox {
         headers: &HeaderMap,
     ) -> Result<Response, Problem> {
         self.end_session(headers).await?;
-        let access = self.service.access.borrow().clone();
-        let caller = access.signed_in(identity.clone(), Timestamp::now());
+        let caller = self.sign_in.caller(identity.clone(), passkey, Timestamp::now());
         let Identity { principal, groups, alias, may_approve, login_time, no_groups, .. } =
             identity;
         // Even without a role, they may be allowed to see an approval's page.

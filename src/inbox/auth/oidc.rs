@@ -11,7 +11,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_engine::auth::{Access, Identity, http_client, jwt::ExpectedLogin};
+use approval_engine::auth::{
+    Identity, http_client,
+    jwt::{ExpectedLogin, Issuers},
+};
 use approval_runtime::telemetry::outage::Outage;
 use aws_lc_rs::hmac;
 use base64::{
@@ -148,7 +151,7 @@ impl OidcProvider {
         state: &str,
         challenge: &str,
         force_login: bool,
-        access: &Access,
+        issuers: &Issuers,
     ) -> Result<Url, LoginError> {
         let ProviderMetadata {
             authorization_endpoint: endpoint, claims_parameter_supported, ..
@@ -171,7 +174,7 @@ impl OidcProvider {
                 .append_pair("prompt", "login")
                 .append_pair("max_age", MAX_LOGIN_AGE_SECS);
         }
-        let claims = access.issuers.claims(&self.issuer);
+        let claims = issuers.claims(&self.issuer);
         if claims_parameter_supported && !claims.is_empty() {
             // Some providers send a claim only if it is asked for (OpenID Connect Core 1.0, section
             // 5.5).
@@ -188,7 +191,7 @@ impl OidcProvider {
         &self,
         code: &str,
         verifier: &str,
-        access: &Access,
+        issuers: &Issuers,
     ) -> Result<LoggedIn, LoginError> {
         let ProviderMetadata { token_endpoint: url, userinfo_endpoint, .. } =
             self.endpoints().await?;
@@ -205,14 +208,14 @@ impl OidcProvider {
         let nonce = challenge(verifier);
         let login =
             ExpectedLogin { issuer: &self.issuer, client_id: &self.client_id, nonce: &nonce };
-        let identity = access.issuers.verify_login(&id_token, &login, Timestamp::now()).await;
+        let identity = issuers.verify_login(&id_token, &login, Timestamp::now()).await;
         let mut identity = identity.map_err(|_| LoginError::Invalid(self.name.clone()))?;
         let lacks_names = identity.no_groups.is_some() || !identity.may_approve;
         if let (true, Some(url), Some(token)) = (lacks_names, userinfo_endpoint, access_token) {
             match self.fetch::<Value>(self.client.get(url).bearer_auth(token)).await {
                 Ok(userinfo) => {
                     let userinfo = userinfo.to_string();
-                    access.issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
+                    issuers.complete(&mut identity, &self.issuer, userinfo.as_bytes());
                 }
                 Err(failure) => tracing::warn!(%failure, "cannot read the userinfo of a login"),
             }

@@ -11,7 +11,7 @@ use approval_api::{
     proto,
 };
 use approval_core::error::Error;
-use approval_engine::auth::{Caller, Identity, permissions::Rpc};
+use approval_engine::auth::{Caller, Identity, SignIn, permissions::Rpc};
 use approval_store::{
     StoreError,
     sessions::{KeyHash, Session},
@@ -54,6 +54,7 @@ pub(in crate::inbox) struct CurrentUser {
     /// Whether a script fetches the page to update it.
     pub(in crate::inbox) is_refresh: bool,
     session: Session,
+    sign_in: SignIn,
     /// The namespace's stops that the person may see.
     stops: Vec<proto::Stop>,
 }
@@ -86,7 +87,7 @@ impl CurrentUser {
         let stops = self.stops.iter().map(ActiveStop::new).collect();
         let observed_backends = match self.caller.calling(Rpc::ListApprovals).scope(&self.namespace)
         {
-            Some(_) => self.caller.policy.backends().observed_in(&self.namespace),
+            Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
         };
         Layout {
@@ -114,7 +115,7 @@ impl CurrentUser {
             }
             Error::RoleMissing | Error::NotAnApprover => format!(
                 "The policy gives {} no role that can view requests in this namespace.",
-                self.caller.principal
+                self.caller.principal()
             ),
             error => grpc_status::message(error),
         };
@@ -124,8 +125,8 @@ impl CurrentUser {
 
     /// The name to display for the person.
     pub(in crate::inbox) fn name(&self) -> &str {
-        let alias = self.caller.alias.as_ref().map(Alias::as_str);
-        alias.unwrap_or_else(|| self.caller.principal.subject())
+        let alias = self.caller.alias().map(Alias::as_str);
+        alias.unwrap_or_else(|| self.caller.principal().subject())
     }
 
     /// Whether the person confirms decisions with a passkey, instead of signing in again.
@@ -146,8 +147,8 @@ impl CurrentUser {
 
     fn logged_in_for(&self, is_this: impl Fn(&str) -> bool) -> Caller {
         let is_for_it = self.session.login_for.as_deref().is_some_and(is_this);
-        let login_time = self.caller.login_time.filter(|_| is_for_it);
-        self.caller.clone().logged_in_at(login_time)
+        let login_time = self.caller.login_time().filter(|_| is_for_it);
+        self.sign_in.logged_in_at(self.caller.clone(), login_time)
     }
 }
 
@@ -187,8 +188,8 @@ impl CurrentUser {
         let (Some(key), Some((session, now))) = (key, session) else {
             return Err(sign_in_first(parts));
         };
-        let access = inbox.service.access.borrow().clone();
-        let mut caller = match access.signed_in(identity(&session), now) {
+        let sign_in = inbox.sign_in.clone();
+        let caller = match sign_in.caller(identity(&session), session.passkey, now) {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
                 // The session stays deleted even if the permissions are restored.
@@ -199,14 +200,22 @@ impl CurrentUser {
                 });
             }
         };
-        caller.passkeys.extend(session.passkey);
         let Ok(fields) = FormFields::from_request_parts(parts, &()).await;
         let namespace = fields.namespace().map_err(|why| {
             let text = format!("The namespace {why}.");
             Problem::new(StatusCode::BAD_REQUEST, "Invalid request", text).into_response()
         })?;
         let stops = visible_stops(inbox, &caller, &namespace).await;
-        Ok(Self { caller, namespace, now, session_hash: key, is_refresh: !is_use, session, stops })
+        Ok(Self {
+            caller,
+            namespace,
+            now,
+            session_hash: key,
+            is_refresh: !is_use,
+            session,
+            sign_in,
+            stops,
+        })
     }
 }
 

@@ -73,7 +73,7 @@ pub(in crate::inbox) async fn page(
             Ok(render(StatusCode::OK, &BeneficiaryPage { layout, state }))
         }
         None if user.caller.has_any_role() => response,
-        None => Err(no_role(&user.caller.principal, None)),
+        None => Err(no_role(user.caller.principal(), None)),
     }
 }
 

@@ -110,7 +110,7 @@ impl Decisions {
         let origin = inbox.public_url.join("");
         let statements = self.ids.iter().zip(&self.verdicts).map(|(id, verdict)| {
             let approval = (&user.namespace, *id);
-            verdict.as_ref().ok()?.statement(&origin, approval, &user.caller.principal)
+            verdict.as_ref().ok()?.statement(&origin, approval, user.caller.principal())
         });
         statements.collect()
     }
@@ -312,7 +312,7 @@ async fn outcomes(
                 let approval = inbox.service.visible(caller, namespace, *id).await.ok();
                 (
                     approval
-                        .map(|one| as_of(user.now, convert::summary(&one, &caller.policy), &one)),
+                        .map(|one| as_of(user.now, convert::summary(&one, caller.policy()), &one)),
                     refusal(user, &error),
                 )
             }

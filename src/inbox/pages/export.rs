@@ -53,7 +53,7 @@ pub(in crate::inbox) async fn download(
     let problem = |error| user.problem(&error);
     // Unlike the page, the export also has the pending requests.
     let (search, before) = history::search_by_state(&query, &[]).map_err(problem)?;
-    let _permit = inbox.exports.try_acquire(&user.caller.principal).ok_or_else(|| {
+    let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
         let text = "Wait until one of your downloads has finished.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
     })?;

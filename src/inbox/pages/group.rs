@@ -90,8 +90,12 @@ pub(super) fn render_page(
     let reason =
         Some(&cards[0].reason).filter(|first| cards.iter().all(|one| one.reason == **first));
     let reason = reason.cloned().unwrap_or_default();
-    let action =
-        user.caller.policy.actions().iter().find(|(name, _)| name.as_str() == query.get("action"));
+    let action = user
+        .caller
+        .policy()
+        .actions()
+        .iter()
+        .find(|(name, _)| name.as_str() == query.get("action"));
     let in_title: Vec<&str> =
         action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
 
@@ -114,7 +118,7 @@ pub(super) fn render_page(
     let decidable = || lines.iter().map(|line| &line.card).filter(|card| card.buttons.is_mine());
     // The list has no fresh sign-in of its own: see `CurrentUser::deciding_on`.
     let needs_confirmation = action
-        .is_some_and(|(name, _)| user.caller.policy.confirmation(name).is_some())
+        .is_some_and(|(name, _)| user.caller.policy().confirmation(name).is_some())
         || decidable().any(|card| card.buttons == Buttons::Login);
     let page = GroupPage {
         layout: user.layout(title, "/"),

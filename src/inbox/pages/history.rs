@@ -149,7 +149,7 @@ pub(in crate::inbox) async fn page(
     let words = query.get("words");
     let size = if words.is_empty() { PAGE_SIZE } else { SEARCH_SIZE };
     let mut found = inbox.find(&user, search, before, size).await.map_err(problem)?;
-    let policy = &user.caller.policy;
+    let policy = user.caller.policy();
     found.approvals.retain(|approval| matches(approval, policy, words));
     found.uses.retain(|event| matches_use(event, policy, words));
     let mut rows = Vec::new();

@@ -157,7 +157,7 @@ async fn frequent(
     search: ApprovalQuery,
 ) -> Result<(Vec<FrequentRow>, Option<usize>), Error> {
     let found = inbox.find(user, search, None, SAMPLE_SIZE).await?;
-    let policy = &user.caller.policy;
+    let policy = user.caller.policy();
     let approvals = Vec::from_iter(found.approvals.iter().map(|one| &one.approval));
     let (repeated, counted) = policy.frequent_requests(&approvals);
     let rows = repeated.into_iter().take(MAX_FREQUENT_ROWS).map(|one| {

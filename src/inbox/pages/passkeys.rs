@@ -71,7 +71,7 @@ pub(in crate::inbox) async fn list(
     user: CurrentUser,
 ) -> Result<Response, Problem> {
     enabled(&inbox)?;
-    let records = inbox.sessions.passkeys(Some(&user.caller.principal)).await;
+    let records = inbox.sessions.passkeys(Some(user.caller.principal())).await;
     let records = records.map_err(database_problem)?;
     let keys = records.iter().filter_map(|record| {
         let registered =
@@ -81,7 +81,7 @@ pub(in crate::inbox) async fn list(
             name: exact(&record.name),
             register_time: convert::timestamp(registered),
             use_time: convert::timestamp(record.use_time.unwrap_or(registered)),
-            is_current: user.caller.passkeys.contains(&record.id),
+            is_current: user.caller.passkeys().contains(&record.id),
         })
     });
     let page = PasskeysPage { layout: user.layout("Your passkeys", ""), keys: keys.collect() };
@@ -125,7 +125,7 @@ pub(in crate::inbox) async fn register(
         .await
         .map_err(not_registered)?;
     let record = invitation.record;
-    inbox.sign_in(identity(record.principal), Some(record.id), "/", false, &headers).await
+    inbox.begin_session(identity(record.principal), Some(record.id), "/", false, &headers).await
 }
 
 /// The device has already created the passkey, so an unusable name is fixed instead of refused.
@@ -146,8 +146,7 @@ async fn check_invitation<'a>(
     let invitation = Invitation::check(&inbox.sessions, form.get("invitation"), form.get("secret"));
     let invitation = invitation.await.map_err(not_registered)?;
     let principal = &invitation.record.principal;
-    let access = inbox.service.access.borrow().clone();
-    let caller = access.signed_in(identity(principal.clone()), Timestamp::now());
+    let caller = inbox.sign_in.caller(identity(principal.clone()), None, Timestamp::now());
     if caller.is_ok_and(|caller| caller.has_any_role()) {
         return Ok(invitation);
     }
@@ -177,7 +176,7 @@ pub(in crate::inbox) async fn sign_in(
         next: ("Sign in", login_again_path(next)),
         ..problem("You are not signed in", error)
     })?;
-    inbox.sign_in(identity(key.principal), Some(key.id), next, false, &headers).await
+    inbox.begin_session(identity(key.principal), Some(key.id), next, false, &headers).await
 }
 
 pub(in crate::inbox) async fn confirmation_challenge(
@@ -204,7 +203,7 @@ async fn prompt(
     purpose: &Purpose<'_>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(inbox)?;
-    let person = Some(&user.caller.principal);
+    let person = Some(user.caller.principal());
     let prompt = passkeys.start_authentication(&inbox.sessions, purpose, person).await;
     prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
 }
@@ -246,13 +245,10 @@ async fn check_answer(
         return Ok((caller, Vec::new()));
     };
     let checked =
-        passkeys.authenticate(&inbox.sessions, purpose, Some(&caller.principal), answer).await;
+        passkeys.authenticate(&inbox.sessions, purpose, Some(caller.principal()), answer).await;
     match checked {
         Ok((key, signatures)) => {
-            let mut caller = caller.logged_in_at(Some(Timestamp::now()));
-            caller.passkeys.push(key.id);
-            caller.passkeys.dedup();
-            Ok((caller, signatures))
+            Ok((inbox.sign_in.confirmed(caller, key.id, Timestamp::now()), signatures))
         }
         Err(error) => {
             if let PasskeyError::Store(failure) = &error {

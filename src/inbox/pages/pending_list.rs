@@ -66,7 +66,7 @@ pub(in crate::inbox) async fn page(
 ) -> Result<Response, Problem> {
     let problem = |error| user.problem(&error);
     let namespace = &user.namespace;
-    let policy = &user.caller.policy;
+    let policy = user.caller.policy();
     let (filter, before) =
         history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
     let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;

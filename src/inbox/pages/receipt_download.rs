@@ -53,7 +53,7 @@ impl Inbox {
             }
         }
         let scope = lister.scope(&user.namespace).unwrap_or(Scope::Subtrees(Vec::new()));
-        let store = self.service.store.for_reader(&user.caller.principal);
+        let store = self.service.store.for_reader(user.caller.principal());
         match store.trees(Some(&user.namespace)).await?.first() {
             Some(tree) => match store.receipt(tree, id, scope.roots()).await {
                 Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),

@@ -38,7 +38,7 @@ pub(in crate::inbox) async fn stream(
 ) -> Response {
     let service = &inbox.service;
     let caller = user.caller.calling(Rpc::WatchApprovals);
-    let Some(permit) = inbox.refresh_streams.try_acquire(&caller.principal) else {
+    let Some(permit) = inbox.refresh_streams.try_acquire(caller.principal()) else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
     let last = headers.get(LAST_EVENT_ID_HEADER).and_then(|last| last.to_str().ok());

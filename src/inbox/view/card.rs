@@ -108,7 +108,7 @@ pub(in crate::inbox) struct Card {
 impl Card {
     /// The approval as a person sees it.
     pub(in crate::inbox) fn new(approval: &ApprovalView, reader: &Reader<'_>) -> Self {
-        let policy = &*reader.caller.policy;
+        let policy = &*reader.caller.policy();
         let now = reader.now;
         let request = &approval.request;
         let expire_time = approval.status.expire_time;

@@ -120,16 +120,20 @@ pub(in crate::inbox) async fn call(
     let reason = || FieldParser::run(|fields| fields.reason(text));
     let report = |result| {
         let detail = FieldParser::run(|fields| fields.detail(text));
-        detail.map(|detail| Command::Report { reporter: caller.principal.clone(), result, detail })
+        detail.map(|detail| Command::Report {
+            reporter: caller.principal().clone(),
+            result,
+            detail,
+        })
     };
     let (change, command) = match button {
         "revoke" => {
-            let approver = caller.principal.clone();
+            let approver = caller.principal().clone();
             (ApprovalChange::Revoke, reason().map(|reason| Command::Revoke { approver, reason }))
         }
         "lift" => {
             let approver = caller.actor();
-            let passkeys = caller.passkeys.clone();
+            let passkeys = caller.passkeys().to_vec();
             let command = reason().map(|reason| Command::LiftDenial { approver, reason, passkeys });
             (ApprovalChange::LiftDenial, command)
         }
@@ -151,6 +155,6 @@ fn can_lift(caller: &Caller, approval: &Approval, now: Timestamp) -> bool {
         reason: Text::empty(),
         passkeys: Vec::new(),
     };
-    let effect = apply(approval, None, &command, &[], caller.policy.people(), now);
-    caller.may_approve && !effect.events.is_empty()
+    let effect = apply(approval, None, &command, &[], caller.policy().people(), now);
+    caller.may_approve() && !effect.events.is_empty()
 }

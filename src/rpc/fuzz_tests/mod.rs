@@ -105,13 +105,9 @@ impl Harness {
         let _inside = runtime.enter();
         let store = Store::new(&StoreConfig::new("host=/nowhere dbname=none".to_owned(), 1));
         let store = store.unwrap();
-        let access = Access {
-            tokens: Tokens::parse(&tokens::entry("caller", TOKEN, &[]).unwrap()).unwrap(),
-            issuers: Issuers::default(),
-            mtls: None,
-            policy: Arc::new(file::parse(POLICY).unwrap()),
-            commits: Default::default(),
-        };
+        let tokens = Tokens::parse(&tokens::entry("caller", TOKEN, &[]).unwrap()).unwrap();
+        let policy = Arc::new(file::parse(POLICY).unwrap());
+        let access = Access::new(tokens, Issuers::default(), None, policy);
         let access = watch::Sender::new(Arc::new(access)).subscribe();
         let write_timeout = Duration::from_secs(60);
         let limits = Limits {

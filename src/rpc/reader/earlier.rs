@@ -22,7 +22,7 @@ impl ApprovalService {
         approval: &ApprovalView,
     ) -> Result<Vec<Notice>, Error> {
         let operation = &approval.request.operation;
-        let rule = &caller.policy.display_rule(operation);
+        let rule = &caller.policy().display_rule(operation);
         let mut notices = Vec::new();
         if approval.state() == State::Pending
             && rule.diff.is_some()
@@ -56,7 +56,7 @@ impl ApprovalService {
         {
             return Ok(None);
         }
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         let id = store.previous_request(&approval.request).await?;
         let previous = self.earlier_if_visible(caller, approval, id).await?;
         Ok(previous.filter(|previous| previous.allows_retry()))
@@ -72,7 +72,7 @@ impl ApprovalService {
         let id = if approval.request.series.is_some() {
             approval.annotations.last_run.as_ref().and_then(|run| run.approval_id)
         } else if self.may_list_workspace(caller, approval).await? {
-            let store = self.store.for_reader(&caller.principal);
+            let store = self.store.for_reader(caller.principal());
             store.last_approved_before(&approval.request).await?
         } else {
             None
@@ -104,7 +104,7 @@ impl ApprovalService {
     ) -> Result<bool, Error> {
         let request = &approval.request;
         let namespace = &request.namespace;
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else {
             return Ok(false);
         };

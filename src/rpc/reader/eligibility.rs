@@ -48,7 +48,7 @@ impl Reader<'_> {
         if !matches!(may_deny, Eligibility::Allowed | Eligibility::LoginRequired) {
             return may_deny;
         }
-        if !caller.may_approve {
+        if !caller.may_approve() {
             return Eligibility::Unidentified;
         }
         match change {
@@ -56,7 +56,7 @@ impl Reader<'_> {
             PolicyChange::Stricter => return Eligibility::TermsOutdated,
             PolicyChange::Unspecified | PolicyChange::Allowed | PolicyChange::MaybeAllowed => {}
         }
-        let people = caller.policy.people();
+        let people = caller.policy().people();
         let lifted = &approval.annotations.lifted_denials;
         if check_self_approval(approval, &caller.actor(), lifted, people, self.now).is_err() {
             return Eligibility::LiftedByCaller;
@@ -75,7 +75,7 @@ impl Reader<'_> {
             Err(_) => Eligibility::NotPending,
             Ok(_) if effect.events.is_empty() => Eligibility::AlreadyApproved,
             Ok(after) if after.state() == State::Approved => may_deny,
-            Ok(_) if !approval.would_count(&caller.actor(), &caller.groups, people) => {
+            Ok(_) if !approval.would_count(&caller.actor(), caller.groups(), people) => {
                 Eligibility::GroupRequired
             }
             Ok(_) => may_deny,

@@ -50,7 +50,7 @@ impl ApprovalService {
         let workspaces = Vec::from_iter(workspaces.collect::<BTreeSet<_>>());
         let pending = approvals.iter().filter(|one| one.state() == State::Pending);
         let pending: Vec<_> = pending.map(|one| one.request.operation.request_hash).collect();
-        let store = self.store.for_reader(&caller.principal);
+        let store = self.store.for_reader(caller.principal());
         let reader = Reader {
             caller,
             now,
@@ -88,7 +88,7 @@ impl Reader<'_> {
 
     /// An approval with its `reader_view`, but without its context.
     pub(crate) fn summary(&self, approval: &ApprovalView) -> proto::Approval {
-        self.described(approval, &self.caller.policy.describe(&approval.request.operation))
+        self.described(approval, &self.caller.policy().describe(&approval.request.operation))
     }
 
     /// A [`summary`](Self::summary) for a caller that needs the description, too.
@@ -97,11 +97,11 @@ impl Reader<'_> {
         approval: &ApprovalView,
         description: &Description<'_>,
     ) -> proto::Approval {
-        let policy = &self.caller.policy;
+        let policy = self.caller.policy();
         let operation = &approval.request.operation;
         let mut summary = convert::described(approval, &approval.annotations, policy, description);
         if !self.may_list(approval) {
-            convert::hide_last_run(&mut summary, &self.caller.principal);
+            convert::hide_last_run(&mut summary, self.caller.principal());
         }
         let name = self.workspace_name(approval);
         if !name.is_empty() {
@@ -148,7 +148,7 @@ impl Reader<'_> {
             }
         };
         warn(NoticeKind::Highlights, &display::highlights(summary));
-        if let Some(why) = self.caller.policy.blocked_reason(approval, self.path(approval)) {
+        if let Some(why) = self.caller.policy().blocked_reason(approval, self.path(approval)) {
             warn(NoticeKind::TooFewApprovers, &format!("This cannot be approved: {why}"));
         }
         if self.may_list(approval) {

@@ -60,8 +60,8 @@ impl ApprovalService {
         mut after: Option<Position>,
         count: usize,
     ) -> Result<Vec<(Position, proto::Stop)>, Error> {
-        let _turn = self.store.page_turn(&caller.principal).await?;
-        let store = self.store.for_reader(&caller.principal);
+        let _turn = self.store.page_turn(caller.principal()).await?;
+        let store = self.store.for_reader(caller.principal());
         let mut visible = Vec::new();
         loop {
             let stops = store.page_of_stops(namespace, after, STOPS_PER_READ).await?;

@@ -42,7 +42,7 @@ impl ApprovalService {
             stop.zip(fields.reason(&request.reason))
         })?;
         let stop = self.create_stop(&caller, stop, reason).await?;
-        let impact = self.impact(stop.clone(), caller.policy.people()).await;
+        let impact = self.impact(stop.clone(), caller.policy().people()).await;
         Ok(proto::StopResponse {
             stop: Some(convert::stop(&stop)),
             cancelled_count: impact.cancelled,
@@ -58,7 +58,7 @@ impl ApprovalService {
         reason: Text,
     ) -> Result<Stop, Error> {
         self.check_scope(caller, &stop).await?;
-        let people = caller.policy.people();
+        let people = caller.policy().people();
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
         let stop = Stop { aliases, reason, ..stop };
@@ -79,7 +79,7 @@ impl ApprovalService {
         stop: Stop,
     ) -> Result<Impact, Error> {
         self.check_scope(caller, &stop).await?;
-        Ok(self.impact(stop, caller.policy.people()).await)
+        Ok(self.impact(stop, caller.policy().people()).await)
     }
 
     /// The impact of an active stop, if the caller may create it.
@@ -119,7 +119,7 @@ impl ApprovalService {
         id: Uuid,
         reason: Text,
     ) -> Result<(), Error> {
-        if caller.policy.people().distrusted.contains(&caller.principal) {
+        if caller.policy().people().distrusted.contains(caller.principal()) {
             return Err(Error::RoleMissing);
         }
         // A caller who may not resume any stop must not learn which ones exist.
@@ -136,7 +136,7 @@ impl ApprovalService {
         }
         // Without the alias of its issuer, the caller could be anyone.
         let may_be_theirs =
-            !caller.may_approve || stop.may_name(&caller.actor(), caller.policy.people());
+            !caller.may_approve() || stop.may_name(&caller.actor(), caller.policy().people());
         if stop.requester.is_some() && may_be_theirs {
             return Err(Error::OwnStop);
         }
@@ -152,10 +152,16 @@ impl ApprovalService {
             caller.commit_permissions().begin_commit()?.or_fail()
         };
         let resume = || {
-            self.store.resume_if(stop, &caller.principal, &caller.passkeys, reason.clone(), permit)
+            self.store.resume_if(
+                stop,
+                caller.principal(),
+                caller.passkeys(),
+                reason.clone(),
+                permit,
+            )
         };
         commit(&self.store, namespace, caller, resume).await?;
-        tracing::warn!(actor = %caller.principal, %namespace, "operations resumed");
+        tracing::warn!(actor = %caller.principal(), %namespace, "operations resumed");
         self.read_stops().await;
         Ok(())
     }
@@ -213,7 +219,7 @@ where
     loop {
         let turn = timeout_at(deadline, store.stop_turn(namespace)).await;
         let _turn = turn.map_err(|_| Error::LogLocked)??;
-        if let Some(error) = caller.call.timeout_error() {
+        if let Some(error) = caller.call().timeout_error() {
             return Err(error);
         }
         match change().await {
@@ -249,7 +255,7 @@ pub(crate) fn parse_stop(
         aliases: Vec::new(),
         users: Vec::new(),
         reason: Text::empty(),
-        stopped_by: caller.principal.clone(),
+        stopped_by: caller.principal().clone(),
         stop_time: Timestamp::now(),
         is_resumed: false,
     })

@@ -44,7 +44,7 @@ impl StopVisibility {
             return Ok(visibility);
         }
         workspaces.extend(roots.iter().cloned());
-        let store = store.for_reader(&caller.principal);
+        let store = store.for_reader(caller.principal());
         for (workspace, path) in store.paths(namespace, &Vec::from_iter(workspaces)).await? {
             if scope.covers(&path) {
                 visibility.above.extend(path.iter().skip(1).cloned());

@@ -86,8 +86,8 @@ enum Payload {
 
 impl Update {
     fn new(payload: Payload, namespace: Namespace, cursor: String, subscriber: &Caller) -> Self {
-        let policy = subscriber.policy.clone();
-        let subscriber = subscriber.principal.clone();
+        let policy = subscriber.policy().clone();
+        let subscriber = subscriber.principal().clone();
         Self { payload, namespace, cursor, policy, subscriber }
     }
 
@@ -162,8 +162,8 @@ pub(crate) async fn start(
     caller: Caller,
     query: WatchQuery,
 ) -> Result<Watch, Error> {
-    let store = &service.store.for_reader(&caller.principal);
-    let feed = &service.feed.for_reader(&caller.principal);
+    let store = &service.store.for_reader(caller.principal());
+    let feed = &service.feed.for_reader(caller.principal());
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());

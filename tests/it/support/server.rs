@@ -273,13 +273,9 @@ pub struct TestServer {
 }
 
 fn access(policy: &str, tokens: &str, issuers: Issuers) -> Arc<Access> {
-    Arc::new(Access {
-        tokens: Tokens::parse(tokens).expect("tokens"),
-        mtls: None,
-        issuers,
-        policy: Arc::new(file::parse(policy).expect("a policy")),
-        commits: Default::default(),
-    })
+    let tokens = Tokens::parse(tokens).expect("tokens");
+    let policy = Arc::new(file::parse(policy).expect("a policy"));
+    Arc::new(Access::new(tokens, issuers, None, policy))
 }
 
 impl TestServer {
@@ -293,7 +289,7 @@ impl TestServer {
     /// Replaces the policy and the tokens, as a SIGHUP does. Configures no issuers.
     pub async fn reload(&self, policy: &str, tokens: &str) {
         let old = self.access.send_replace(access(policy, tokens, Issuers::default()));
-        old.commits.close().await;
+        old.retire().await;
     }
 
     pub async fn caller(&self, subject: &str) -> Caller {

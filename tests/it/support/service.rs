@@ -72,7 +72,7 @@ impl Service {
 
     pub async fn require(&self, call: Require) -> Result<GateOutcome, Error> {
         self.executor
-            .submit_call(call, CommitPermissions::default(), &CancellationToken::new())
+            .submit_call(call, CommitPermissions::unchecked(), &CancellationToken::new())
             .await?
             .or_fail()
     }
@@ -99,7 +99,7 @@ impl Service {
             passkeys: Vec::new(),
         };
         let namespace = Namespace::default_namespace();
-        let permissions = CommitPermissions::default();
+        let permissions = CommitPermissions::unchecked();
         self.executor.command(&namespace, id, verdict, permissions).await?.or_fail()
     }
 }

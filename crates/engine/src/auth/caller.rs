@@ -13,10 +13,11 @@ use approval_core::{
 };
 use approval_policy::{Binding, Confirmation, Policy};
 use jiff::Timestamp;
+use uuid::Uuid;
 
 use super::{
     Access, Credential, Identity, MAX_LOGIN_AGE, ReadScope, Scope,
-    commit_permissions::{CommitPermissions, Commits},
+    commit_permissions::Commits,
     jwt,
     permissions::{Grant, GrantedFor, Rpc},
 };
@@ -28,35 +29,42 @@ fn is_fresh(login: Timestamp, now: Timestamp) -> bool {
     age <= MAX_LOGIN_AGE && age >= -jwt::LEEWAY
 }
 
-/// An authenticated caller, making a call under the current policy.
+/// An authenticated caller, making a call under the current policy. It comes only from a credential
+/// ([`Access::authenticate`]), or from a session ([`SignIn::caller`](super::SignIn::caller)).
+///
+/// Its holder can read it:
+///
+/// ```
+/// # use approval_engine::auth::Caller;
+/// fn impersonate(mut caller: Caller, other: &Caller) {
+///     let name = other.principal().clone();
+/// }
+/// ```
+///
+/// But they cannot turn it into somebody else:
+///
+/// ```compile_fail,E0616
+/// # use approval_engine::auth::Caller;
+/// fn impersonate(mut caller: Caller, other: &Caller) {
+///     caller.principal = other.principal().clone();
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// The authenticated principal.
-    pub principal: Principal,
-    /// Its groups, as `<authenticator>:<group>`.
-    pub groups: Vec<Principal>,
-    pub credential: Credential,
-    /// When its credential expires, if ever.
-    pub expires: Option<Timestamp>,
-    /// The value of the issuer's `alias_claim`.
-    pub alias: Option<Alias>,
-    /// Whether its credential is sufficient to approve.
-    pub may_approve: bool,
-    /// When the person logged in, if the credential shows it.
-    pub login_time: Option<Timestamp>,
-    /// Why its token names no groups.
-    pub no_groups: Option<String>,
-    /// On the inbox page: the passkey of its session, and another that has confirmed its call.
-    pub passkeys: Vec<uuid::Uuid>,
-    /// The grants that permit its call.
-    pub grants: &'static [Grant],
-    /// The policy that gives it roles.
-    pub policy: Arc<Policy>,
-    /// Commits under that policy.
-    pub commits: Commits,
-    /// The state of its call.
-    pub call: CallState,
-    /// Its bindings in that policy, looked up once for the call.
+    principal: Principal,
+    groups: Vec<Principal>,
+    credential: Credential,
+    expires: Option<Timestamp>,
+    alias: Option<Alias>,
+    may_approve: bool,
+    login_time: Option<Timestamp>,
+    no_groups: Option<String>,
+    passkeys: Vec<Uuid>,
+    grants: &'static [Grant],
+    policy: Arc<Policy>,
+    commits: Commits,
+    call: CallState,
+    /// Its bindings in the policy, looked up once for the call.
     bindings: Vec<usize>,
     /// The bindings whose placeholders match the caller's groups.
     captured_bindings: Vec<Binding>,
@@ -90,6 +98,65 @@ impl Caller {
             commits,
             call: CallState::default(),
         }
+    }
+
+    pub fn principal(&self) -> &Principal {
+        &self.principal
+    }
+
+    /// Its groups, as `<authenticator>:<group>`.
+    pub fn groups(&self) -> &[Principal] {
+        &self.groups
+    }
+
+    /// When its credential expires, if ever.
+    pub fn expires(&self) -> Option<Timestamp> {
+        self.expires
+    }
+
+    /// The value of the issuer's `alias_claim`.
+    pub fn alias(&self) -> Option<&Alias> {
+        self.alias.as_ref()
+    }
+
+    /// Whether its credential is sufficient to approve.
+    pub fn may_approve(&self) -> bool {
+        self.may_approve
+    }
+
+    /// When the person logged in, if the credential shows it.
+    pub fn login_time(&self) -> Option<Timestamp> {
+        self.login_time
+    }
+
+    /// Why its token names no groups.
+    pub fn no_groups(&self) -> Option<&str> {
+        self.no_groups.as_deref()
+    }
+
+    /// On the inbox page: the passkey of its session, and another that has confirmed its call.
+    pub fn passkeys(&self) -> &[Uuid] {
+        &self.passkeys
+    }
+
+    /// The grants that permit its call.
+    pub fn grants(&self) -> &'static [Grant] {
+        self.grants
+    }
+
+    /// The policy that gives it roles.
+    pub fn policy(&self) -> &Arc<Policy> {
+        &self.policy
+    }
+
+    /// Commits under that policy.
+    pub(super) fn commits(&self) -> &Commits {
+        &self.commits
+    }
+
+    /// The state of its call.
+    pub fn call(&self) -> &CallState {
+        &self.call
     }
 
     /// Re-authenticates the caller against the current policy and credentials.
@@ -130,11 +197,18 @@ impl Caller {
     }
 
     /// The same session user with a different login time.
-    pub fn logged_in_at(mut self, time: Option<Timestamp>) -> Self {
+    pub(super) fn logged_in_at(mut self, time: Option<Timestamp>) -> Self {
         self.login_time = time;
         if let Credential::Session(identity) = &mut self.credential {
             identity.login_time = time;
         }
+        self
+    }
+
+    /// The same session user, who has also used this passkey.
+    pub(super) fn with_passkey(mut self, passkey: Uuid) -> Self {
+        self.passkeys.push(passkey);
+        self.passkeys.dedup();
         self
     }
 
@@ -213,31 +287,6 @@ impl Caller {
     fn check_login(&self, now: Timestamp) -> Result<(), Error> {
         let is_good = self.login_time.is_some_and(|time| is_fresh(time, now));
         if is_good { Ok(()) } else { Err(Error::LoginRequired) }
-    }
-
-    /// The permissions under which the executor runs the caller's commands.
-    pub fn commit_permissions(&self) -> CommitPermissions {
-        let people = self.policy.people().clone();
-        let commits = self.commits.clone();
-        let expires = self.expires;
-        CommitPermissions {
-            people,
-            commits,
-            expires,
-            scope_check: None,
-            terms_check: None,
-            call: self.call.clone(),
-        }
-    }
-
-    /// Checks after a possibly slow read that the policy is unchanged and the credential is still
-    /// valid.
-    ///
-    /// # Errors
-    ///
-    /// Fails with [`Error::PolicyReloaded`] or [`Error::Unauthenticated`].
-    pub fn check_again(&self) -> Result<(), Error> {
-        self.commit_permissions().check()?.or_fail().map(drop)
     }
 
     /// The workspaces of a namespace for which the caller may make this call.

@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
 
 use super::{
-    Caller,
+    Access, Caller,
     permissions::{Grant, READERS_AND_REQUESTER, refusal},
 };
 use crate::{
@@ -26,12 +26,11 @@ pub type Commit = TaskTrackerToken;
 
 /// The commits in progress under one version of the policy and tokens.
 #[derive(Clone, Debug, Default)]
-pub struct Commits(TaskTracker);
+pub(super) struct Commits(TaskTracker);
 
 impl Commits {
-    /// Refuses new commits and waits for those in progress. After that, nothing that was allowed by
-    /// the old policy or tokens takes effect.
-    pub async fn close(&self) {
+    /// Refuses new commits and waits for those in progress.
+    pub(super) async fn close(&self) {
         self.0.close();
         self.0.wait().await;
     }
@@ -40,7 +39,7 @@ impl Commits {
 /// The permissions of a caller that depend on the approval. The executor checks them under its
 /// locks, because a workspace can move until then.
 #[derive(Clone)]
-pub struct ScopeCheck {
+pub(crate) struct ScopeCheck {
     /// Holds the grants of the call, and the bindings that they apply to.
     caller: Box<Caller>,
     /// Whether the policy can require a confirmation for the command.
@@ -49,8 +48,8 @@ pub struct ScopeCheck {
 
 impl ScopeCheck {
     /// `None` if the caller may run the command on every approval, as most approvers may.
-    pub fn of(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<Self> {
-        let must_confirm = command.needs_confirmation() && caller.policy.has_confirmations();
+    fn of(caller: &Caller, namespace: &Namespace, command: &Command) -> Option<Self> {
+        let must_confirm = command.needs_confirmation() && caller.policy().has_confirmations();
         (must_confirm || !caller.is_allowed_for_all(namespace))
             .then(|| Self { caller: Box::new(caller.clone()), must_confirm })
     }
@@ -71,7 +70,7 @@ impl ScopeCheck {
         };
         // To a caller who may not see it, the approval appears not to exist.
         part_by(READERS_AND_REQUESTER).ok_or(Error::ApprovalNotFound)?;
-        let permitted = part_by(caller.grants).ok_or_else(|| refusal(caller.grants))?;
+        let permitted = part_by(caller.grants()).ok_or_else(|| refusal(caller.grants()))?;
         if self.must_confirm {
             caller.confirm(&request.operation.action, now)?;
         }
@@ -86,24 +85,110 @@ impl std::fmt::Debug for ScopeCheck {
     }
 }
 
-/// The permissions that a command depends on.
-#[derive(Clone, Debug, Default)]
+/// The permissions that a command depends on. They come from a [`Caller`], or else from
+/// [`unchecked`](Self::unchecked):
+///
+/// ```
+/// # use approval_engine::auth::commit_permissions::CommitPermissions;
+/// let permissions = CommitPermissions::unchecked();
+/// ```
+///
+/// There is no default, so nobody skips the checks by accident:
+///
+/// ```compile_fail,E0599
+/// # use approval_engine::auth::commit_permissions::CommitPermissions;
+/// let permissions = CommitPermissions::default();
+/// ```
+#[derive(Clone, Debug)]
 pub struct CommitPermissions {
-    pub people: Arc<People>,
+    pub(crate) people: Arc<People>,
     /// The version of the policy and tokens that the permissions were checked against.
-    pub commits: Commits,
+    commits: Commits,
     /// When the credential expires.
-    pub expires: Option<Timestamp>,
+    expires: Option<Timestamp>,
     /// Checks the permissions for the command's approval. `None` if they apply to every approval.
-    pub scope_check: Option<ScopeCheck>,
-    /// If set, the answer is [`RetryCause::TermsUnchecked`] for a pending request that this
-    /// policy [may have outdated](Policy::may_have_outdated).
-    pub terms_check: Option<Arc<Policy>>,
-    /// The call that the command belongs to.
-    pub call: CallState,
+    pub(crate) scope_check: Option<ScopeCheck>,
+    /// See [`Self::with_terms_check`].
+    pub(crate) terms_check: Option<Arc<Policy>>,
+    pub(crate) call: CallState,
+}
+
+impl Caller {
+    /// The permissions under which the caller's work commits. The handler must have checked the
+    /// caller's scope.
+    pub fn commit_permissions(&self) -> CommitPermissions {
+        CommitPermissions {
+            people: self.policy().people().clone(),
+            commits: self.commits().clone(),
+            expires: self.expires(),
+            scope_check: None,
+            terms_check: None,
+            call: self.call().clone(),
+        }
+    }
+
+    /// The permissions for a command on an approval. The executor checks the caller's scope.
+    pub fn command_permissions(
+        &self,
+        namespace: &Namespace,
+        command: &Command,
+    ) -> CommitPermissions {
+        let scope_check = ScopeCheck::of(self, namespace, command);
+        CommitPermissions { scope_check, ..self.commit_permissions() }
+    }
+
+    /// Checks after a possibly slow read that the policy is unchanged and the credential is still
+    /// valid.
+    ///
+    /// # Errors
+    ///
+    /// Fails with [`Error::PolicyReloaded`] or [`Error::Unauthenticated`].
+    pub fn check_again(&self) -> Result<(), Error> {
+        self.commit_permissions().check()?.or_fail().map(drop)
+    }
 }
 
 impl CommitPermissions {
+    /// Permissions that check nothing: no role, no expiry and no reload of the policy. A command
+    /// that runs with them acts as anybody it names. They are for the service's own work, such as
+    /// expiry, and for tests.
+    pub fn unchecked() -> Self {
+        Self {
+            people: Arc::default(),
+            commits: Commits::default(),
+            expires: None,
+            scope_check: None,
+            terms_check: None,
+            call: CallState::default(),
+        }
+    }
+
+    /// Counts quorums with these people.
+    pub(crate) fn with_people(self, people: Arc<People>) -> Self {
+        Self { people, ..self }
+    }
+
+    /// Ties the permissions to one version of the policy, so that a reload invalidates them.
+    pub(crate) fn under(self, access: &Access) -> Self {
+        Self { people: access.policy.people().clone(), commits: access.commits.clone(), ..self }
+    }
+
+    /// Makes the answer [`RetryCause::TermsUnchecked`] for a pending request that this policy
+    /// [may have outdated](Policy::may_have_outdated).
+    pub fn with_terms_check(self, policy: Arc<Policy>) -> Self {
+        Self { terms_check: Some(policy), ..self }
+    }
+
+    /// Whether the caller may run the command only on some approvals.
+    pub fn has_scope_check(&self) -> bool {
+        self.scope_check.is_some()
+    }
+
+    /// The call that the command belongs to.
+    pub fn call(&self) -> &CallState {
+        &self.call
+    }
+
     /// Begins a commit.
     ///
     /// # Errors
@@ -143,7 +228,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_reload_waits_for_commits_in_progress_and_refuses_new_ones() {
-        let permissions = CommitPermissions::default();
+        let permissions = CommitPermissions::unchecked();
         let commit = permissions.begin_commit().expect("the permissions are current");
         let commits = permissions.commits.clone();
         let mut close = Box::pin(commits.close());
@@ -157,7 +242,7 @@ mod tests {
     #[test]
     fn an_expired_credential_commits_nothing() {
         let permissions =
-            CommitPermissions { expires: Some(Timestamp::now()), ..CommitPermissions::default() };
+            CommitPermissions { expires: Some(Timestamp::now()), ..CommitPermissions::unchecked() };
         assert_eq!(permissions.begin_commit().err(), Some(Error::Unauthenticated));
     }
 }

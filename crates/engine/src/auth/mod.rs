@@ -11,9 +11,10 @@ use jiff::{SignedDuration, Timestamp};
 pub use self::{
     caller::Caller,
     scope::{ReadScope, Scope},
+    sign_in::SignIn,
 };
 use self::{
-    commit_permissions::{CommitPermissions, Commits},
+    commit_permissions::Commits,
     jwt::{Issuers, Verified},
     permissions::Grant,
     tokens::Tokens,
@@ -27,6 +28,7 @@ pub mod jwt;
 pub mod mtls;
 pub mod permissions;
 mod scope;
+mod sign_in;
 pub mod tokens;
 
 pub use approval_evidence::passkey::PASSKEYS;
@@ -38,19 +40,17 @@ pub const MAX_LOGIN_AGE: SignedDuration = SignedDuration::from_mins(5);
 /// policy with new credentials.
 #[derive(Debug)]
 pub struct Access {
-    pub tokens: Tokens,
-    pub issuers: Issuers,
-    /// Which name in a client certificate is its subject. `None` disables certificate
-    /// authentication.
-    pub mtls: Option<mtls::SubjectKind>,
-    pub policy: Arc<Policy>,
+    tokens: Tokens,
+    issuers: Arc<Issuers>,
+    mtls: Option<mtls::SubjectKind>,
+    policy: Arc<Policy>,
     /// Commits under this policy and these tokens.
-    pub commits: Commits,
+    commits: Commits,
 }
 
 /// The credential of a call. It is checked again while the call runs.
 #[derive(Clone, Debug)]
-pub enum Credential {
+enum Credential {
     /// A token of the `tokens` authenticator.
     Token(TokenHash),
     /// A client certificate. The handshake verified it.
@@ -103,6 +103,31 @@ impl Identity {
 }
 
 impl Access {
+    /// `mtls` says which name in a client certificate is its subject. `None` disables certificate
+    /// authentication.
+    pub fn new(
+        tokens: Tokens,
+        issuers: Issuers,
+        mtls: Option<mtls::SubjectKind>,
+        policy: Arc<Policy>,
+    ) -> Self {
+        Self { tokens, issuers: Arc::new(issuers), mtls, policy, commits: Commits::default() }
+    }
+
+    pub fn policy(&self) -> &Arc<Policy> {
+        &self.policy
+    }
+
+    pub fn tokens(&self) -> &Tokens {
+        &self.tokens
+    }
+
+    /// Refuses new commits and waits for those in progress. After that, nothing that was allowed by
+    /// this policy or these credentials takes effect. Call it after a reload has replaced them.
+    pub async fn retire(&self) {
+        self.commits.close().await;
+    }
+
     /// Authenticates the caller of a method that requires one of these grants. A call with two
     /// credentials is refused, because a proxy or an attacker may have added one of them.
     ///
@@ -134,12 +159,6 @@ impl Access {
         Ok(Caller::new(self, credential, identity, grants))
     }
 
-    /// The permissions under which the service itself acts.
-    pub fn commit_permissions(&self) -> CommitPermissions {
-        let people = self.policy.people().clone();
-        CommitPermissions { people, commits: self.commits.clone(), ..Default::default() }
-    }
-
     /// The certificate, if it has a subject.
     fn with_subject<'a>(
         &self,
@@ -160,17 +179,6 @@ impl Access {
             Credential::Jwt(verified) => self.issuers.revalidate(verified, now),
             Credential::Session(identity) => self.still_signed_in(identity, now),
         }
-    }
-
-    /// The session's user as an API caller. They may have no role.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Unauthenticated`] if the session has expired, or its authenticator was removed.
-    pub fn signed_in(&self, identity: Identity, now: Timestamp) -> Result<Caller, Error> {
-        let credential = Credential::Session(Box::new(identity));
-        let identity = self.identify(&credential, now)?;
-        Ok(Caller::new(self, credential, identity, permissions::ANYBODY))
     }
 
     /// A session is valid until it expires or its principal's authenticator is removed.

@@ -24,7 +24,7 @@ pub async fn revoke_distrusted(
     mut access: watch::Receiver<Arc<Access>>,
 ) {
     loop {
-        let permissions = access.borrow_and_update().commit_permissions();
+        let permissions = CommitPermissions::unchecked().under(&access.borrow_and_update());
         match recount(&store, &executor, &permissions).await {
             Ok(()) if access.changed().await.is_err() => return,
             Ok(()) => {}

@@ -37,7 +37,7 @@ impl Executor {
                     namespace,
                     approval.id(),
                     cancel.clone(),
-                    CommitPermissions::default(),
+                    CommitPermissions::unchecked(),
                 )
             });
             cancelled += try_join_all(commands).await?.len();

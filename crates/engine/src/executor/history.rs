@@ -28,7 +28,7 @@ impl Executor {
                     break;
                 }
                 let commands = open.iter().map(|(namespace, id)| {
-                    self.own_command(namespace, *id, cancel.clone(), CommitPermissions::default())
+                    self.own_command(namespace, *id, cancel.clone(), CommitPermissions::unchecked())
                 });
                 cancelled += try_join_all(commands).await?.len();
             }

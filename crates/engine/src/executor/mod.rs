@@ -190,7 +190,7 @@ impl Executor {
     /// Expires or escalates an approval that is due.
     pub async fn apply_deadlines(&self, namespace: &Namespace, id: Uuid) -> Result<(), Error> {
         let (reply, result) = Reply::new();
-        let permissions = CommitPermissions::default();
+        let permissions = CommitPermissions::unchecked();
         let never_cancelled = CancellationToken::new();
         let call = permissions.call.clone();
         self.shared.commit(job(

@@ -1,8 +1,10 @@
 //! Records the effects of removing a passkey or a requester.
 
+use std::sync::Arc;
+
 use approval_api::names::Principal;
 use approval_core::{
-    approval::{Approval, CancelCause, transition::Command},
+    approval::{Approval, CancelCause, people::People, transition::Command},
     error::Error,
 };
 use approval_store::approvals::listing::Selection;
@@ -26,16 +28,13 @@ impl Executor {
         Ok(cancelled)
     }
 
-    /// Voids the approving verdicts of removed passkeys on all open approvals. `permissions` has
-    /// the people by which a quorum is counted. After a failure, run this again.
+    /// Voids the approving verdicts of removed passkeys on all open approvals. Quorums are
+    /// counted with `people`. After a failure, run this again.
     ///
     /// Every batch does the same for the approvals that it handles, so none is consumed meanwhile.
     /// This makes sure that nobody reads "approved by alice" until then.
-    pub async fn void_verdicts(
-        &self,
-        removed: &[Uuid],
-        permissions: &CommitPermissions,
-    ) -> Result<(), Error> {
+    pub async fn void_verdicts(&self, removed: &[Uuid], people: Arc<People>) -> Result<(), Error> {
+        let permissions = CommitPermissions::unchecked().with_people(people);
         let affected = self.shared.store.approved_with(removed).await?;
         for chunk in affected.chunks(MAX_BATCH_SIZE) {
             let recounts = chunk.iter().map(|(namespace, id)| {

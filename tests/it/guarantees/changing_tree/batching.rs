@@ -33,7 +33,7 @@ fn put(id: &str, parent: &str) -> Change {
 }
 
 async fn submit(executor: &Executor, change: Change, scope: Scope) -> Result<Node, Error> {
-    let permissions = CommitPermissions::default();
+    let permissions = CommitPermissions::unchecked();
     executor
         .change_tree(&Namespace::default_namespace(), change, scope, permissions)
         .await?
@@ -151,7 +151,7 @@ async fn change_queues_for_its_log_beside_two_slow_imports() {
     let submit_in = async |namespace: &str, change| {
         let namespace = Namespace::parse(namespace).unwrap();
         executor
-            .change_tree(&namespace, change, Scope::All, CommitPermissions::default())
+            .change_tree(&namespace, change, Scope::All, CommitPermissions::unchecked())
             .await?
             .or_fail()
     };

@@ -54,7 +54,7 @@ async fn decide(
         signature: None,
         passkeys: Vec::new(),
     };
-    let permissions = CommitPermissions::default();
+    let permissions = CommitPermissions::unchecked();
     Ok(service
         .executor
         .command(&namespace(number), id, verdict, permissions)

@@ -72,7 +72,7 @@ async fn an_approval_is_read_as_it_was_written() {
             signature: None,
             passkeys: Vec::new(),
         };
-        let permissions = CommitPermissions::default();
+        let permissions = CommitPermissions::unchecked();
         let approved =
             service.executor.command(&namespace, pending.id(), verdict, permissions).await;
         assert_stored(&service, &approved.expect("approved").or_fail().unwrap()).await;

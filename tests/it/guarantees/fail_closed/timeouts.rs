@@ -85,14 +85,14 @@ async fn call_that_times_out_in_the_queue_never_takes_effect() {
 #[tokio::test]
 async fn call_that_times_out_between_its_steps_reports_its_request() {
     let service = Service::new().await;
-    let permissions = CommitPermissions::default();
+    let permissions = CommitPermissions::unchecked();
     let connected = CancellationToken::new();
     let step = async || {
         service.executor.submit_call(call(), permissions.clone(), &connected).await?.or_fail()
     };
     let Ok(GateOutcome::Pending { approval: held, .. }) = step().await else { panic!("not held") };
     service.decide(held.id(), Decision::Approve).await.expect("approved");
-    assert_eq!(permissions.call.time_out(), Err(Error::TimedOutAfterRequest));
+    assert_eq!(permissions.call().time_out(), Err(Error::TimedOutAfterRequest));
     assert_eq!(step().await, Err(Error::TimedOutAfterRequest));
     let another = service.require(call()).await;
     assert!(matches!(another, Ok(GateOutcome::Approved { replayed: false, .. })), "{another:?}");

@@ -3,7 +3,7 @@
 
 use approval_api::names::Namespace;
 use approval_core::approval::Decision;
-use approval_engine::executor::Executor;
+use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
 use approval_store::{Store, log::confirmed::ConfirmedEvent};
 
 use super::*;
@@ -26,7 +26,8 @@ async fn assert_no_alarm(store: &Store, database: &Database) {
 /// Commits a request, and returns its event.
 async fn commit(store: &Store) -> ConfirmedEvent {
     let executor = Executor::new(store.clone());
-    let held = executor.submit_call(call(), Default::default(), &Default::default()).await;
+    let held =
+        executor.submit_call(call(), CommitPermissions::unchecked(), &Default::default()).await;
     held.unwrap().or_fail().unwrap();
     let namespace = Namespace::default_namespace();
     let log = store.log(&namespace).await.unwrap();

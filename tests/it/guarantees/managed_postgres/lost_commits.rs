@@ -3,6 +3,7 @@
 use approval_api::names::{IdempotencyKey, Namespace};
 use approval_client::proto::Outcome;
 use approval_core::{approval::gate::Require, error::Error};
+use approval_engine::auth::commit_permissions::CommitPermissions;
 use tokio_postgres::error::SqlState;
 
 use super::*;
@@ -120,7 +121,8 @@ async fn doubtful_commit_counts_only_if_it_succeeded() {
     let executor = approval_engine::executor::Executor::new(store.clone());
     // The batch is rolled back, that is found out, and its second attempt commits.
     relay.next(&[CommitAction::Lost, CommitAction::Passed, CommitAction::AnswerLost]);
-    let held = executor.submit_call(call(), Default::default(), &Default::default()).await;
+    let held =
+        executor.submit_call(call(), CommitPermissions::unchecked(), &Default::default()).await;
     assert!(held.is_ok() && relay.disrupted() == 2, "{held:?}");
     store.stop_changes(None).await.expect("nothing is missing");
     database.replace_by(backup).await;
@@ -143,7 +145,7 @@ async fn server_that_only_answered_a_retry_notices_the_loss_of_the_use() {
         store.stop_changes(None).await.unwrap();
         let executor = approval_engine::executor::Executor::new(store.clone());
         executor
-            .submit_call(attempt.clone(), Default::default(), &Default::default())
+            .submit_call(attempt.clone(), CommitPermissions::unchecked(), &Default::default())
             .await
             .unwrap()
             .or_fail()

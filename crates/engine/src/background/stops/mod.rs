@@ -257,7 +257,7 @@ impl Stops {
             match self.read().and_then(|()| self.store.check_standby()).await {
                 Ok(()) => {
                     CONNECTION_OUTAGE.record_success();
-                    let people = access.borrow().policy.people().clone();
+                    let people = access.borrow().policy().people().clone();
                     let cache = self.cache.borrow();
                     for namespace in cache.unswept.namespaces() {
                         sweeping.entry(namespace.clone()).or_insert_with(|| {

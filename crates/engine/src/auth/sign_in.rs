@@ -1,0 +1,89 @@
+//! The power to name a caller who presents no credential.
+
+use std::sync::Arc;
+
+use approval_core::error::Error;
+use jiff::Timestamp;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use super::{
+    Access, Caller, Credential, Credentials, Identity, jwt::Issuers, permissions::ANYBODY,
+};
+
+/// Makes the callers of sessions, and says when and how they logged in. Its holder can name any
+/// person, so the program gives it only to the inbox. Cheap to clone.
+///
+/// ```
+/// # use approval_engine::auth::{Caller, SignIn};
+/// fn refresh_login(sign_in: &SignIn, caller: Caller, now: jiff::Timestamp) -> Caller {
+///     sign_in.logged_in_at(caller, Some(now))
+/// }
+/// ```
+///
+/// A caller alone is not enough:
+///
+/// ```compile_fail,E0624
+/// # use approval_engine::auth::{Caller, SignIn};
+/// fn refresh_login(sign_in: &SignIn, caller: Caller, now: jiff::Timestamp) -> Caller {
+///     caller.logged_in_at(Some(now))
+/// }
+/// ```
+#[derive(Clone)]
+pub struct SignIn {
+    access: watch::Receiver<Arc<Access>>,
+}
+
+impl SignIn {
+    pub fn new(access: watch::Receiver<Arc<Access>>) -> Self {
+        Self { access }
+    }
+
+    /// A session's user under the current policy. They may have no role. `passkey` is the one that
+    /// they signed in with.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the session has expired, or its authenticator was removed.
+    pub fn caller(
+        &self,
+        identity: Identity,
+        passkey: Option<Uuid>,
+        now: Timestamp,
+    ) -> Result<Caller, Error> {
+        let access = self.access.borrow().clone();
+        let credential = Credential::Session(Box::new(identity));
+        let identity = access.identify(&credential, now)?;
+        let caller = Caller::new(&access, credential, identity, ANYBODY);
+        Ok(match passkey {
+            Some(passkey) => caller.with_passkey(passkey),
+            None => caller,
+        })
+    }
+
+    /// The same user with a different login time.
+    pub fn logged_in_at(&self, caller: Caller, time: Option<Timestamp>) -> Caller {
+        caller.logged_in_at(time)
+    }
+
+    /// The same user, who has just confirmed their call with a passkey. That counts as a login.
+    pub fn confirmed(&self, caller: Caller, passkey: Uuid, now: Timestamp) -> Caller {
+        caller.logged_in_at(Some(now)).with_passkey(passkey)
+    }
+
+    /// The holder of a bearer token.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unauthenticated`] if the token is not valid.
+    pub async fn holder_of(&self, token: &str, now: Timestamp) -> Result<Caller, Error> {
+        let access = self.access.borrow().clone();
+        let credentials = Credentials { bearer: Some(token), certificate: None };
+        access.authenticate(credentials, ANYBODY, now).await
+    }
+
+    /// The current issuers, which verify the ID token of a login.
+    pub fn issuers(&self) -> Arc<Issuers> {
+        self.access.borrow().issuers.clone()
+    }
+}
