@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_engine::{
-    auth::{Access, SignIn},
+    auth::{Access, CurrentPolicy, SignIn},
     background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::Feed,
@@ -109,14 +109,15 @@ impl Server {
         let notifier = Notifier::new(
             self.notify,
             self.notify_delays,
-            &self.store,
-            &self.access,
+            self.store.deliveries(),
+            CurrentPolicy::new(self.access.clone()),
             public_url,
             has_passkeys,
             &draining,
         );
         let sign_in = SignIn::new(self.access.clone());
-        let traffic = Traffic::new(self.store.clone());
+        let logins = self.store.logins();
+        let traffic = Traffic::new(self.store.traffic_counts());
         let approvals = Arc::new(ApprovalService {
             store: self.store.clone(),
             executor: executor.clone(),
@@ -173,7 +174,7 @@ impl Server {
         background.spawn(revoke_distrusted(self.store, executor, self.access).boxed());
         background.spawn(call_limits.unread().clone().close_overdue().boxed());
         if let Some(settings) = self.inbox {
-            background.spawn(inbox::serve(settings, approvals, sign_in).boxed());
+            background.spawn(inbox::serve(settings, approvals, sign_in, logins).boxed());
         }
 
         let stopping = async {

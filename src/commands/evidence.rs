@@ -170,7 +170,7 @@ async fn audit_all(arguments: AuditArgs, config: &Path) -> Result<AuditOutcome> 
         // Read for each log, because somebody may have registered a key during the last one.
         let passkeys = match &passkeys {
             Some(passkeys) => passkeys.clone(),
-            None => public_keys(&store).await?,
+            None => public_keys(&store.logins()).await?,
         };
         let required = Requirements { passkeys, ..requirements.clone() };
         let outcome = match audit_log(&store, tree, &keys, is_its_own, checkpoints, required).await

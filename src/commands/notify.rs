@@ -54,18 +54,19 @@ pub(super) async fn replay(
         None => None,
     };
     // The delivering server loses its lease, and rereads the cursors when it acquires a new one.
+    let deliveries = store.deliveries();
     for name in &names {
-        let lease = store
+        let lease = deliveries
             .take_endpoint(name, true)
             .await?
             .context("cannot acquire the endpoint's lease")?;
         if let Some(cursor) = cursor
-            && !store.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
+            && !deliveries.move_cursors(&lease, &[(namespace.clone(), cursor)]).await?
         {
             bail!("another replay of this endpoint is in progress; nothing was changed");
         }
-        store.clear_retries(&lease).await?;
-        store.extend_lease(&lease, std::time::Duration::ZERO).await?;
+        deliveries.clear_retries(&lease).await?;
+        deliveries.extend_lease(&lease, std::time::Duration::ZERO).await?;
     }
     match from {
         Some(revision) => print_line!(

@@ -91,7 +91,9 @@ pub(super) async fn print_invitation(
     public_url: &PublicUrl,
     principal: &Principal,
 ) -> Result<()> {
-    let link = passkeys::invite(owner, public_url, principal).await.map_err(as_owner)?;
+    let secret = passkeys::InvitationSecret::random();
+    let id = owner.invite(principal, &secret.hash()).await.map_err(as_owner)?;
+    let link = secret.link(public_url, id);
     let name = principal.subject();
     print_line!("{}\n", qr_code(&link)?);
     print_line!("Ask {name} to scan this code with their phone, or send them the link privately.");
@@ -105,7 +107,7 @@ pub(super) async fn run(command: PasskeysCommand, config: &Path) -> Result<()> {
         PasskeysCommand::Invite(arguments) => invite(arguments, config).await,
         PasskeysCommand::List { export: false } => list(&open(config).await?.1.store).await,
         PasskeysCommand::List { export: true } => {
-            let keys = passkeys::public_keys(&open(config).await?.1.store).await?;
+            let keys = passkeys::public_keys(&open(config).await?.1.store.logins()).await?;
             print_line!("{}", serde_json::to_string_pretty(&keys)?);
             Ok(())
         }
@@ -114,7 +116,7 @@ pub(super) async fn run(command: PasskeysCommand, config: &Path) -> Result<()> {
 }
 
 async fn list(store: &Store) -> Result<()> {
-    let mut records = store.passkeys(None).await?;
+    let mut records = store.logins().passkeys(None).await?;
     records.retain(is_usable);
     if records.is_empty() {
         print_line!("No passkeys. Invite someone with `approval-authority passkeys invite NAME`.");
@@ -131,7 +133,7 @@ async fn remove(config_file: &Path, target: &str, keep_topic: bool) -> Result<()
     let (config, owner) = open(config_file).await?;
     let id = Uuid::try_parse(target).ok();
     let person = principal(target).ok();
-    let mut records = owner.store.passkeys(None).await?;
+    let mut records = owner.store.logins().passkeys(None).await?;
     // Keys that are already removed count, too, so that an interrupted command can be repeated.
     records.retain(|record| {
         (Some(record.id) == id || Some(&record.principal) == person.as_ref())

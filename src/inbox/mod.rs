@@ -17,7 +17,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_engine::auth::SignIn;
 use approval_runtime::http_server::{self, HttpLimits};
-use approval_store::Store;
+use approval_store::views::Logins;
 use axum::{
     Router,
     http::header,
@@ -80,9 +80,7 @@ struct Inbox {
     refresh_streams: PersonLimit,
     /// The running downloads of each person.
     exports: PersonLimit,
-    /// A separate share of the pool for session lookups, so that unauthenticated requests cannot
-    /// delay readers.
-    sessions: Store,
+    logins: Logins,
 }
 
 impl Inbox {
@@ -96,9 +94,13 @@ impl Inbox {
 }
 
 /// Serves the inbox until it is dropped.
-pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>, sign_in: SignIn) {
+pub(crate) async fn serve(
+    settings: Settings,
+    service: Arc<ApprovalService>,
+    sign_in: SignIn,
+    logins: Logins,
+) {
     let Settings { listener, public_url, login } = settings;
-    let sessions = service.store.with_own_share();
     let pages = Semaphore::new(MAX_CONCURRENT_RENDERS);
     let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
     let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
@@ -110,7 +112,7 @@ pub(crate) async fn serve(settings: Settings, service: Arc<ApprovalService>, sig
         pages,
         refresh_streams,
         exports,
-        sessions,
+        logins,
     });
     http_server::serve(listener, router(inbox), LIMITS).await;
 }

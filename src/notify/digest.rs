@@ -139,7 +139,7 @@ impl EndpointWorker {
     ) -> Result<Vec<Notice>, Error> {
         let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
         let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
-        let policy = self.access.borrow().policy().clone();
+        let policy = self.policy.get();
         for (notice, logged) in notices.iter_mut().zip(events) {
             let Some(logged) = logged else { continue };
             let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
@@ -374,7 +374,7 @@ impl EndpointWorker {
         for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
             let _ = decided.try_send(FollowUp::Clear(sequence_id));
         }
-        let policy = self.access.borrow().policy().clone();
+        let policy = self.policy.get();
         // An unsent message must have the warning.
         let is_outdated =
             event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
@@ -404,7 +404,7 @@ impl EndpointWorker {
         breadcrumbs.reverse();
         let hash = approval.request.operation.request_hash;
         let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
-        let policy = self.access.borrow().policy().clone();
+        let policy = self.policy.get();
         Ok(Notice::new(
             event,
             &logged.annotations,

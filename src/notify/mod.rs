@@ -18,12 +18,12 @@
 //! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
 //! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
 
-use approval_api::names::OnBehalfOf;
-use std::{collections::HashMap, mem, sync::Arc};
+use std::{collections::HashMap, mem};
 
-use approval_engine::auth::Access;
+use approval_api::names::OnBehalfOf;
+use approval_engine::auth::CurrentPolicy;
 use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
-use approval_store::Store;
+use approval_store::views::Deliveries;
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -61,8 +61,8 @@ use worker::{EndpointMetrics, EndpointWorker};
 pub(crate) struct Notifier {
     groups: Vec<EndpointGroup>,
     delays: Delays,
-    store: Store,
-    access: watch::Receiver<Arc<Access>>,
+    store: Deliveries,
+    policy: CurrentPolicy,
     public_url: Option<PublicUrl>,
     has_passkeys: bool,
     draining: CancellationToken,
@@ -71,12 +71,12 @@ pub(crate) struct Notifier {
 }
 
 impl Notifier {
-    /// `access` has the titles of approvals, and `public_url` the page that messages link to.
+    /// `policy` has the titles of approvals, and `public_url` the page that messages link to.
     pub(crate) fn new(
         groups: Vec<EndpointGroup>,
         delays: Delays,
-        store: &Store,
-        access: &watch::Receiver<Arc<Access>>,
+        store: Deliveries,
+        policy: CurrentPolicy,
         public_url: Option<&PublicUrl>,
         has_passkeys: bool,
         draining: &CancellationToken,
@@ -84,9 +84,8 @@ impl Notifier {
         Self {
             groups,
             delays,
-            // Endpoints that are far behind must not delay other readers.
-            store: store.with_own_share(),
-            access: access.clone(),
+            store,
+            policy,
             public_url: public_url.cloned(),
             has_passkeys,
             draining: draining.clone(),
@@ -103,7 +102,7 @@ impl Notifier {
     /// Starts and stops workers whenever a reload changes the group's topics. The others keep
     /// running, because only they know which notifications they have to clear.
     async fn run_group(&self, mut group: EndpointGroup) {
-        let mut reloads = self.access.clone();
+        let mut reloads = self.policy.clone();
         let team = watch::Sender::default();
         let mut running: HashMap<String, DropGuard> = HashMap::new();
         let mut workers = FuturesUnordered::new();
@@ -148,8 +147,8 @@ impl Notifier {
             start,
             delays: self.delays,
             store: self.store.clone(),
-            changed: self.store.announcer().changed_logs(),
-            access: self.access.clone(),
+            changed: self.store.changed_logs(),
+            policy: self.policy.clone(),
             public_url: self.public_url.clone(),
             has_passkeys: self.has_passkeys,
             draining,

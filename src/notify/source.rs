@@ -3,8 +3,8 @@
 use approval_api::names::Namespace;
 use approval_core::error::Error;
 use approval_store::{
-    Store,
     log::{Position, events::LoggedEvent},
+    views::Deliveries,
 };
 
 /// The event that a message is made from.
@@ -17,7 +17,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) async fn read(&self, store: &Store) -> Result<LoggedEvent, Error> {
+    pub(super) async fn read(&self, store: &Deliveries) -> Result<LoggedEvent, Error> {
         let mut events = store.events_after(&self.namespace, self.after, 1).await?;
         events.pop().ok_or(Error::HistoryChanged)
     }
@@ -25,7 +25,7 @@ impl Source {
 
 /// The event of each source, or `None` if nothing in its log was erased since it was last read.
 pub(super) async fn reread_erased(
-    store: &Store,
+    store: &Deliveries,
     sources: Vec<&mut Source>,
 ) -> Result<Vec<Option<LoggedEvent>>, Error> {
     let mut events = Vec::new();

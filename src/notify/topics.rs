@@ -3,15 +3,14 @@
 //! Each topic is an endpoint of its own, with its own cursor, retries and interval. So one person's
 //! undecided request never delays another person's notification.
 
-use std::{future::pending, sync::Arc};
+use std::future::pending;
 
 use anyhow::{Context, Result, ensure};
 use approval_api::{digest::sha256_hex, names::OnBehalfOf};
 use approval_command::files;
-use approval_engine::auth::Access;
+use approval_engine::auth::CurrentPolicy;
 use approval_policy::parse::document;
 use serde::Deserialize;
-use tokio::sync::watch;
 
 use super::{
     delivery::ReceiverUrl,
@@ -75,12 +74,8 @@ impl EndpointGroup {
     }
 
     /// Waits for a reload after which the endpoints have other names than `running`.
-    pub(super) async fn changed(
-        &self,
-        running: &[String],
-        reloads: &mut watch::Receiver<Arc<Access>>,
-    ) -> Self {
-        while self.config.topics_file.is_some() && reloads.changed().await.is_ok() {
+    pub(super) async fn changed(&self, running: &[String], reloads: &mut CurrentPolicy) -> Self {
+        while self.config.topics_file.is_some() && reloads.reloaded().await {
             match Self::read(&self.config) {
                 Ok(new) if new.names() != running => return new,
                 Ok(_) => {}
@@ -112,7 +107,7 @@ fn personal_endpoints(config: &NotifyConfig, topics: &[TopicEntry]) -> Result<Ve
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, sync::Arc};
 
     use approval_api::names::{Text, WorkspaceId};
     use approval_core::{

@@ -7,9 +7,9 @@ use approval_api::names::Namespace;
 use approval_core::{approval::Entry, error::Error};
 use approval_policy::Policy;
 use approval_store::{
-    Store,
     endpoints::{Backlog, EndpointLease, Retry},
     log::{Position, events::LoggedEvent, tails::TailPage},
+    views::Deliveries,
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use jiff::Timestamp;
@@ -28,7 +28,7 @@ use crate::proto::{self, convert};
 const MAX_TURN_DURATION: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-struct Deliveries {
+struct Progress {
     schedule: Schedule,
     /// The events for the next turns. Each poll drops them, because they may have been erased.
     read_ahead: HashMap<Namespace, TailPage>,
@@ -38,9 +38,13 @@ struct Deliveries {
     may_have_stuck_logs: bool,
 }
 
-impl Deliveries {
+impl Progress {
     /// The events for a turn. If it has to read them, it also reads those for the next turns.
-    async fn take_events(&mut self, store: &Store, backlog: &Backlog) -> Result<TailPage, Error> {
+    async fn take_events(
+        &mut self,
+        store: &Deliveries,
+        backlog: &Backlog,
+    ) -> Result<TailPage, Error> {
         if !self.read_ahead.contains_key(&backlog.namespace) {
             let mut logs = self.schedule.upcoming(usize::from(MAX_READ_SIZE) - 1);
             logs.push((&backlog.namespace, Some(backlog.cursor)));
@@ -52,7 +56,11 @@ impl Deliveries {
     }
 
     /// Returns false if the lease is lost.
-    async fn save_cursors(&mut self, store: &Store, lease: &EndpointLease) -> Result<bool, Error> {
+    async fn save_cursors(
+        &mut self,
+        store: &Deliveries,
+        lease: &EndpointLease,
+    ) -> Result<bool, Error> {
         let unsaved = mem::take(&mut self.unsaved_cursors);
         let cursors: Vec<_> =
             unsaved.iter().map(|(log, (cursor, retry))| (log.as_str(), *cursor, *retry)).collect();
@@ -67,58 +75,54 @@ impl EndpointWorker {
         lease: &EndpointLease,
         webhook: &Webhook,
     ) -> Result<(), Error> {
-        let mut deliveries = Deliveries { may_have_stuck_logs: true, ..Default::default() };
+        let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
         let mut turns = FuturesUnordered::new();
         let mut next_poll = Instant::now();
         while !self.draining.is_cancelled() {
             if Instant::now() >= next_poll {
                 // First, because a namespace that has caught up resumes from its saved cursor.
-                if !deliveries.save_cursors(&self.store, lease).await? {
+                if !progress.save_cursors(&self.store, lease).await? {
                     return Ok(());
                 }
-                self.poll_logs(lease, &mut deliveries).await?;
+                self.poll_logs(lease, &mut progress).await?;
                 next_poll = Instant::now() + self.delays.poll_interval;
             }
-            while let Some(backlog) = deliveries.schedule.start_turn(Instant::now()) {
-                let tail = deliveries.take_events(&self.store, &backlog).await?;
+            while let Some(backlog) = progress.schedule.start_turn(Instant::now()) {
+                let tail = progress.take_events(&self.store, &backlog).await?;
                 turns.push(self.run_turn(webhook, backlog, tail));
             }
             tokio::select! {
-                Some(turn) = turns.next() => self.finish_turn(&mut deliveries, turn),
+                Some(turn) = turns.next() => self.finish_turn(&mut progress, turn),
                 () = sleep_until(next_poll) => {}
-                () = sleep(PROBE_INTERVAL), if deliveries.schedule.is_receiver_down() => {}
+                () = sleep(PROBE_INTERVAL), if progress.schedule.is_receiver_down() => {}
                 () = self.draining.cancelled() => {}
             }
         }
         // A request that hangs may outlast the shutdown, so the other cursors don't wait for it.
-        while deliveries.save_cursors(&self.store, lease).await?
+        while progress.save_cursors(&self.store, lease).await?
             && let Some(turn) = turns.next().await
         {
-            self.finish_turn(&mut deliveries, turn);
+            self.finish_turn(&mut progress, turn);
         }
         Ok(())
     }
 
     /// Queues the namespaces that have new events, and those whose backoff is over.
-    async fn poll_logs(
-        &self,
-        lease: &EndpointLease,
-        deliveries: &mut Deliveries,
-    ) -> Result<(), Error> {
-        deliveries.read_ahead.clear();
-        let schedule = &mut deliveries.schedule;
+    async fn poll_logs(&self, lease: &EndpointLease, progress: &mut Progress) -> Result<(), Error> {
+        progress.read_ahead.clear();
+        let schedule = &mut progress.schedule;
         for (namespace, cursor) in self.undelivered_logs(lease).await? {
             schedule.insert(Backlog { namespace, cursor, failures: 0 });
         }
         let mut oldest = schedule.oldest_event_time();
-        if deliveries.may_have_stuck_logs {
+        if progress.may_have_stuck_logs {
             match self.store.stuck_logs(lease, &self.endpoint.namespaces).await? {
                 Some(stuck) => {
                     stuck.due.into_iter().for_each(|backlog| schedule.insert(backlog));
                     oldest = oldest.into_iter().chain(stuck.oldest_event_time).min();
                 }
                 None => {
-                    deliveries.may_have_stuck_logs = false;
+                    progress.may_have_stuck_logs = false;
                     self.outage.record_success();
                 }
             }
@@ -168,24 +172,24 @@ impl EndpointWorker {
     ) -> Result<(), SendError> {
         // A restored database reuses revisions for other events, so the tag distinguishes them.
         let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
-        let policy = self.access.borrow().policy().clone();
+        let policy = self.policy.get();
         let json =
             body(namespace, logged, &policy, &self.endpoint).map_err(SendError::retryable)?;
         webhook.send(&id, &json).await
     }
 
-    fn finish_turn(&self, deliveries: &mut Deliveries, turn: Turn) {
+    fn finish_turn(&self, progress: &mut Progress, turn: Turn) {
         let namespace = &turn.backlog.namespace;
         let retry = turn.retry(self.delays.first_retry, Instant::now());
-        deliveries.may_have_stuck_logs |= retry.is_some();
-        deliveries.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
+        progress.may_have_stuck_logs |= retry.is_some();
+        progress.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
         match &turn.end {
             // Polls ignored the events that were appended during the turn.
             TurnEnd::CaughtUp => self.changed.insert(namespace),
             TurnEnd::HasMore => {}
             TurnEnd::Failed(failure) => self.report_failure(&turn, failure),
         }
-        deliveries.schedule.finish_turn(turn);
+        progress.schedule.finish_turn(turn);
     }
 
     fn report_failure(&self, turn: &Turn, failure: &SendError) {

@@ -8,12 +8,12 @@ use approval_api::{
     selector::Selector,
 };
 use approval_core::error::Error;
-use approval_engine::{auth::Access, retry::log_retry};
+use approval_engine::{auth::CurrentPolicy, retry::log_retry};
 use approval_runtime::telemetry::{metrics::METRICS, outage::Outage};
 use approval_store::{
-    Store,
     endpoints::{EndpointLease, LEASE},
     log::{Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
+    views::Deliveries,
 };
 use prometheus::{IntCounter, IntGauge};
 use tokio::{
@@ -47,9 +47,9 @@ pub(super) struct EndpointWorker {
     /// A new endpoint gets the events since then.
     pub(super) start: Instant,
     pub(super) delays: Delays,
-    pub(super) store: Store,
+    pub(super) store: Deliveries,
     pub(super) changed: Arc<ChangedLogs>,
-    pub(super) access: watch::Receiver<Arc<Access>>,
+    pub(super) policy: CurrentPolicy,
     pub(super) public_url: Option<PublicUrl>,
     /// Whether people sign in with passkeys, so that there can be new ones to announce.
     pub(super) has_passkeys: bool,
@@ -144,7 +144,7 @@ impl EndpointWorker {
         lease: &EndpointLease,
     ) -> Result<Vec<(Namespace, Position)>, Error> {
         let subscribed = &self.endpoint.namespaces;
-        let logs = match self.changed.take(&self.store).await? {
+        let logs = match self.store.take_changed(&self.changed).await? {
             Selector::All => subscribed.clone(),
             Selector::Some(mut logs) => {
                 logs.retain(|log| subscribed.selects(log));

@@ -16,6 +16,7 @@ use super::{
     Store, StoreError,
     client::rows::{Columns, column, interval_milliseconds},
     log::{Position, changed::names_or_null, tag},
+    views::Deliveries,
 };
 
 /// How long delivery pauses after the server with the lease has died.
@@ -162,7 +163,7 @@ pub struct StuckLogs {
     pub oldest_event_time: Option<Timestamp>,
 }
 
-impl Store {
+impl Deliveries {
     /// Acquires an endpoint's lease, unless another server holds it. `force` acquires it
     /// regardless.
     pub async fn take_endpoint(
@@ -170,14 +171,16 @@ impl Store {
         name: &str,
         force: bool,
     ) -> Result<Option<EndpointLease>, StoreError> {
-        let connection = self.reading_connection().await?;
+        let connection = self.store.reading_connection().await?;
         if !force && !connection.rows(HAS_SERVER, &[&name]).await?.is_empty() {
             return Ok(None);
         }
         drop(connection);
         let lease = EndpointLease { endpoint: name.to_owned(), id: Uuid::new_v4() };
-        let taken =
-            self.write(TAKE, &[&name, &lease.id, &interval_milliseconds(LEASE), &force]).await?;
+        let taken = self
+            .store
+            .write(TAKE, &[&name, &lease.id, &interval_milliseconds(LEASE), &force])
+            .await?;
         Ok((taken > 0).then_some(lease))
     }
 
@@ -190,7 +193,7 @@ impl Store {
     ) -> Result<bool, StoreError> {
         let parameters: [&(dyn ToSql + Sync); 3] =
             [&lease.endpoint, &lease.id, &interval_milliseconds(time)];
-        Ok(self.write(EXTEND, &parameters).await? > 0)
+        Ok(self.store.write(EXTEND, &parameters).await? > 0)
     }
 
     /// Gives an endpoint a cursor in each log in which it has none, so that it gets all events
@@ -202,7 +205,7 @@ impl Store {
         namespaces: &Selector<Namespace>,
         start: Instant,
     ) -> Result<bool, StoreError> {
-        let rows = self.reading_connection().await?.rows(CURSORS, &[&lease.endpoint]).await?;
+        let rows = self.store.reading_connection().await?.rows(CURSORS, &[&lease.endpoint]).await?;
         let known: HashSet<&str> =
             rows.iter().map(|row| Columns::of(row).get("namespace")).collect::<Result<_, _>>()?;
         let names = names_or_null(namespaces);
@@ -210,9 +213,9 @@ impl Store {
             return Ok(true);
         }
         // Events have the database's time. Reading it first makes the result early, never late.
-        let now = self.clock().await?;
+        let now = self.store.clock().await?;
         let start_time = now.checked_sub(start.elapsed()).map_err(StoreError::corrupt)?;
-        let connection = self.reading_connection().await?;
+        let connection = self.store.reading_connection().await?;
         let ends = connection.rows(ENDS_AT, &[&names, &start_time]).await?;
         connection.confirm().await?;
         let mut begin = Vec::new();
@@ -264,7 +267,7 @@ impl Store {
             &column(&retries, |retry| retry.map(delay)),
             &column(&retries, |retry| retry.and_then(|retry| retry.event_time)),
         ];
-        Ok(self.write(MOVE, &parameters).await? > 0)
+        Ok(self.store.write(MOVE, &parameters).await? > 0)
     }
 
     /// `None` if none of these logs is stuck.
@@ -275,7 +278,7 @@ impl Store {
     ) -> Result<Option<StuckLogs>, StoreError> {
         let parameters: [&(dyn ToSql + Sync); 3] =
             [&lease.endpoint, &names_or_null(namespaces), &interval_milliseconds(MAX_RETRY_WAIT)];
-        let rows = self.reading_connection().await?.rows(STUCK_LOGS, &parameters).await?;
+        let rows = self.store.reading_connection().await?.rows(STUCK_LOGS, &parameters).await?;
         let Some(first) = rows.first().map(Columns::of) else { return Ok(None) };
         let mut due = Vec::new();
         for columns in rows.iter().map(Columns::of) {
@@ -292,7 +295,7 @@ impl Store {
 
     /// Forgets an endpoint's failures, so that every stuck event is sent at once.
     pub async fn clear_retries(&self, lease: &EndpointLease) -> Result<(), StoreError> {
-        self.write(CLEAR_RETRIES, &[&lease.endpoint]).await.map(drop)
+        self.store.write(CLEAR_RETRIES, &[&lease.endpoint]).await.map(drop)
     }
 
     /// The logs with events that an endpoint has not received yet, except the stuck ones, and its
@@ -304,7 +307,8 @@ impl Store {
     ) -> Result<Vec<(Namespace, Position)>, StoreError> {
         let namespaces = names_or_null(namespaces);
         let parameters: [&(dyn ToSql + Sync); 3] = [&lease.endpoint, &lease.id, &namespaces];
-        let rows = self.reading_connection().await?.rows(UNDELIVERED_LOGS, &parameters).await?;
+        let rows =
+            self.store.reading_connection().await?.rows(UNDELIVERED_LOGS, &parameters).await?;
         rows.iter()
             .map(|row| {
                 let columns = Columns::of(row);
@@ -316,7 +320,9 @@ impl Store {
             })
             .collect()
     }
+}
 
+impl Store {
     /// Runs one statement in its own transaction, and returns how many rows it has changed.
     pub(super) async fn write(
         &self,

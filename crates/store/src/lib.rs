@@ -42,6 +42,7 @@ pub mod sessions;
 pub mod stops;
 mod subtrees;
 pub mod tree_changes;
+pub mod views;
 pub mod workspaces;
 
 use client::{
@@ -292,7 +293,7 @@ impl Store {
 
     /// A handle for readers that are not identified yet. Together they get as many connections as
     /// one principal.
-    pub fn with_own_share(&self) -> Self {
+    fn with_own_share(&self) -> Self {
         Self { share: Some(Arc::new(Semaphore::new(MAX_CONNECTIONS_PER_READER))), ..self.clone() }
     }
 

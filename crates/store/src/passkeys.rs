@@ -12,6 +12,7 @@ use super::{
     Store, StoreError,
     client::rows::{Columns, interval_milliseconds},
     sessions::KeyHash,
+    views::{Deliveries, Logins},
 };
 
 /// How long an invitation can be used.
@@ -171,10 +172,10 @@ UPDATE /* use_passkey() */ approval_authority.passkeys
 SET sign_count = $2, use_time = approval_authority.clock()
 WHERE id = $1 AND remove_time IS NULL AND (sign_count < $2 OR sign_count = 0)";
 
-impl Store {
+impl Logins {
     /// The invitation or passkey with this id, in any state.
     pub async fn passkey(&self, id: Uuid) -> Result<Option<PasskeyRecord>, StoreError> {
-        Ok(self.read_passkeys(BY_ID, &id).await?.pop())
+        Ok(self.store.read_passkeys(BY_ID, &id).await?.pop())
     }
 
     /// The passkey that an authenticator names, even if it was removed.
@@ -182,45 +183,12 @@ impl Store {
         &self,
         credential_id: &[u8],
     ) -> Result<Option<PasskeyRecord>, StoreError> {
-        Ok(self.read_passkeys(BY_CREDENTIAL, &credential_id).await?.pop())
+        Ok(self.store.read_passkeys(BY_CREDENTIAL, &credential_id).await?.pop())
     }
 
     /// The invitations and passkeys of one principal or of all, in any state.
     pub async fn passkeys(&self, of: Option<&Principal>) -> Result<Vec<PasskeyRecord>, StoreError> {
-        self.read_passkeys(LIST, &of.map(Principal::as_str)).await
-    }
-
-    /// The oldest passkey that is newer than an endpoint, and was not announced to it.
-    pub async fn unannounced_passkey(
-        &self,
-        endpoint: &str,
-    ) -> Result<Option<PasskeyRecord>, StoreError> {
-        Ok(self.read_passkeys(UNANNOUNCED, &endpoint).await?.pop())
-    }
-
-    async fn read_passkeys(
-        &self,
-        statement: &str,
-        parameter: &(dyn ToSql + Sync),
-    ) -> Result<Vec<PasskeyRecord>, StoreError> {
-        let rows = self.reading_connection().await?.rows(statement, &[parameter]).await?;
-        rows.iter().map(record).collect()
-    }
-
-    pub async fn mark_passkey_announced(&self, id: Uuid, endpoint: &str) -> Result<(), StoreError> {
-        self.write(MARK_ANNOUNCED, &[&id, &endpoint]).await.map(drop)
-    }
-
-    /// Creates an invitation and returns its id.
-    ///
-    /// # Errors
-    ///
-    /// [`StoreError::Denied`] for the service's login.
-    pub async fn invite(&self, principal: &Principal, hash: &KeyHash) -> Result<Uuid, StoreError> {
-        let id = Uuid::new_v4();
-        let ttl = interval_milliseconds(INVITATION_TTL);
-        self.write(INVITE, &[&id, &principal.as_str(), &hash.as_slice(), &ttl]).await?;
-        Ok(id)
+        self.store.read_passkeys(LIST, &of.map(Principal::as_str)).await
     }
 
     /// Uses an invitation. False if it is not open, if the secret is wrong, or if the credential id
@@ -233,7 +201,7 @@ impl Store {
         credential: &Value,
         name: &str,
     ) -> Result<bool, StoreError> {
-        let tx = self.begin_as_reader().await?;
+        let tx = self.store.begin_as_reader().await?;
         let parameters: [&(dyn ToSql + Sync); 5] =
             [&invitation, &secret, &credential_id, credential, &name];
         let register = async {
@@ -247,6 +215,58 @@ impl Store {
         } else {
             tx.rollback().await.map(|()| false)
         }
+    }
+
+    /// The key with which all servers sign challenges, and the database's time.
+    pub async fn challenge_key(&self) -> Result<(Vec<u8>, Timestamp), StoreError> {
+        let rows = self.store.reading_connection().await?.rows(CHALLENGE_KEY, &[]).await?;
+        let [row] = &rows[..] else { return Err(StoreError::corrupt("not one challenge key")) };
+        let columns = Columns::of(row);
+        Ok((columns.get("secret")?, columns.get("now")?))
+    }
+
+    /// Uses up a challenge and advances the passkey's counter, atomically.
+    pub async fn use_passkey(&self, used: &PasskeyUse) -> Result<UseOutcome, StoreError> {
+        let PasskeyUse { passkey, sign_count, challenge_hash, challenge_expire_time } = used;
+        let hash = challenge_hash.as_slice();
+        let sign_count = i64::from(*sign_count);
+        let tx = self.store.begin_as_reader().await?;
+        if tx.with_timeout(tx.execute(USE_CHALLENGE, &[&hash, challenge_expire_time])).await? == 0 {
+            return tx.rollback().await.map(|()| UseOutcome::ChallengeUsed);
+        }
+        if tx.with_timeout(tx.execute(USE_PASSKEY, &[passkey, &sign_count])).await? == 0 {
+            return tx.rollback().await.map(|()| UseOutcome::KeyRefused);
+        }
+        tx.with_timeout(tx.execute(DELETE_OLD_CHALLENGES, &[])).await?;
+        tx.commit().await.map(|()| UseOutcome::Accepted)
+    }
+}
+
+impl Deliveries {
+    /// The oldest passkey that is newer than an endpoint, and was not announced to it.
+    pub async fn unannounced_passkey(
+        &self,
+        endpoint: &str,
+    ) -> Result<Option<PasskeyRecord>, StoreError> {
+        Ok(self.store.read_passkeys(UNANNOUNCED, &endpoint).await?.pop())
+    }
+
+    pub async fn mark_passkey_announced(&self, id: Uuid, endpoint: &str) -> Result<(), StoreError> {
+        self.store.write(MARK_ANNOUNCED, &[&id, &endpoint]).await.map(drop)
+    }
+}
+
+impl Store {
+    /// Creates an invitation and returns its id.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::Denied`] for the service's login.
+    pub async fn invite(&self, principal: &Principal, hash: &KeyHash) -> Result<Uuid, StoreError> {
+        let id = Uuid::new_v4();
+        let ttl = interval_milliseconds(INVITATION_TTL);
+        self.write(INVITE, &[&id, &principal.as_str(), &hash.as_slice(), &ttl]).await?;
+        Ok(id)
     }
 
     /// Removes passkeys and cancels invitations.
@@ -264,28 +284,13 @@ impl Store {
         self.write(END_RESTORED_LOGINS, &[]).await.map(drop)
     }
 
-    /// The key with which all servers sign challenges, and the database's time.
-    pub async fn challenge_key(&self) -> Result<(Vec<u8>, Timestamp), StoreError> {
-        let rows = self.reading_connection().await?.rows(CHALLENGE_KEY, &[]).await?;
-        let [row] = &rows[..] else { return Err(StoreError::corrupt("not one challenge key")) };
-        let columns = Columns::of(row);
-        Ok((columns.get("secret")?, columns.get("now")?))
-    }
-
-    /// Uses up a challenge and advances the passkey's counter, atomically.
-    pub async fn use_passkey(&self, used: &PasskeyUse) -> Result<UseOutcome, StoreError> {
-        let PasskeyUse { passkey, sign_count, challenge_hash, challenge_expire_time } = used;
-        let hash = challenge_hash.as_slice();
-        let sign_count = i64::from(*sign_count);
-        let tx = self.begin_as_reader().await?;
-        if tx.with_timeout(tx.execute(USE_CHALLENGE, &[&hash, challenge_expire_time])).await? == 0 {
-            return tx.rollback().await.map(|()| UseOutcome::ChallengeUsed);
-        }
-        if tx.with_timeout(tx.execute(USE_PASSKEY, &[passkey, &sign_count])).await? == 0 {
-            return tx.rollback().await.map(|()| UseOutcome::KeyRefused);
-        }
-        tx.with_timeout(tx.execute(DELETE_OLD_CHALLENGES, &[])).await?;
-        tx.commit().await.map(|()| UseOutcome::Accepted)
+    async fn read_passkeys(
+        &self,
+        statement: &str,
+        parameter: &(dyn ToSql + Sync),
+    ) -> Result<Vec<PasskeyRecord>, StoreError> {
+        let rows = self.reading_connection().await?.rows(statement, &[parameter]).await?;
+        rows.iter().map(record).collect()
     }
 }
 

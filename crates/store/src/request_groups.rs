@@ -1,6 +1,6 @@
 //! The counts of the requests that proxies asked about. Every server adds its own.
 
-use approval_api::names::Namespace;
+use approval_api::names::{Namespace, Principal};
 use approval_core::traffic::{
     Count, FieldNames, Group, MAX_NAMED_GROUPS, RefusalRule, Tally, TrafficOutcome,
 };
@@ -18,6 +18,7 @@ use super::{
         transaction::Transaction,
     },
     log::retention::end_pruning,
+    views::TrafficCounts,
 };
 
 /// Servers take turns, so that they cannot deadlock or exceed the limit together.
@@ -69,7 +70,7 @@ USING (
 ) AS old
 WHERE g.namespace = old.namespace AND g.backend = old.backend AND g.key = old.key";
 
-impl Store {
+impl TrafficCounts {
     /// Adds counts of distinct groups. If the backend then has too many groups, some are merged
     /// into its overflow groups.
     pub async fn add_request_groups(
@@ -78,7 +79,7 @@ impl Store {
         backend: &str,
         counts: &[(Group, Count)],
     ) -> Result<(), StoreError> {
-        let tx = self.begin().await?;
+        let tx = self.store.begin().await?;
         let namespace = namespace.as_str();
         tx.rows(LOCK, &[&namespace, &backend]).await?;
         add(&tx, namespace, backend, counts).await?;
@@ -95,16 +96,20 @@ impl Store {
     }
 
     /// The groups of a backend that have had a request since a time, in no particular order.
+    /// The read uses the connections of `reader`.
     pub async fn request_groups(
         &self,
+        reader: &Principal,
         namespace: &Namespace,
         backend: &str,
         since: Timestamp,
     ) -> Result<Vec<(Group, Count)>, StoreError> {
-        let lease = self.reading_connection().await?;
+        let lease = self.store.for_reader(reader).reading_connection().await?;
         lease.rows(LIST, &[&namespace.as_str(), &backend, &since]).await?.iter().map(read).collect()
     }
+}
 
+impl Store {
     /// Deletes the groups whose last request is older than `age`.
     pub async fn delete_old_request_groups(&self, age: SignedDuration) -> Result<(), StoreError> {
         let tx = self.begin_pruning().await?;

@@ -8,8 +8,9 @@ use tokio_postgres::types::{Json, ToSql};
 use uuid::Uuid;
 
 use super::{
-    Store, StoreError,
+    StoreError,
     client::rows::{Columns, interval_milliseconds},
+    views::Logins,
 };
 
 /// The maximum time between two requests of a session.
@@ -73,7 +74,7 @@ USING (SELECT approval_authority.clock() AS now) AS c
 WHERE s.use_time <= c.now - $1 * interval '1 millisecond'
     OR s.create_time <= c.now - $2 * interval '1 millisecond'";
 
-impl Store {
+impl Logins {
     /// The session of a key, if it has not expired, and the database's time. `is_use` resets the
     /// idle timer.
     pub async fn session(
@@ -81,7 +82,7 @@ impl Store {
         key: &KeyHash,
         is_use: bool,
     ) -> Result<Option<(Session, Timestamp)>, StoreError> {
-        let lease = self.reading_connection().await?;
+        let lease = self.store.reading_connection().await?;
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         let rows = lease.rows(FIND, &[&key.as_slice(), &idle, &lifetime]).await?;
         let Some(row) = rows.first() else { return Ok(None) };
@@ -102,7 +103,7 @@ impl Store {
         let now: Timestamp = columns.get("now")?;
         drop(lease);
         if is_use && is_stale {
-            let tx = self.begin_as_reader().await?;
+            let tx = self.store.begin_as_reader().await?;
             tx.with_timeout(tx.execute(USE, &[&key.as_slice()])).await?;
             tx.commit().await?;
         }
@@ -111,7 +112,7 @@ impl Store {
 
     /// Creates a session, and deletes those that have expired.
     pub async fn begin_session(&self, key: &KeyHash, session: &Session) -> Result<(), StoreError> {
-        let tx = self.begin_as_reader().await?;
+        let tx = self.store.begin_as_reader().await?;
         let [idle, lifetime] = [IDLE_TIMEOUT, LIFETIME].map(interval_milliseconds);
         tx.with_timeout(tx.execute(DELETE_EXPIRED, &[&idle, &lifetime])).await?;
         let Session { principal, groups, alias, may_approve, login_time, login_for, .. } = session;
@@ -139,7 +140,7 @@ impl Store {
         if self.session(key, false).await?.is_none() {
             return Ok(());
         }
-        let tx = self.begin_as_reader().await?;
+        let tx = self.store.begin_as_reader().await?;
         tx.with_timeout(tx.execute(DELETE, &[&key.as_slice()])).await?;
         tx.commit().await
     }

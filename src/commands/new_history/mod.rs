@@ -126,7 +126,7 @@ async fn print_access(config: &Config, store: &Store) -> Result<()> {
         Some(tokens) => files::read(&tokens.file, Tokens::parse)?,
         None => Tokens::default(),
     };
-    let mut keys = store.passkeys(None).await?;
+    let mut keys = store.logins().passkeys(None).await?;
     keys.retain(|key| key.state == PasskeyState::Registered);
     let mut principals = policy.named_roles();
     for holder in tokens.holders() {

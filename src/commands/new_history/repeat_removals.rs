@@ -34,7 +34,7 @@ pub(super) async fn repeat_removals(
     for RemovalRecord { removal, time } in records {
         match removal {
             Removal::Passkey { id } => {
-                if let Some(key) = store.passkey(*id).await?
+                if let Some(key) = store.logins().passkey(*id).await?
                     && key.state != PasskeyState::Removed
                 {
                     store.remove_passkeys(&[*id]).await?;

@@ -93,7 +93,7 @@ async fn add(installation: &Installation, name: &Approver) -> Result<()> {
     let topics = topics.context(NOT_CHANGED)?;
     edits.extend(topics.edits);
     let owner = open_as_owner(config).await?;
-    if owner.store.passkeys(Some(person)).await?.iter().any(is_usable) {
+    if owner.store.logins().passkeys(Some(person)).await?.iter().any(is_usable) {
         bail!(
             "{NOT_CHANGED}: {person} still has a passkey or an invitation, which would get the \
              new role; run `passkeys remove {name}` first"
@@ -207,7 +207,7 @@ async fn remove_passkeys(
     installation: &Installation,
     own: &[Principal],
 ) -> Result<bool> {
-    let mut keys = store.passkeys(None).await?;
+    let mut keys = store.logins().passkeys(None).await?;
     // Keys that are already removed count, too, so that an interrupted command can be repeated.
     keys.retain(|key| {
         own.contains(&key.principal) && (is_usable(key) || key.register_time.is_some())
@@ -220,7 +220,7 @@ async fn remove_passkeys(
 
 /// The policy counts them towards its quorums, although they cannot approve.
 async fn print_approvers_without_passkey(store: &Store, policy_file: &Path) -> Result<()> {
-    let keys = store.passkeys(None).await?;
+    let keys = store.logins().passkeys(None).await?;
     for (principal, roles) in read_policy(policy_file)?.named_roles() {
         let has_key = keys.iter().any(|key| key.principal == *principal && is_usable(key));
         if principal.authenticator() == PASSKEYS && roles.contains(&Role::Approver) && !has_key {

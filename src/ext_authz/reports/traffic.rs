@@ -63,7 +63,11 @@ pub(super) async fn traffic_report(
     let mut stored = Vec::new();
     for (index, backend) in caller.policy().backends().iter().enumerate() {
         if is_wanted(backend) {
-            let counts = store.request_groups(&namespace, backend.name.as_str(), since).await?;
+            let counts = service
+                .store
+                .traffic_counts()
+                .request_groups(caller.principal(), &namespace, backend.name.as_str(), since)
+                .await?;
             stored.push((index, counts));
         }
     }

@@ -384,7 +384,7 @@ impl Inbox {
             passkey,
             expire_time,
         };
-        self.sessions.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
+        self.logins.begin_session(&key_hash(&key), &session).await.map_err(database_problem)?;
         let Session { principal, groups, .. } = &session;
         tracing::info!(%principal, groups = groups.len(), no_groups, "signed in to the inbox page");
         Ok(redirect_with_cookies(
@@ -395,7 +395,7 @@ impl Inbox {
 
     async fn end_session(&self, headers: &HeaderMap) -> Result<(), Problem> {
         match self.cookie(headers, SESSION_COOKIE) {
-            Some(key) => self.sessions.end_session(&key_hash(key)).await.map_err(database_problem),
+            Some(key) => self.logins.end_session(&key_hash(key)).await.map_err(database_problem),
             None => Ok(()),
         }
     }

@@ -193,7 +193,7 @@ impl CurrentUser {
             Ok(caller) if caller.has_any_role() || !needs_role => caller,
             caller => {
                 // The session stays deleted even if the permissions are restored.
-                inbox.sessions.end_session(&key).await.map_err(failed)?;
+                inbox.logins.end_session(&key).await.map_err(failed)?;
                 return Err(match caller {
                     Ok(_) => no_role(&session.principal, None).into_response(),
                     Err(_) => sign_in_first(parts),
@@ -320,7 +320,7 @@ impl Inbox {
         key: &KeyHash,
         is_use: bool,
     ) -> Result<Option<(Session, Timestamp)>, StoreError> {
-        let found = self.sessions.session(key, is_use).await?;
+        let found = self.logins.session(key, is_use).await?;
         Ok(found.filter(|(session, _)| session.passkey.is_some() == self.passkeys().is_some()))
     }
 

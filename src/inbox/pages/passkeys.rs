@@ -71,7 +71,7 @@ pub(in crate::inbox) async fn list(
     user: CurrentUser,
 ) -> Result<Response, Problem> {
     enabled(&inbox)?;
-    let records = inbox.sessions.passkeys(Some(user.caller.principal())).await;
+    let records = inbox.logins.passkeys(Some(user.caller.principal())).await;
     let records = records.map_err(database_problem)?;
     let keys = records.iter().filter_map(|record| {
         let registered =
@@ -95,7 +95,7 @@ pub(in crate::inbox) async fn invitation(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     enabled(&inbox)?;
-    let invitation = open_invitation(&inbox.sessions, &id).await.map_err(not_registered)?;
+    let invitation = open_invitation(&inbox.logins, &id).await.map_err(not_registered)?;
     let layout = Layout::signed_out("Create your passkey");
     let page = InvitationPage { layout, id: &id, name: invitation.principal.subject() };
     Ok(render(StatusCode::OK, &page))
@@ -107,7 +107,7 @@ pub(in crate::inbox) async fn registration_challenge(
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let invitation = check_invitation(&inbox, &form).await?;
-    let prompt = passkeys.start_registration(&inbox.sessions, &invitation).await;
+    let prompt = passkeys.start_registration(&inbox.logins, &invitation).await;
     prompt.and_then(json).map_err(not_registered)
 }
 
@@ -121,7 +121,7 @@ pub(in crate::inbox) async fn register(
     let invitation = check_invitation(&inbox, &form).await?;
     let name = passkey_name(form.get("name"));
     passkeys
-        .register(&inbox.sessions, &invitation, &name, answer(&form))
+        .register(&inbox.logins, &invitation, &name, answer(&form))
         .await
         .map_err(not_registered)?;
     let record = invitation.record;
@@ -143,7 +143,7 @@ async fn check_invitation<'a>(
     inbox: &Inbox,
     form: &'a FormFields,
 ) -> Result<Invitation<'a>, Problem> {
-    let invitation = Invitation::check(&inbox.sessions, form.get("invitation"), form.get("secret"));
+    let invitation = Invitation::check(&inbox.logins, form.get("invitation"), form.get("secret"));
     let invitation = invitation.await.map_err(not_registered)?;
     let principal = &invitation.record.principal;
     let caller = inbox.sign_in.caller(identity(principal.clone()), None, Timestamp::now());
@@ -160,7 +160,7 @@ pub(in crate::inbox) async fn sign_in_challenge(
     State(inbox): State<Arc<Inbox>>,
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
-    let prompt = passkeys.start_authentication(&inbox.sessions, &Purpose::SignIn, None).await;
+    let prompt = passkeys.start_authentication(&inbox.logins, &Purpose::SignIn, None).await;
     prompt.and_then(json).map_err(|error| problem("You are not signed in", error))
 }
 
@@ -171,7 +171,7 @@ pub(in crate::inbox) async fn sign_in(
 ) -> Result<Response, Problem> {
     let passkeys = enabled(&inbox)?;
     let next = local_path(form.get("next"));
-    let key = passkeys.authenticate(&inbox.sessions, &Purpose::SignIn, None, answer(&form)).await;
+    let key = passkeys.authenticate(&inbox.logins, &Purpose::SignIn, None, answer(&form)).await;
     let (key, _) = key.map_err(|error| Problem {
         next: ("Sign in", login_again_path(next)),
         ..problem("You are not signed in", error)
@@ -204,7 +204,7 @@ async fn prompt(
 ) -> Result<Response, Problem> {
     let passkeys = enabled(inbox)?;
     let person = Some(user.caller.principal());
-    let prompt = passkeys.start_authentication(&inbox.sessions, purpose, person).await;
+    let prompt = passkeys.start_authentication(&inbox.logins, purpose, person).await;
     prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
 }
 
@@ -245,13 +245,13 @@ async fn check_answer(
         return Ok((caller, Vec::new()));
     };
     let checked =
-        passkeys.authenticate(&inbox.sessions, purpose, Some(caller.principal()), answer).await;
+        passkeys.authenticate(&inbox.logins, purpose, Some(caller.principal()), answer).await;
     match checked {
         Ok((key, signatures)) => {
             Ok((inbox.sign_in.confirmed(caller, key.id, Timestamp::now()), signatures))
         }
         Err(error) => {
-            if let PasskeyError::Store(failure) = &error {
+            if let PasskeyError::Database(failure) = &error {
                 failure.log("cannot check a passkey");
             }
             Err(format!("Nothing was changed. {error}"))
@@ -289,7 +289,7 @@ fn not_registered(error: PasskeyError) -> Problem {
 
 fn problem(title: &str, error: PasskeyError) -> Problem {
     match error {
-        PasskeyError::Store(failure) => database_problem(failure),
+        PasskeyError::Database(failure) => database_problem(failure),
         refusal => Problem::new(StatusCode::FORBIDDEN, title, refusal.to_string()),
     }
 }

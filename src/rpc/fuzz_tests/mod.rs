@@ -130,7 +130,7 @@ impl Harness {
             draining: CancellationToken::new(),
             inbox: None,
             stops: Stops::new(&store, write_timeout),
-            traffic: Traffic::new(store.clone()),
+            traffic: Traffic::new(store.traffic_counts()),
         });
         let reports = ReportServiceServer::new(ReportService { approvals: service.clone() });
         let reports = auth.protect(reports);

@@ -10,6 +10,7 @@ use jiff::{SignedDuration, Timestamp};
 
 pub use self::{
     caller::Caller,
+    current_policy::CurrentPolicy,
     scope::{ReadScope, Scope},
     sign_in::SignIn,
 };
@@ -22,6 +23,7 @@ use self::{
 
 mod caller;
 pub mod commit_permissions;
+mod current_policy;
 pub mod http_client;
 pub mod jwks;
 pub mod jwt;

@@ -13,7 +13,7 @@ use approval_core::traffic::{
 };
 use approval_routes::{HttpRequest, backend::Backend, field_names, header_names};
 use approval_runtime::telemetry::metrics::METRICS;
-use approval_store::{Store, StoreError};
+use approval_store::{StoreError, views::TrafficCounts};
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -57,7 +57,7 @@ impl CheckedRequest {
 pub struct Traffic(Arc<Shared>);
 
 struct Shared {
-    store: Store,
+    counts: TrafficCounts,
     unstored: Mutex<HashMap<BackendKey, Tally>>,
     logged: Mutex<HashMap<BackendKey, LoggedRefusals>>,
     /// Held while counts are neither in `unstored` nor in the database.
@@ -71,7 +71,7 @@ struct LoggedRefusals {
 }
 
 impl Traffic {
-    pub fn new(store: Store) -> Self {
+    pub fn new(counts: TrafficCounts) -> Self {
         // A counter must exist at zero, or `rate()` misses its first increase.
         for outcome in TrafficOutcome::ALL {
             METRICS.proxy_requests.with_label_values(&[outcome.as_str()]);
@@ -79,7 +79,7 @@ impl Traffic {
         let unstored = Default::default();
         let logged = Default::default();
         let storing = Default::default();
-        Self(Arc::new(Shared { store, unstored, logged, storing }))
+        Self(Arc::new(Shared { counts, unstored, logged, storing }))
     }
 
     pub fn count(&self, CheckedRequest { backend, group, names }: CheckedRequest) {
@@ -133,7 +133,7 @@ impl Traffic {
         for (backend, tally) in unstored {
             let counts = tally.into_counts();
             let name = backend.1.as_str();
-            match self.0.store.add_request_groups(&backend.0, name, &counts).await {
+            match self.0.counts.add_request_groups(&backend.0, name, &counts).await {
                 // After a lost response to COMMIT, a retry could count the requests twice.
                 Ok(()) | Err(StoreError::Unknown) => {}
                 Err(failure) => {

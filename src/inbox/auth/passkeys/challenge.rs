@@ -5,7 +5,7 @@
 //! visitors can neither fill the database nor crowd out other people's challenges.
 
 use approval_evidence::passkey::{Statement, StatementGroup};
-use approval_store::{Store, sessions::KeyHash};
+use approval_store::{sessions::KeyHash, views::Logins};
 use aws_lc_rs::hmac;
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use jiff::{SignedDuration, Timestamp};
@@ -72,8 +72,8 @@ pub(super) struct Signer {
 }
 
 impl Signer {
-    pub(super) async fn load(store: &Store) -> Result<Self, PasskeyError> {
-        let (secret, now) = store.challenge_key().await?;
+    pub(super) async fn load(logins: &Logins) -> Result<Self, PasskeyError> {
+        let (secret, now) = logins.challenge_key().await?;
         Ok(Self { key: hmac::Key::new(hmac::HMAC_SHA256, &secret), now })
     }
 

@@ -44,18 +44,18 @@ pub(in crate::inbox) enum PasskeyError {
     #[error("The passkey's response is not valid. Try again.")]
     InvalidResponse,
     #[error("The passkey cannot be checked now. Try again.")]
-    Store(StoreError),
+    Database(StoreError),
 }
 
 impl PasskeyError {
     pub(in crate::inbox) fn internal(why: impl Display) -> Self {
-        Self::Store(StoreError::Internal(why.to_string()))
+        Self::Database(StoreError::Internal(why.to_string()))
     }
 }
 
 impl From<StoreError> for PasskeyError {
     fn from(failure: StoreError) -> Self {
-        Self::Store(failure)
+        Self::Database(failure)
     }
 }
 

@@ -8,8 +8,10 @@ use approval_api::names::Principal;
 use approval_core::approval::signature::{Assertion, Base64, Signature};
 use approval_evidence::passkey::{self, PasskeyList};
 use approval_store::{
-    Store, StoreError,
+    StoreError,
     passkeys::{PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
+    sessions::KeyHash,
+    views::Logins,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde::{Serialize, de::DeserializeOwned};
@@ -28,24 +30,29 @@ use crate::config::PublicUrl;
 mod challenge;
 mod error;
 
-/// Creates an invitation and returns its link. `owner` must have the login of the schema's owner.
-///
-/// The secret is in the link's fragment, which browsers and link previews do not send. So it stays
-/// out of the logs of proxies.
-pub async fn invite(
-    owner: &Store,
-    public_url: &PublicUrl,
-    principal: &Principal,
-) -> Result<String, StoreError> {
-    let secret = new_key();
-    let id = owner.invite(principal, &key_hash(&secret)).await?;
-    Ok(public_url.join(&format!("/invite/{}#{secret}", id.simple())))
+/// The secret of a new invitation. The database stores only its hash.
+pub struct InvitationSecret(String);
+
+impl InvitationSecret {
+    pub fn random() -> Self {
+        Self(new_key())
+    }
+
+    pub fn hash(&self) -> KeyHash {
+        key_hash(&self.0)
+    }
+
+    /// The link of the stored invitation. The secret is in the fragment, which browsers and link
+    /// previews do not send. So it stays out of the logs of proxies.
+    pub fn link(&self, public_url: &PublicUrl, invitation: Uuid) -> String {
+        public_url.join(&format!("/invite/{}#{}", invitation.simple(), self.0))
+    }
 }
 
 /// The public keys of all passkeys that were ever registered. No signature was accepted from a key
 /// that cannot be read, so it is left out.
-pub async fn public_keys(store: &Store) -> Result<PasskeyList, StoreError> {
-    let keys = store.passkeys(None).await?.into_iter().filter_map(|record| {
+pub async fn public_keys(logins: &Logins) -> Result<PasskeyList, StoreError> {
+    let keys = logins.passkeys(None).await?.into_iter().filter_map(|record| {
         let key: Passkey = serde_json::from_value(record.credential?).ok()?;
         Some(passkey::Passkey {
             id: record.id,
@@ -71,11 +78,11 @@ fn public_key(key: &Passkey) -> Option<Base64> {
 
 /// An invitation that can still be used. Its secret is not checked.
 pub(in crate::inbox) async fn open_invitation(
-    store: &Store,
+    logins: &Logins,
     id: &str,
 ) -> Result<PasskeyRecord, PasskeyError> {
     let id = Uuid::try_parse(id).or(Err(PasskeyError::InvitationUnknown))?;
-    let invitation = store.passkey(id).await?.ok_or(PasskeyError::InvitationUnknown)?;
+    let invitation = logins.passkey(id).await?.ok_or(PasskeyError::InvitationUnknown)?;
     match invitation.state {
         PasskeyState::Invited => Ok(invitation),
         PasskeyState::Expired => Err(PasskeyError::InvitationExpired),
@@ -92,11 +99,11 @@ pub(in crate::inbox) struct Invitation<'a> {
 
 impl<'a> Invitation<'a> {
     pub(in crate::inbox) async fn check(
-        store: &Store,
+        logins: &Logins,
         id: &str,
         secret: &'a str,
     ) -> Result<Self, PasskeyError> {
-        let record = open_invitation(store, id).await?;
+        let record = open_invitation(logins, id).await?;
         if record.invitation_hash != key_hash(secret) {
             return Err(PasskeyError::InvitationUnknown);
         }
@@ -145,12 +152,12 @@ impl Passkeys {
     /// Asks for a new passkey. A device that already has one for this person refuses.
     pub(in crate::inbox) async fn start_registration(
         &self,
-        store: &Store,
+        logins: &Logins,
         invitation: &Invitation<'_>,
     ) -> Result<Prompt, PasskeyError> {
         let PasskeyRecord { id, principal, user_handle, .. } = &invitation.record;
         let name = principal.subject();
-        let known = credential_ids(store, principal).await?;
+        let known = credential_ids(logins, principal).await?;
         let (request, state) =
             self.0.start_passkey_registration(*user_handle, name, name, Some(known))?;
         let mut options =
@@ -162,13 +169,13 @@ impl Passkeys {
         options["pubKeyCredParams"] =
             json!([{"type": "public-key", "alg": -7}, {"type": "public-key", "alg": -257}]);
         let purpose = Purpose::Register { invitation: *id };
-        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(&purpose, &state)? })
+        Ok(Prompt { options, challenge: Signer::load(logins).await?.sign(&purpose, &state)? })
     }
 
     /// Stores the new passkey. This uses up the invitation, and with it the challenge.
     pub(in crate::inbox) async fn register(
         &self,
-        store: &Store,
+        logins: &Logins,
         invitation: &Invitation<'_>,
         name: &str,
         answer: Answer<'_>,
@@ -176,13 +183,13 @@ impl Passkeys {
         let PasskeyRecord { id, principal, .. } = &invitation.record;
         let purpose = Purpose::Register { invitation: *id };
         let challenge: Challenge<PasskeyRegistration> =
-            Signer::load(store).await?.verify(&purpose, answer.challenge)?;
+            Signer::load(logins).await?.verify(&purpose, answer.challenge)?;
         let credential: RegisterPublicKeyCredential = answer.parse()?;
         let key = self.0.finish_passkey_registration(&credential, &challenge.state)?;
         public_key(&key).ok_or(PasskeyError::InvalidResponse)?;
         let stored = serde_json::to_value(&key).map_err(PasskeyError::internal)?;
-        if !store.register_passkey(*id, invitation.secret, key.cred_id(), &stored, name).await? {
-            open_invitation(store, &id.to_string()).await?;
+        if !logins.register_passkey(*id, invitation.secret, key.cred_id(), &stored, name).await? {
+            open_invitation(logins, &id.to_string()).await?;
             return Err(PasskeyError::AlreadyRegistered);
         }
         tracing::info!(%principal, passkey = %id, "registered a new passkey");
@@ -192,7 +199,7 @@ impl Passkeys {
     /// Requests a signature from one person's passkeys, or from any passkey.
     pub(in crate::inbox) async fn start_authentication(
         &self,
-        store: &Store,
+        logins: &Logins,
         purpose: &Purpose<'_>,
         person: Option<&Principal>,
     ) -> Result<Prompt, PasskeyError> {
@@ -207,9 +214,9 @@ impl Passkeys {
             let allow =
                 |id| json!({"type": "public-key", "id": URL_SAFE_NO_PAD.encode::<Vec<u8>>(id)});
             options["allowCredentials"] =
-                credential_ids(store, person).await?.into_iter().map(allow).collect();
+                credential_ids(logins, person).await?.into_iter().map(allow).collect();
         }
-        Ok(Prompt { options, challenge: Signer::load(store).await?.sign(purpose, &seed)? })
+        Ok(Prompt { options, challenge: Signer::load(logins).await?.sign(purpose, &seed)? })
     }
 
     /// The library's state for a challenge of ours. It has no API for that, so this edits the
@@ -227,16 +234,16 @@ impl Passkeys {
     /// [`Purpose::Decide`] the signature of each statement.
     pub(in crate::inbox) async fn authenticate(
         &self,
-        store: &Store,
+        logins: &Logins,
         purpose: &Purpose<'_>,
         person: Option<&Principal>,
         answer: Answer<'_>,
     ) -> Result<(PasskeyRecord, Vec<Signature>), PasskeyError> {
         let challenge: Challenge<[u8; 32]> =
-            Signer::load(store).await?.verify(purpose, answer.challenge)?;
+            Signer::load(logins).await?.verify(purpose, answer.challenge)?;
         let (expected, statements) = purpose.challenge(&challenge.state)?;
         let credential: PublicKeyCredential = answer.parse()?;
-        let record = store.passkey_by_credential(credential.get_credential_id()).await?;
+        let record = logins.passkey_by_credential(credential.get_credential_id()).await?;
         let record = record.ok_or(PasskeyError::UnknownKey)?;
         check_owner(&record, person, credential.get_user_unique_id())?;
         let key: Passkey = serde_json::from_value(record.credential.clone().unwrap_or_default())
@@ -266,7 +273,7 @@ impl Passkeys {
             challenge_hash: challenge.hash,
             challenge_expire_time: challenge.expire_time,
         };
-        match store.use_passkey(&used).await? {
+        match logins.use_passkey(&used).await? {
             UseOutcome::Accepted => Ok((record, signatures)),
             UseOutcome::ChallengeUsed => Err(PasskeyError::ChallengeUsed),
             UseOutcome::KeyRefused => {
@@ -305,8 +312,8 @@ fn check_owner(
     }
 }
 
-async fn credential_ids(store: &Store, person: &Principal) -> Result<Vec<Vec<u8>>, StoreError> {
-    let keys = store.passkeys(Some(person)).await?.into_iter();
+async fn credential_ids(logins: &Logins, person: &Principal) -> Result<Vec<Vec<u8>>, StoreError> {
+    let keys = logins.passkeys(Some(person)).await?.into_iter();
     let registered = keys.filter(|key| key.state == PasskeyState::Registered);
     Ok(registered.filter_map(|key| key.credential_id).collect())
 }

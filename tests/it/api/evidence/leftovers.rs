@@ -99,7 +99,12 @@ async fn add_traffic(database: &Database, tenant: &str) {
     let names = FieldNames { headers: vec![format!("{tenant}-reason")], query: Vec::new() };
     let counts = [(Group::overflow(TrafficOutcome::Allowed), Count::once(Timestamp::now(), names))];
     let namespace = Namespace::parse(tenant).unwrap();
-    database.store().add_request_groups(&namespace, "shop", &counts).await.unwrap();
+    database
+        .store()
+        .traffic_counts()
+        .add_request_groups(&namespace, "shop", &counts)
+        .await
+        .unwrap();
 }
 
 async fn strings(database: &Database, query: &str) -> Vec<String> {

@@ -180,7 +180,9 @@ async fn new_history_ends_sessions_and_invitations() {
     let printed = String::from_utf8(output.expect("the binary").stdout).expect("UTF-8");
     assert!(printed.contains("passkeys:maria: approver"), "{printed}");
     assert_eq!(restored.count("SELECT count(*) FROM approval_authority.sessions").await, 0);
-    let key = async |database: &Database| database.store().challenge_key().await.expect("a key").0;
+    let key = async |database: &Database| {
+        database.store().logins().challenge_key().await.expect("a key").0
+    };
     assert_ne!(key(&restored).await, key(&site.database).await);
     let listed = site.run_as(&restored.owner_url, &["passkeys", "list"]).await.stdout;
     let listed = String::from_utf8_lossy(&listed);

@@ -18,6 +18,7 @@ impl Site {
         let credential = serde_json::json!({});
         assert!(
             owner
+                .logins()
                 .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
                 .await
                 .expect("a key")

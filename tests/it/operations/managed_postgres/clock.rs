@@ -65,7 +65,8 @@ async fn pruning_is_rolled_back_if_the_clock_jumps_meanwhile() {
 async fn lease_from_a_clock_that_was_ahead_is_over() {
     let database = Database::new().await;
     let store = database.store();
-    let can_take = async || store.take_endpoint("hook", false).await.unwrap().is_some();
+    let can_take =
+        async || store.deliveries().take_endpoint("hook", false).await.unwrap().is_some();
     database.move_clock("100 days").await;
     assert!(can_take().await);
     database.move_clock("0").await;

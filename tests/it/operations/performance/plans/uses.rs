@@ -131,8 +131,9 @@ async fn request_groups(store: &Store) {
     let now = jiff::Timestamp::now();
     let counts =
         [(Group::overflow(TrafficOutcome::Allowed), Count::once(now, FieldNames::default()))];
-    store.add_request_groups(&namespace, "shop", &counts).await.expect("added");
-    store.request_groups(&namespace, "shop", now).await.expect("read");
+    store.traffic_counts().add_request_groups(&namespace, "shop", &counts).await.expect("added");
+    let reader = Principal::parse("tokens:alice").unwrap();
+    store.traffic_counts().request_groups(&reader, &namespace, "shop", now).await.expect("read");
     store.delete_old_request_groups(crate::server::RETENTION).await.expect("deleted");
 }
 
@@ -187,15 +188,19 @@ async fn approve_locked(database: &Database, alice: &Caller, held: &str) {
 /// A new endpoint, and one that is behind on all logs.
 async fn notifications(store: &Store) {
     let all = Selector::All;
-    let lease = store.take_endpoint("new", false).await.expect("asked").expect("free");
+    let lease = store.deliveries().take_endpoint("new", false).await.expect("asked").expect("free");
     let default = Selector::Some(vec![Namespace::default_namespace()]);
     assert!(
-        store.begin_cursors(&lease, &default, tokio::time::Instant::now()).await.expect("begun")
+        store
+            .deliveries()
+            .begin_cursors(&lease, &default, tokio::time::Instant::now())
+            .await
+            .expect("begun")
     );
-    assert!(store.extend_lease(&lease, LEASE).await.expect("asked"));
-    assert!(store.stuck_logs(&lease, &all).await.expect("read").is_none());
-    store.clear_retries(&lease).await.expect("cleared");
-    let news = store.logs_with_undelivered_events(&lease, &all).await.expect("logs");
+    assert!(store.deliveries().extend_lease(&lease, LEASE).await.expect("asked"));
+    assert!(store.deliveries().stuck_logs(&lease, &all).await.expect("read").is_none());
+    store.deliveries().clear_retries(&lease).await.expect("cleared");
+    let news = store.deliveries().logs_with_undelivered_events(&lease, &all).await.expect("logs");
     assert!(news.len() >= 1_000, "{}", news.len());
     let workspace = WorkspaceId::parse("w1").expect("a name");
     store.display_names(&Namespace::default_namespace(), &[workspace]).await.expect("names");
@@ -215,12 +220,12 @@ async fn sessions(database: &Database) {
         passkey: None,
         expire_time: jiff::Timestamp::MAX,
     };
-    store.begin_session(&key, &session).await.expect("begun");
+    store.logins().begin_session(&key, &session).await.expect("begun");
     let earlier = "-- the test's own
         UPDATE approval_authority.sessions SET use_time = use_time - interval '2 minutes'";
     database.connect().await.execute(earlier, &[]).await.expect("changed");
-    assert!(store.session(&key, true).await.expect("looked up").is_some());
-    store.end_session(&key).await.expect("ended");
+    assert!(store.logins().session(&key, true).await.expect("looked up").is_some());
+    store.logins().end_session(&key).await.expect("ended");
     for among in [Selector::All, Selector::Some(vec![Namespace::default_namespace()])] {
         assert!(!store.namespaces_with_pending(&among, 20).await.expect("some").is_empty());
     }
@@ -232,28 +237,29 @@ async fn passkeys(database: &Database) {
     let owner = database.owners_store();
     let store = database.store();
     let alice = approval_api::names::Principal::new("passkeys", "alice").expect("a principal");
-    store.take_endpoint("phone", true).await.unwrap();
+    store.deliveries().take_endpoint("phone", true).await.unwrap();
     let id = owner.invite(&alice, &Sha256::digest("secret").into()).await.expect("invited");
     let credential = serde_json::json!({});
     assert!(
         store
+            .logins()
             .register_passkey(id, "secret", id.as_bytes(), &credential, "Phone")
             .await
             .expect("done")
     );
-    assert!(store.passkey(id).await.expect("read").is_some());
-    assert!(store.passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
-    assert!(!store.passkeys(Some(&alice)).await.expect("read").is_empty());
-    assert!(store.unannounced_passkey("phone").await.expect("read").is_some());
-    store.mark_passkey_announced(id, "phone").await.expect("marked");
-    let (_, now) = store.challenge_key().await.expect("a key");
+    assert!(store.logins().passkey(id).await.expect("read").is_some());
+    assert!(store.logins().passkey_by_credential(id.as_bytes()).await.expect("read").is_some());
+    assert!(!store.logins().passkeys(Some(&alice)).await.expect("read").is_empty());
+    assert!(store.deliveries().unannounced_passkey("phone").await.expect("read").is_some());
+    store.deliveries().mark_passkey_announced(id, "phone").await.expect("marked");
+    let (_, now) = store.logins().challenge_key().await.expect("a key");
     let used = PasskeyUse {
         passkey: id,
         sign_count: 0,
         challenge_hash: Sha256::digest(id).into(),
         challenge_expire_time: now + Duration::from_mins(5),
     };
-    store.use_passkey(&used).await.expect("used");
+    store.logins().use_passkey(&used).await.expect("used");
     owner.remove_passkeys(&[id]).await.expect("removed");
     let namespaces = [Namespace::default_namespace()].into();
     let subjects = Subjects { namespaces, passkeys: vec![id], ..Subjects::default() };

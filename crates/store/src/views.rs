@@ -1,0 +1,141 @@
+//! The narrow views of the database that extensions get instead of the [`Store`].
+//!
+//! | view | writes | statements |
+//! |---|---|---|
+//! | [`Deliveries`] | endpoints' leases and cursors, announced passkeys | [`endpoints`], [`passkeys`] |
+//! | [`Logins`] | sessions, passkeys and their challenges | [`sessions`], [`passkeys`] |
+//! | [`TrafficCounts`] | the counts of the requests that proxies asked about | `request_groups` |
+//!
+//! No view can change an approval, a stop or the tree, and none gives its store back. A view
+//! reaches its own tables:
+//!
+//! ```
+//! # use approval_core::approval::stop::Stop;
+//! async fn notify(deliveries: approval_store::views::Deliveries, stop: Stop) {
+//!     let _ = deliveries.take_endpoint("phone", false).await;
+//! }
+//! ```
+//!
+//! But it doesn't reach any other:
+//!
+//! ```compile_fail,E0616
+//! # use approval_core::approval::stop::Stop;
+//! async fn notify(deliveries: approval_store::views::Deliveries, stop: Stop) {
+//!     let _ = deliveries.store.stop(stop).await;
+//! }
+//! ```
+//!
+//! [`endpoints`]: crate::endpoints
+//! [`passkeys`]: crate::passkeys
+//! [`sessions`]: crate::sessions
+
+use std::{collections::HashMap, sync::Arc};
+
+use approval_api::{
+    digest::RequestHash,
+    names::{Namespace, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::error::Error;
+
+use crate::{
+    Store, StoreError,
+    approvals::runs::EarlierRuns,
+    log::{Log, Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
+};
+
+/// What the notifier needs: its endpoints' rows, and read access to the events of all namespaces.
+/// Cheap to clone. Its methods fail as those of the [`Store`] do.
+#[derive(Clone)]
+pub struct Deliveries {
+    pub(crate) store: Store,
+}
+
+/// The sessions and passkeys of the inbox. It cannot invite anybody or remove a passkey. Cheap to
+/// clone. Its methods fail as those of the [`Store`] do.
+#[derive(Clone)]
+pub struct Logins {
+    pub(crate) store: Store,
+}
+
+/// The counts of the requests that proxies asked about. Cheap to clone. Its methods fail as those
+/// of the [`Store`] do.
+#[derive(Clone)]
+pub struct TrafficCounts {
+    pub(crate) store: Store,
+}
+
+impl Store {
+    /// Each view has its own share of the pool, so endpoints that are far behind cannot delay
+    /// other readers.
+    pub fn deliveries(&self) -> Deliveries {
+        Deliveries { store: self.with_own_share() }
+    }
+
+    /// Each view has its own share of the pool, so unauthenticated requests cannot delay readers.
+    pub fn logins(&self) -> Logins {
+        Logins { store: self.with_own_share() }
+    }
+
+    pub fn traffic_counts(&self) -> TrafficCounts {
+        TrafficCounts { store: self.clone() }
+    }
+}
+
+/// The reads from which notifications are made.
+impl Deliveries {
+    /// A new set, to which every log with new events is added.
+    pub fn changed_logs(&self) -> Arc<ChangedLogs> {
+        self.store.announcer().changed_logs()
+    }
+
+    /// See [`ChangedLogs::take`].
+    pub async fn take_changed(
+        &self,
+        changed: &ChangedLogs,
+    ) -> Result<Selector<Namespace>, StoreError> {
+        changed.take(&self.store).await
+    }
+
+    /// See [`Store::logs`].
+    pub async fn logs(&self, namespaces: &[Namespace]) -> Result<Vec<Log>, StoreError> {
+        self.store.logs(namespaces).await
+    }
+
+    /// See [`Store::read_tails`].
+    pub async fn read_tails(
+        &self,
+        tails: &[(&Namespace, Option<Position>)],
+        max_events: i64,
+    ) -> Result<Vec<TailPage>, StoreError> {
+        self.store.read_tails(tails, max_events).await
+    }
+
+    /// See [`Store::events_after`].
+    pub async fn events_after(
+        &self,
+        namespace: &Namespace,
+        position: Position,
+        limit: i64,
+    ) -> Result<Vec<LoggedEvent>, Error> {
+        self.store.events_after(namespace, position, limit).await
+    }
+
+    /// See [`Store::display_names`].
+    pub async fn display_names(
+        &self,
+        namespace: &Namespace,
+        ids: &[WorkspaceId],
+    ) -> Result<Vec<String>, StoreError> {
+        self.store.display_names(namespace, ids).await
+    }
+
+    /// See [`Store::earlier_runs`].
+    pub async fn earlier_runs(
+        &self,
+        namespace: &Namespace,
+        operations: &[RequestHash],
+    ) -> Result<HashMap<RequestHash, EarlierRuns>, StoreError> {
+        self.store.earlier_runs(namespace, operations).await
+    }
+}
