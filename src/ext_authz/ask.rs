@@ -48,7 +48,8 @@ impl AuthorizationService {
     ) -> Result<Pass, Rejection> {
         if call.consumes.named().is_none() && unnamed.iter().any(|name| name.starts_with("header:"))
         {
-            let variants = variants(&self.approvals.store, &call.namespace, &call.operation).await;
+            let variants =
+                variants(&self.approvals, &caller, &call.namespace, &call.operation).await;
             if variants.are_too_many() {
                 if let Some(counted) = counted {
                     counted.set_differing_headers(&variants.headers);
@@ -89,7 +90,9 @@ impl AuthorizationService {
             Ok(answer) => {
                 let hints = match answer.outcome() {
                     Outcome::Pending => Hints {
-                        other_headers: self.other_headers(&call.namespace, &call.operation).await,
+                        other_headers: self
+                            .other_headers(&caller, &call.namespace, &call.operation)
+                            .await,
                         unnamed_values: caller.policy().unread_values(
                             &call.operation,
                             call.proxied.as_ref(),
@@ -133,8 +136,13 @@ impl AuthorizationService {
     }
 
     /// The differing headers, if a held request differs from an open approval only in its headers.
-    async fn other_headers(&self, namespace: &Namespace, held: &Operation) -> Vec<String> {
-        let names = variants(&self.approvals.store, namespace, held).await.headers;
+    async fn other_headers(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        held: &Operation,
+    ) -> Vec<String> {
+        let names = variants(&self.approvals, caller, namespace, held).await.headers;
         if !names.is_empty() {
             let workspace = &held.workspace_id;
             let headers = names.join(", ");

@@ -184,8 +184,8 @@ impl AuthorizationService {
     ) -> Result<Decided, Error> {
         let AuthenticatedCall { caller, slot } = authenticated;
         let deadline = check.deadline;
-        self.approvals.store.use_aliases(&caller.actor());
-        let stops = self.approvals.stops.active().await;
+        self.approvals.remember_alias(&caller);
+        let stops = self.approvals.stops().active().await;
         let (step, reply, mut counted) = self.first_step(&check, &caller, stops)?;
         // The body can be large, and the database slow.
         drop(check);

@@ -27,7 +27,7 @@ use super::{
     response::{self, Pass, Rejection},
     stops::Sender,
 };
-use crate::rpc::require::{ParsedRequire, apply_policy};
+use crate::rpc::require::ParsedRequire;
 
 /// How long an observed request waits for the tree of workspaces, which only refines its count.
 const TREE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -82,7 +82,7 @@ impl AuthorizationService {
         caller: &Caller,
         counted: Option<&mut CheckedRequest>,
     ) -> Result<Result<Pass, Rejection>, Error> {
-        let stops = &self.approvals.stops;
+        let stops = self.approvals.stops();
         let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
         let is_stopped = match &workspaces {
             Some(workspaces) => stops
@@ -110,7 +110,7 @@ impl AuthorizationService {
 
     /// What the policy would require of the call.
     async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
-        let required = apply_policy(caller, &self.approvals.store, call);
+        let required = self.approvals.apply_policy(caller, call);
         let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
         match required.unwrap_or(Err(Error::StoreUnavailable)) {
             Ok(Requirement::Unlisted | Requirement::Exempt) => (TrafficOutcome::Exempt, None),

@@ -5,12 +5,11 @@ use std::collections::BTreeSet;
 
 use approval_api::names::Namespace;
 use approval_core::approval::{Operation, State};
+use approval_engine::auth::Caller;
 use approval_routes::REQUEST_FIELD;
-use approval_store::{
-    Store,
-    approvals::listing::{Filter, Selection},
-};
 use serde_json::{Map, Value};
+
+use crate::rpc::ApprovalService;
 
 /// The maximum number of approvals to compare with.
 const MAX_COMPARED_APPROVALS: usize = 20;
@@ -34,23 +33,20 @@ impl Variants {
     }
 }
 
-pub(super) async fn variants(store: &Store, namespace: &Namespace, held: &Operation) -> Variants {
-    let filter = Filter {
-        workspaces: Selection::These(vec![held.workspace_id.clone()]),
-        states: vec![State::Pending, State::Approved],
-        actions: vec![held.action.clone()],
-        ..Filter::default()
-    };
-    let store = store.for_reader(&held.requested_by);
+pub(super) async fn variants(
+    service: &ApprovalService,
+    caller: &Caller,
+    namespace: &Namespace,
+    held: &Operation,
+) -> Variants {
+    let open = service.own_open_approvals(caller, namespace, held, MAX_COMPARED_APPROVALS).await;
     // If the read fails, the request is held without this hint.
-    let Ok(page) = store.approvals(namespace, &filter, None, MAX_COMPARED_APPROVALS).await else {
-        return Variants::default();
-    };
+    let open = open.unwrap_or_default();
     let (headers, rest) = parts(held);
     let mut variants = Variants::default();
-    for approval in &page.approvals {
+    for approval in &open {
         let other = &approval.request.operation;
-        if other.requested_by != held.requested_by || other.on_behalf_of != held.on_behalf_of {
+        if other.on_behalf_of != held.on_behalf_of {
             continue;
         }
         let (others, other_rest) = parts(other);

@@ -33,19 +33,6 @@ use crate::{
 /// The maximum number of other namespaces that a page names.
 const MAX_OTHER_NAMESPACES: usize = 20;
 
-/// The part of a path whose names a person may know: the workspace itself, and its ancestors within
-/// their scope.
-fn visible_part(path: &[WorkspaceId], scope: Option<Scope>) -> &[WorkspaceId] {
-    match scope {
-        Some(Scope::All) => path,
-        Some(Scope::Subtrees(roots)) => {
-            let highest = path.iter().rposition(|workspace| roots.contains(workspace));
-            &path[..=highest.unwrap_or_default().min(path.len() - 1)]
-        }
-        None => &path[..1.min(path.len())],
-    }
-}
-
 /// Links to the pages that stop an approval's principal, and the person or agent it acted for. An
 /// approver who cannot stop them everywhere stops them in the approval's workspace.
 fn stop_links(
@@ -55,7 +42,7 @@ fn stop_links(
 ) -> Vec<(text::Html, String)> {
     let namespace = &approval.request.namespace;
     let operation = &approval.request.operation;
-    let scope = caller.calling(Rpc::Stop).scope(namespace);
+    let scope = caller.scope_for(Rpc::Stop, namespace);
     let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
     let principal = (operation.requested_by.subject(), operation.requested_by.as_str());
     let person = operation.on_behalf_of.as_ref().map(|name| (name.as_str(), name.as_str()));
@@ -78,9 +65,8 @@ impl Inbox {
         before: Option<Uuid>,
         size: usize,
     ) -> Result<Page, Error> {
-        let caller = user.caller.calling(Rpc::ListApprovals);
-        let _turn = self.service.store.page_turn(caller.principal()).await?;
-        self.service.find(&caller, &user.namespace, search, before, size).await
+        let _turn = self.service.page_turn(&user.caller).await?;
+        self.service.find(&user.caller, &user.namespace, search, before, size).await
     }
 
     /// The requests that `matches` selects among the next [`MAX_PENDING`]. The store ends a page
@@ -163,29 +149,10 @@ impl Inbox {
             .service
             .reader(&caller, namespace, std::slice::from_ref(&approval), user.now)
             .await?;
-        let store = self.service.store.for_reader(caller.principal());
         let path = reader.path(&approval);
-        let scope = caller.calling(Rpc::ListApprovals).scope(namespace);
-        let can_list = scope.is_some();
-        let visible_workspaces = visible_part(path, scope.clone());
-        let verdicts = approval.status.verdicts.iter();
-        // After a move, a receipt also names former ancestors.
-        let named_elsewhere: Vec<WorkspaceId> = verdicts
-            .flat_map(|verdict| &verdict.path)
-            .chain(&approval.status.escalated_to)
-            .filter(|workspace| !visible_workspaces.contains(workspace))
-            .cloned()
-            .collect();
-        let has_receipt = store.has_leaves()
-            && match &scope {
-                Some(Scope::All) => true,
-                Some(Scope::Subtrees(roots)) => {
-                    store.are_all_below(namespace, &named_elsewhere, roots).await?
-                }
-                None => named_elsewhere.is_empty(),
-            };
-        let mut breadcrumbs = store.display_names(namespace, visible_workspaces).await?;
-        breadcrumbs.reverse();
+        let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
+        let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
+        let breadcrumbs = self.service.breadcrumbs(&reader, &approval).await?;
         let earlier = self.service.to_compare_with(&caller, &approval).await?;
         let mut card = Card::new(&approval, &reader);
         let needs_passkey = user.has_passkey() && card.buttons != card.buttons.after_login();
@@ -226,7 +193,7 @@ impl Inbox {
             details.other_approvers = quorum::other_approvers(
                 &approval,
                 path,
-                visible_workspaces,
+                reader.visible_path(&approval),
                 caller.policy(),
                 caller.principal(),
                 card.buttons.is_mine(),
@@ -236,22 +203,16 @@ impl Inbox {
         Ok((card, details))
     }
 
-    /// The title and the state of an approval, if `on_behalf_of` is exactly the person's name. A
-    /// mention is not enough: it can mean several people.
+    /// The title and the state of an approval, if `on_behalf_of` is exactly the person's name.
     pub(super) async fn state_for_beneficiary(
         &self,
         user: &CurrentUser,
         id: Uuid,
     ) -> Result<Option<(String, String)>, Error> {
         let CurrentUser { caller, namespace, .. } = user;
-        let store = self.service.store.for_reader(caller.principal());
-        let approval = store.approval(namespace, id).await?;
-        let is_for_them = |approval: &ApprovalView| {
-            let name = approval.request.operation.on_behalf_of.as_ref();
-            name.is_some_and(|name| caller.policy().people().is_name_of(name, &caller.actor()))
-        };
+        let approval = self.service.requested_for(caller, namespace, id).await?;
         let now = user.now;
-        Ok(approval.filter(is_for_them).map(|approval| {
+        Ok(approval.map(|approval| {
             let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);
             let title = caller.policy().title_alone(&approval.request.operation);
             let state = display::state_alone(&summary, now);
@@ -268,17 +229,13 @@ impl Inbox {
         &self,
         user: &CurrentUser,
     ) -> Result<Vec<(String, String)>, Error> {
-        let caller = user.caller.calling(Rpc::ListApprovals);
-        if !caller.is_in_many_namespaces() {
+        if !user.caller.is_in_many_namespaces() {
             return Ok(Vec::new());
         }
-        let store = self.service.store.for_reader(caller.principal());
         // One more, because the current namespace may be among them.
-        let pending =
-            store.namespaces_with_pending(&caller.namespaces(), MAX_OTHER_NAMESPACES + 1).await?;
-        let others = pending
-            .into_iter()
-            .filter(|other| *other != user.namespace && caller.scope(other).is_some());
+        let count = MAX_OTHER_NAMESPACES + 1;
+        let pending = self.service.namespaces_with_pending(&user.caller, count).await?;
+        let others = pending.into_iter().filter(|other| *other != user.namespace);
         Ok(others
             .take(MAX_OTHER_NAMESPACES)
             .map(|other| (other.to_string(), link("/", &other, &[])))

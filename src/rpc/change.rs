@@ -9,12 +9,15 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{ApprovalView, Decision, State, transition::Command},
+    approval::{ApprovalView, Decision, OperationResult, State, transition::Command},
     error::Error,
 };
 use approval_engine::{
     attempt::{Attempt, RetryCause},
-    auth::{Caller, permissions::READERS_AND_REQUESTER},
+    auth::{
+        Caller,
+        permissions::{READERS_AND_REQUESTER, Rpc},
+    },
 };
 use approval_policy::PolicyChange;
 use uuid::Uuid;
@@ -38,7 +41,8 @@ impl ApprovalService {
             Some((namespace?, id?, reason?))
         })?;
         let command = Command::Withdraw { requester: caller.principal().clone(), reason };
-        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        let rpc = Rpc::WithdrawApproval;
+        let approval = self.command(caller, rpc, &namespace, id, |_| command.clone()).await?;
         Ok(proto::WithdrawApprovalResponse { approval: Some(approval) })
     }
 
@@ -49,8 +53,7 @@ impl ApprovalService {
     ) -> Result<proto::RevokeApprovalResponse, Error> {
         let (namespace, id, reason) =
             parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
-        let command = Command::Revoke { approver: caller.principal().clone(), reason };
-        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        let approval = self.record_revocation(caller, &namespace, id, reason).await?;
         Ok(proto::RevokeApprovalResponse { approval: Some(approval) })
     }
 
@@ -61,12 +64,7 @@ impl ApprovalService {
     ) -> Result<proto::LiftDenialResponse, Error> {
         let (namespace, id, reason) =
             parse_with_reason(&request.namespace, &request.approval_id, &request.reason)?;
-        let command = Command::LiftDenial {
-            approver: caller.actor(),
-            reason,
-            passkeys: caller.passkeys().to_vec(),
-        };
-        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        let approval = self.record_lifted_denial(caller, &namespace, id, reason).await?;
         Ok(proto::LiftDenialResponse { approval: Some(approval) })
     }
 
@@ -82,17 +80,57 @@ impl ApprovalService {
             let detail = fields.detail(&request.detail);
             Some((namespace?, id?, result?, detail?))
         })?;
-        let command = Command::Report { reporter: caller.principal().clone(), result, detail };
-        let approval = self.command(caller, &namespace, id, |_| command.clone()).await?;
+        let approval = self.record_result(caller, &namespace, id, result, detail).await?;
         Ok(proto::ReportResultResponse { approval: Some(approval) })
     }
 
-    /// Applies a command if the caller may run it. The permissions are checked on the locked
-    /// approval. If policy and tokens were reloaded meanwhile, they are checked again, and
-    /// `command` is called again with the caller as the new policy sees them.
-    pub(crate) async fn command(
+    /// `RevokeApproval`, after parsing.
+    pub async fn record_revocation(
         &self,
         caller: Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        reason: Text,
+    ) -> Result<proto::Approval, Error> {
+        let command = Command::Revoke { approver: caller.principal().clone(), reason };
+        self.command(caller, Rpc::RevokeApproval, namespace, id, |_| command.clone()).await
+    }
+
+    /// `LiftDenial`, after parsing.
+    pub async fn record_lifted_denial(
+        &self,
+        caller: Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        reason: Text,
+    ) -> Result<proto::Approval, Error> {
+        let passkeys = caller.passkeys().to_vec();
+        let command = Command::LiftDenial { approver: caller.actor(), reason, passkeys };
+        self.command(caller, Rpc::LiftDenial, namespace, id, |_| command.clone()).await
+    }
+
+    /// `ReportResult`, after parsing.
+    pub async fn record_result(
+        &self,
+        caller: Caller,
+        namespace: &Namespace,
+        id: Uuid,
+        result: OperationResult,
+        detail: Text,
+    ) -> Result<proto::Approval, Error> {
+        let command = Command::Report { reporter: caller.principal().clone(), result, detail };
+        self.command(caller, Rpc::ReportResult, namespace, id, |_| command.clone()).await
+    }
+
+    /// Applies a command if the caller may call `rpc`. The permissions are checked on the locked
+    /// approval. If policy and tokens were reloaded meanwhile, they are checked again, and
+    /// `command` is called again with the caller as the new policy sees them.
+    ///
+    /// This stays private, because a command can name anybody as its actor.
+    pub(super) async fn command(
+        &self,
+        caller: Caller,
+        rpc: Rpc,
         namespace: &Namespace,
         id: Uuid,
         command: impl Fn(&Caller) -> Command,
@@ -101,7 +139,7 @@ impl ApprovalService {
             let command = command(&caller);
             self.attempt_command(caller, namespace, id, command, last_cause)
         };
-        self.repeat_until_done(caller, attempt).await
+        self.repeat_until_done(caller.into_calling(rpc), attempt).await
     }
 
     async fn attempt_command(
@@ -160,7 +198,7 @@ impl ApprovalService {
 
     /// Returns an approval that the caller may see. Other approvals cause the same error as missing
     /// ones.
-    pub(crate) async fn visible(
+    pub async fn visible(
         &self,
         caller: &Caller,
         namespace: &Namespace,

@@ -11,7 +11,7 @@ use approval_core::{
     approval::{Decision, signature::Signature},
     error::Error,
 };
-use approval_engine::auth::Caller;
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_evidence::passkey::Statement;
 use jiff::Timestamp;
 use uuid::Uuid;
@@ -20,19 +20,19 @@ use super::ApprovalService;
 use crate::proto::fields::FieldParser;
 
 /// A verdict before it is recorded. The API and the page both get one from [`Self::parse`].
-pub(crate) struct NewVerdict {
+pub struct NewVerdict {
     decision: Decision,
     allow_retry: bool,
     reason: Text,
     request_hash: Option<RequestHash>,
     last_run: Option<Timestamp>,
     /// A verified signature of [`Self::statement`].
-    pub(crate) signature: Option<Box<Signature>>,
+    pub signature: Option<Box<Signature>>,
 }
 
 impl NewVerdict {
     /// Checks the strings that an approver has sent. `decision` is `None` if it was invalid.
-    pub(crate) fn parse(
+    pub fn parse(
         fields: &mut FieldParser,
         decision: Option<Decision>,
         allow_retry: bool,
@@ -61,7 +61,7 @@ impl NewVerdict {
     }
 
     /// What a passkey signs for this verdict. `None` without a request hash.
-    pub(crate) fn statement(
+    pub fn statement(
         &self,
         origin: &str,
         (namespace, approval_id): (&Namespace, Uuid),
@@ -106,7 +106,7 @@ impl ApprovalService {
     }
 
     /// Records a verdict if the caller may give it, and returns the approval afterwards.
-    pub(crate) async fn record_verdict(
+    pub async fn record_verdict(
         &self,
         caller: Caller,
         namespace: &Namespace,
@@ -120,6 +120,6 @@ impl ApprovalService {
             let signature = signature.clone();
             caller.verdict(decision, reason, request_hash, last_run, allow_retry, signature)
         };
-        self.command(caller, namespace, id, command).await
+        self.command(caller, Rpc::Decide, namespace, id, command).await
     }
 }

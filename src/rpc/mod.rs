@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_engine::{
-    auth::Access,
+    auth::{Access, Caller},
     background::{stops::Stops, traffic::Traffic},
     executor::Executor,
     feed::Feed,
@@ -15,37 +15,82 @@ use crate::config::PublicUrl;
 
 mod approval_service;
 mod change;
-pub(crate) mod decide;
+pub mod decide;
 #[cfg(test)]
 mod fuzz_tests;
-pub(crate) mod read;
-pub(crate) mod reader;
+pub mod read;
+pub mod reader;
+mod receipt;
 mod renewed_caller;
-pub(crate) mod require;
+pub mod require;
 mod scope;
 mod stats;
 mod status;
-pub(crate) mod stop;
+pub mod stop;
 pub mod wait;
-pub(crate) mod watch;
+pub mod watch;
 pub mod workspaces;
 
 /// The service. Each call keeps a clone while its work continues.
+///
+/// Extensions reach approvals only through its public methods. A method that changes something
+/// takes the actor from a [`Caller`], and checks the role that the permission table names for it,
+/// whichever call the caller was authenticated for. A read returns only approvals that the caller
+/// may list, or that were requested by or for them. The stops and the tree are not hidden from
+/// extensions.
+///
+/// ```
+/// fn extend(service: &approval_authority::rpc::ApprovalService) {
+///     let _ = service.stops();
+/// }
+/// ```
+///
+/// The executor and the store are out of reach:
+///
+/// ```compile_fail,E0616
+/// fn extend(service: &approval_authority::rpc::ApprovalService) {
+///     let _ = &service.executor;
+/// }
+/// ```
+///
+/// # Errors
+///
+/// A method fails with the errors of the gRPC call that it corresponds to, which
+/// `docs/reference/errors.md` lists.
 pub struct ApprovalService {
     /// For reads.
-    pub store: Store,
+    pub(crate) store: Store,
     /// For changes.
-    pub executor: Executor,
+    pub(crate) executor: Executor,
     /// For subscriptions and waiting calls.
-    pub feed: Feed,
+    pub(crate) feed: Feed,
     /// The current policy and credentials.
-    pub access: tokio::sync::watch::Receiver<Arc<Access>>,
+    pub(crate) access: tokio::sync::watch::Receiver<Arc<Access>>,
     /// The maximum time for a client to read a message of a stream.
-    pub write_timeout: Duration,
+    pub(crate) write_timeout: Duration,
     /// Cancelled when the server shuts down.
-    pub draining: CancellationToken,
+    pub(crate) draining: CancellationToken,
     /// The address of the inbox page, if there is one.
-    pub inbox: Option<PublicUrl>,
-    pub stops: Stops,
-    pub traffic: Traffic,
+    pub(crate) inbox: Option<PublicUrl>,
+    pub(crate) stops: Stops,
+    pub(crate) traffic: Traffic,
+}
+
+impl ApprovalService {
+    /// This server's cache of the stops. It cannot create or resume one.
+    pub fn stops(&self) -> &Stops {
+        &self.stops
+    }
+
+    /// A token that is cancelled when the server shuts down. Cancelling it does not affect the
+    /// server.
+    pub fn draining(&self) -> CancellationToken {
+        self.draining.child_token()
+    }
+
+    /// Stores the caller's alias in the background, so that a stop of that name also applies to
+    /// their tokens that omit it.
+    pub fn remember_alias(&self, caller: &Caller) {
+        self.store.use_aliases(&caller.actor());
+    }
 }

@@ -7,11 +7,11 @@ use approval_api::{
     proto,
 };
 use approval_core::{
-    approval::{State, period::Period},
+    approval::{ApprovalView, Operation, State, period::Period},
     error::Error,
 };
 use approval_engine::{
-    auth::{Caller, Scope},
+    auth::{Caller, Scope, permissions::Rpc},
     feed::cursor::Cursor,
 };
 use approval_policy::Binding;
@@ -22,13 +22,14 @@ use approval_store::{
 };
 use jiff::Timestamp;
 use prost::Message;
+use tokio::sync::OwnedSemaphorePermit;
 use tonic::Request;
 use uuid::Uuid;
 
 use super::{ApprovalService, reader::Reader};
 use crate::{
     proto::{convert, fields::FieldParser, page_token::PageTokens, policy::describe_policy},
-    rpc::scope::{is_in_scope, selection},
+    rpc::scope::selection,
     transport::auth_layer::{self, AuthenticatedCall},
 };
 
@@ -63,7 +64,7 @@ impl ApprovalService {
             let id = fields.approval_id(&request.approval_id);
             Some((namespace?, id?))
         })?;
-        let _turn = self.store.page_turn(caller.principal()).await?;
+        let _turn = self.page_turn(&caller).await?;
         let approval = self.visible(&caller, &namespace, id).await?;
         let notices = self.notices_from_history(&caller, &approval).await?;
         let page = std::slice::from_ref(&approval);
@@ -71,23 +72,64 @@ impl ApprovalService {
         Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval, &notices)?) })
     }
 
-    /// Whether there is such a budget use, and the caller may list it.
-    pub(crate) async fn has_visible_use(
+    /// Waits for the caller's turn to read a page with several statements. Otherwise each of their
+    /// calls would keep a page in memory while it queues for the next connection.
+    pub async fn page_turn(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, Error> {
+        Ok(self.store.page_turn(caller.principal()).await?)
+    }
+
+    /// An approval whose `on_behalf_of` is exactly the caller's name, whatever their roles. A
+    /// mention is not enough: it can mean several people.
+    pub async fn requested_for(
         &self,
         caller: &Caller,
         namespace: &Namespace,
         id: Uuid,
-    ) -> Result<bool, Error> {
-        let Some(scope) = caller.scope(namespace) else { return Ok(false) };
+    ) -> Result<Option<ApprovalView>, Error> {
+        let approval = self.store.for_reader(caller.principal()).approval(namespace, id).await?;
+        Ok(approval.filter(|approval| {
+            let name = approval.request.operation.on_behalf_of.as_ref();
+            name.is_some_and(|name| caller.policy().people().is_name_of(name, &caller.actor()))
+        }))
+    }
+
+    /// Reads the newest `size` open approvals with the workspace and action of `like`, and returns
+    /// those that the caller requested.
+    pub async fn own_open_approvals(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        like: &Operation,
+        size: usize,
+    ) -> Result<Vec<ApprovalView>, Error> {
+        let filter = Filter {
+            workspaces: Selection::These(vec![like.workspace_id.clone()]),
+            states: vec![State::Pending, State::Approved],
+            actions: vec![like.action.clone()],
+            ..Filter::default()
+        };
         let store = self.store.for_reader(caller.principal());
-        match store.budget_use(namespace, id).await? {
-            Some(used) => is_in_scope(&scope, &store, namespace, &used.workspace_id).await,
-            None => Ok(false),
-        }
+        let mut open = store.approvals(namespace, &filter, None, size).await?.approvals;
+        open.retain(|approval| approval.request.operation.requested_by == *caller.principal());
+        Ok(open)
+    }
+
+    /// At most `count` namespaces that have pending requests, and in which the caller may list
+    /// approvals.
+    pub async fn namespaces_with_pending(
+        &self,
+        caller: &Caller,
+        count: usize,
+    ) -> Result<Vec<Namespace>, Error> {
+        let caller = caller.calling(Rpc::ListApprovals);
+        let store = self.store.for_reader(caller.principal());
+        let mut pending = store.namespaces_with_pending(&caller.namespaces(), count).await?;
+        pending.retain(|namespace| caller.scope(namespace).is_some());
+        Ok(pending)
     }
 
     /// At most `size` approvals older than `before` that the caller may list, newest first.
-    pub(crate) async fn find(
+    pub async fn find(
         &self,
         caller: &Caller,
         namespace: &Namespace,
@@ -105,7 +147,7 @@ impl ApprovalService {
             period,
             budget_uses,
         } = search;
-        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let scope = caller.scope_for(Rpc::ListApprovals, namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(caller.principal());
         let selected = select(&store, namespace, &scope, &workspaces, include_descendants).await?;
         let filter = Filter {
@@ -168,7 +210,7 @@ impl ApprovalService {
             let before = last?.or(before_id?);
             Some((namespace?, search, before, size?))
         })?;
-        let _turn = self.store.page_turn(caller.principal()).await?;
+        let _turn = self.page_turn(&caller).await?;
         let found = self.find(&caller, &namespace, search, before, size).await?;
         let reader = self.reader(&caller, &namespace, &found.approvals, Timestamp::now()).await?;
         let (response, rest) = list_response(&found, &reader)?;
@@ -183,7 +225,7 @@ impl ApprovalService {
 
 /// Converts the newest rows of a page, up to `MAX_PAGE_BYTES`. Also returns the id below which the
 /// list continues.
-pub(crate) fn list_response(
+pub fn list_response(
     page: &Page,
     reader: &Reader<'_>,
 ) -> Result<(proto::ListApprovalsResponse, Option<Uuid>), Error> {
@@ -209,7 +251,7 @@ pub(crate) fn list_response(
             response.approvals.push(message);
             last = Some(approval.id());
         } else if let Some(event) = uses.next() {
-            let message = convert::budget_use(event, reader.caller.policy())?;
+            let message = convert::budget_use(event, reader.caller().policy())?;
             if !has_room_for(message.encoded_len()) {
                 break last;
             }
@@ -224,18 +266,18 @@ pub(crate) fn list_response(
 
 /// A caller's search. Empty lists match everything.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ApprovalQuery {
-    pub(crate) workspaces: Vec<WorkspaceId>,
+pub struct ApprovalQuery {
+    pub workspaces: Vec<WorkspaceId>,
     /// Whether to include their descendants.
-    pub(crate) include_descendants: bool,
-    pub(crate) states: Vec<State>,
-    pub(crate) actions: Vec<Action>,
+    pub include_descendants: bool,
+    pub states: Vec<State>,
+    pub actions: Vec<Action>,
     /// A substring of the name of a requester or approver.
-    pub(crate) person: Option<OnBehalfOf>,
+    pub person: Option<OnBehalfOf>,
     /// An exact name.
-    pub(crate) on_behalf_of: Option<OnBehalfOf>,
-    pub(crate) period: Period,
-    pub(crate) budget_uses: BudgetUses,
+    pub on_behalf_of: Option<OnBehalfOf>,
+    pub period: Period,
+    pub budget_uses: BudgetUses,
 }
 
 /// The requested workspaces that the caller may see.

@@ -21,7 +21,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 impl ApprovalService {
     /// Re-authenticates the caller against the current policy and credentials.
-    pub(crate) fn renewed(&self, caller: &Caller) -> Result<Caller, Error> {
+    pub fn renewed(&self, caller: &Caller) -> Result<Caller, Error> {
         let access = self.access.borrow().clone();
         caller.renewed(&access, Timestamp::now())
     }

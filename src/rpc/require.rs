@@ -21,10 +21,13 @@ use approval_core::{
     },
     error::Error,
 };
-use approval_engine::{attempt::Attempt, auth::Caller, background::stops::StopSubject};
+use approval_engine::{
+    attempt::Attempt,
+    auth::{Caller, permissions::Rpc},
+    background::stops::StopSubject,
+};
 use approval_policy::{Requirement, groups_in};
 use approval_runtime::telemetry::metrics::METRICS;
-use approval_store::Store;
 use prometheus::IntCounter;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -97,16 +100,16 @@ async fn parse_and_answer(
     Ok(response)
 }
 
-/// A parsed call to the gate.
+/// A parsed call to the gate. The requester of its operation must be the caller.
 #[derive(Clone)]
-pub(crate) struct ParsedRequire {
-    pub(crate) namespace: Namespace,
-    pub(crate) operation: Operation,
-    pub(crate) proxied: Option<Proxied>,
-    pub(crate) reason: Text,
-    pub(crate) key: Option<IdempotencyKey>,
-    pub(crate) consumes: Consumes,
-    pub(crate) wait: Duration,
+pub struct ParsedRequire {
+    pub namespace: Namespace,
+    pub operation: Operation,
+    pub proxied: Option<Proxied>,
+    pub reason: Text,
+    pub key: Option<IdempotencyKey>,
+    pub consumes: Consumes,
+    pub wait: Duration,
 }
 
 impl ParsedRequire {
@@ -149,6 +152,15 @@ impl ParsedRequire {
         })
     }
 
+    /// An extension builds its own calls, and must not ask in somebody else's name.
+    fn check_requester(&self, caller: &Caller) -> Result<(), Error> {
+        if self.operation.requested_by == *caller.principal() {
+            Ok(())
+        } else {
+            Err(Error::internal("the operation's requester is not the caller"))
+        }
+    }
+
     /// The command for the executor.
     fn call(&self, caller: &Caller, terms: Terms) -> Require {
         let Self { namespace, operation, proxied, reason, key, consumes, .. } = self.clone();
@@ -160,7 +172,7 @@ impl ParsedRequire {
 impl ApprovalService {
     /// Answers a call to the gate within the client's deadline. If too many calls are waiting, it
     /// ignores the call's `wait`.
-    pub(crate) async fn answer_within_deadline(
+    pub async fn answer_within_deadline(
         self: &Arc<Self>,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
@@ -188,11 +200,12 @@ impl ApprovalService {
 
     /// The approval that the call's key has consumed, or else the one that the call names. It only
     /// explains a refusal, so a failed read returns `None`.
-    pub(crate) async fn earlier_approval(
+    pub async fn earlier_approval(
         &self,
         caller: &Caller,
         parsed: &ParsedRequire,
     ) -> Option<Approval> {
+        parsed.check_requester(caller).ok()?;
         let call = parsed.call(caller, caller.policy().terms_of(&parsed.operation));
         let (inputs, _) = self.store.look_up(&[&call]).await.ok()?.pop()?;
         let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
@@ -209,7 +222,7 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<Attempt<proto::RequireApprovalResponse>, Error> {
         let stored = self.store.use_aliases(&caller.actor());
-        let terms = match apply_policy(&caller, &self.store, parsed).await? {
+        let terms = match self.apply_policy(&caller, parsed).await? {
             Requirement::Gated(terms) => terms,
             Requirement::Unlisted => {
                 return self.not_required(&caller, parsed, &METRICS.gate_not_required).await;
@@ -285,7 +298,7 @@ impl ApprovalService {
         disconnected: &CancellationToken,
     ) -> Result<Attempt<GateOutcome>, Error> {
         let once = |caller: Caller, _| async move {
-            let terms = match apply_policy(&caller, &self.store, parsed).await? {
+            let terms = match self.apply_policy(&caller, parsed).await? {
                 Requirement::Gated(terms) => terms,
                 Requirement::Unlisted | Requirement::Exempt => return Ok(Attempt::Done(None)),
             };
@@ -324,50 +337,52 @@ impl ApprovalService {
             proto::RequireApprovalResponse { outcome, ..Default::default() }
         }))
     }
-}
 
-/// Whether and how an operation is gated for a caller. Reads the workspace's placement if the
-/// caller's role or the terms depend on it.
-///
-/// If the call names an approval, that approval answers it, even if the policy no longer requires
-/// one. Otherwise the approval would stay unused, and permit the same operation again later.
-pub(crate) async fn apply_policy(
-    caller: &Caller,
-    store: &Store,
-    parsed: &ParsedRequire,
-) -> Result<Requirement, Error> {
-    let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
-    let Operation { workspace_id, action, .. } = operation;
-    let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
-    let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
-    let placement = if !names_workspace || caller.policy().reads_placement(action) {
-        Some(Arc::new(store.placement(namespace, workspace_id).await?))
-    } else {
-        None
-    };
-    if !names_workspace
-        && !placement.as_ref().is_some_and(|placement| scope.covers(&placement.path))
-    {
-        return Err(Error::RoleMissing);
-    }
-    let terms = match caller.policy().requirement(
-        operation,
-        proxied.as_ref(),
-        reason,
-        placement.as_deref(),
-    )? {
-        Requirement::Gated(terms) => terms,
-        Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
-            // Every approval meets these terms, and a call that names one creates no request.
-            Terms {
-                approvals_required: 1,
-                approvers_from: [].into(),
-                self_approval: true,
-                ..caller.policy().terms_of(operation)
-            }
+    /// Whether and how an operation is gated for a caller. Reads the workspace's placement if the
+    /// caller's role or the terms depend on it.
+    ///
+    /// If the call names an approval, that approval answers it, even if the policy no longer
+    /// requires one. Otherwise the approval would stay unused, and permit the same operation again
+    /// later.
+    pub async fn apply_policy(
+        &self,
+        caller: &Caller,
+        parsed: &ParsedRequire,
+    ) -> Result<Requirement, Error> {
+        parsed.check_requester(caller)?;
+        let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
+        let Operation { workspace_id, action, .. } = operation;
+        let scope = caller.scope_for(Rpc::RequireApproval, namespace).ok_or(Error::RoleMissing)?;
+        let names_workspace = scope.covers(std::slice::from_ref(workspace_id));
+        let placement = if !names_workspace || caller.policy().reads_placement(action) {
+            Some(Arc::new(self.store.placement(namespace, workspace_id).await?))
+        } else {
+            None
+        };
+        if !names_workspace
+            && !placement.as_ref().is_some_and(|placement| scope.covers(&placement.path))
+        {
+            return Err(Error::RoleMissing);
         }
-        ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
-    };
-    let approvers_from = groups_in(&terms.approvers_from, namespace);
-    Ok(Requirement::Gated(Terms { placement, approvers_from, ..terms }))
+        let terms = match caller.policy().requirement(
+            operation,
+            proxied.as_ref(),
+            reason,
+            placement.as_deref(),
+        )? {
+            Requirement::Gated(terms) => terms,
+            Requirement::Unlisted | Requirement::Exempt if consumes.named().is_some() => {
+                // Every approval meets these terms, and a call that names one creates no request.
+                Terms {
+                    approvals_required: 1,
+                    approvers_from: [].into(),
+                    self_approval: true,
+                    ..caller.policy().terms_of(operation)
+                }
+            }
+            ungated @ (Requirement::Unlisted | Requirement::Exempt) => return Ok(ungated),
+        };
+        let approvers_from = groups_in(&terms.approvers_from, namespace);
+        Ok(Requirement::Gated(Terms { placement, approvers_from, ..terms }))
+    }
 }

@@ -12,7 +12,7 @@ use approval_core::{
     stats::{self, Stats, Tally},
 };
 use approval_display::stats::hints;
-use approval_engine::auth::Caller;
+use approval_engine::auth::{Caller, permissions::Rpc};
 use approval_store::approvals::stats::Counted;
 
 use super::{ApprovalService, read::select};
@@ -38,7 +38,7 @@ impl ApprovalService {
     }
 
     /// The figures of those workspaces that the caller may see. An empty list means all of them.
-    pub(crate) async fn stats_of(
+    pub async fn stats_of(
         &self,
         caller: &Caller,
         namespace: &Namespace,
@@ -46,7 +46,7 @@ impl ApprovalService {
         include_descendants: bool,
         period: Period,
     ) -> Result<v1alpha::GetStatsResponse, Error> {
-        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let scope = caller.scope_for(Rpc::GetStats, namespace).ok_or(Error::RoleMissing)?;
         let store = self.store.for_reader(caller.principal());
         let period = stats::period(period.since, period.until, store.clock().await?)
             .map_err(|why| Error::invalid("start_time", why.to_string()))?;

@@ -171,7 +171,7 @@ impl CallLimits {
 
 /// The slot of a call. It becomes free when both the work and the response have finished.
 #[derive(Debug)]
-pub(crate) struct CallSlot {
+pub struct CallSlot {
     call_limits: CallLimits,
     kind: CallKind,
     /// `None` for a call without a credential.

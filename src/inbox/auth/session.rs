@@ -82,11 +82,10 @@ impl CurrentUser {
         title: impl Into<String>,
         current_path: &'static str,
     ) -> Layout {
-        let can_stop = self.caller.calling(Rpc::Stop).scope(&self.namespace).is_some();
+        let can_stop = self.caller.scope_for(Rpc::Stop, &self.namespace).is_some();
         let stop = if can_stop { link("/stop", &self.namespace, &[]) } else { String::new() };
         let stops = self.stops.iter().map(ActiveStop::new).collect();
-        let observed_backends = match self.caller.calling(Rpc::ListApprovals).scope(&self.namespace)
-        {
+        let observed_backends = match self.caller.scope_for(Rpc::ListApprovals, &self.namespace) {
             Some(_) => self.caller.policy().backends().observed_in(&self.namespace),
             None => Vec::new(),
         };
@@ -221,7 +220,7 @@ impl CurrentUser {
 
 /// Empty if the database is down, because the page itself reports that error.
 async fn visible_stops(inbox: &Inbox, caller: &Caller, namespace: &Namespace) -> Vec<proto::Stop> {
-    inbox.service.cached_stops(&caller.calling(Rpc::ListStops), namespace).await.unwrap_or_default()
+    inbox.service.cached_stops(caller, namespace).await.unwrap_or_default()
 }
 
 /// Whether `page` is the page of an approval, or a summary page that includes these approvals. The

@@ -8,7 +8,6 @@ use approval_core::{
     error::Error,
 };
 use approval_display as display;
-use approval_engine::auth::permissions::Rpc;
 use approval_evidence::passkey::Statement;
 use askama::Template;
 use axum::{
@@ -148,7 +147,7 @@ pub(in crate::inbox) async fn decide(
             .await;
     }
     let page = page_of(&user.namespace, &ids);
-    let caller = user.deciding_on(&ids).calling(Rpc::Decide);
+    let caller = user.deciding_on(&ids);
     let (caller, signatures) = match passkeys::sign(&inbox, &user, caller, &statements, &form).await
     {
         Ok(signed) => signed,
@@ -230,9 +229,10 @@ pub(in crate::inbox) async fn change(
         Ok(caller) => caller,
         Err(notice) => return not_decided(&inbox, &user, &[id], notice, &reason).await,
     };
-    let call = change::call(&inbox.service, &caller, form.get("change"), (namespace, id), &reason);
-    match call.await.ok_or_else(incomplete)? {
-        Ok(()) => Ok(redirect(&page_of(namespace, &[id]))),
+    let call = change::call(&inbox.service, caller, form.get("change"), (namespace, id), &reason);
+    match call.await {
+        Ok(None) => Err(incomplete()),
+        Ok(Some(_)) => Ok(redirect(&page_of(namespace, &[id]))),
         Err(error) => {
             approval::render_page(&inbox, &user, id, refusal(&user, &error), reason).await
         }

@@ -6,7 +6,7 @@ use std::{io, sync::Arc};
 use approval_api::names::Namespace;
 use approval_core::error::Error;
 use approval_display::{export, record::HistoryRecord};
-use approval_engine::auth::{Caller, permissions::Rpc};
+use approval_engine::auth::Caller;
 use axum::{
     body::Body,
     extract::State,
@@ -57,7 +57,7 @@ pub(in crate::inbox) async fn download(
         let text = "Wait until one of your downloads has finished.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
     })?;
-    let caller = user.caller.calling(Rpc::ListApprovals);
+    let caller = user.caller.clone();
     let namespace = user.namespace.clone();
     let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
     // Before the response starts, so that a refusal can be shown as an error page.

@@ -158,7 +158,7 @@ pub(in crate::inbox) async fn page(
         rows.push((approval.id(), HistoryRow::Approval(Box::new(card))));
     }
     for event in &found.uses {
-        let has_receipt = inbox.service.store.has_leaves();
+        let has_receipt = inbox.service.has_receipts();
         let row = BudgetUseRow::new(event, &user.namespace, policy, has_receipt);
         rows.push((event.used.id, HistoryRow::BudgetUse(Box::new(row.map_err(problem)?))));
     }

@@ -9,7 +9,6 @@ use approval_api::{
 };
 use approval_core::{approval::period::Period, error::Error};
 use approval_display::stats::{self, ACTION_HEADINGS, duration, share};
-use approval_engine::auth::permissions::Rpc;
 use approval_policy::frequent::Topic;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
@@ -96,8 +95,8 @@ pub(in crate::inbox) async fn page(
         workspace.zip(fields.period_from(since, until, Some))
     });
     let (root, period) = parsed.map_err(problem)?;
-    let caller = user.caller.calling(Rpc::GetStats);
-    let stats = inbox.service.stats_of(&caller, &user.namespace, root.as_slice(), true, period);
+    let stats =
+        inbox.service.stats_of(&user.caller, &user.namespace, root.as_slice(), true, period);
     let stats = stats.await.map_err(problem)?;
     let start = stats.start_time.and_then(|time| Timestamp::from_second(time.seconds).ok());
     let search = ApprovalQuery {

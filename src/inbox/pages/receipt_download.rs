@@ -3,9 +3,6 @@
 use std::sync::Arc;
 
 use approval_core::error::Error;
-use approval_engine::auth::{Scope, permissions::Rpc};
-use approval_evidence::receipt::Receipt;
-use approval_store::StoreError;
 use axum::{
     extract::{Path, State},
     http::{StatusCode, header},
@@ -21,7 +18,8 @@ pub(in crate::inbox) async fn download(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let id = Uuid::try_parse(&id).map_err(|_| user.problem(&Error::ApprovalNotFound))?;
-    let receipt = inbox.receipt(&user, id).await.map_err(|error| user.problem(&error))?;
+    let receipt = inbox.service.receipt(&user.caller, &user.namespace, id).await;
+    let receipt = receipt.map_err(|error| user.problem(&error))?;
     let Some(receipt) = receipt else {
         let problem = user.problem(&Error::ApprovalNotFound);
         let title = "Receipt not available".to_owned();
@@ -39,27 +37,4 @@ pub(in crate::inbox) async fn download(
     let headers =
         [(header::CONTENT_TYPE, "application/json"), (header::CONTENT_DISPOSITION, &name)];
     Ok((headers, text).into_response())
-}
-
-impl Inbox {
-    /// The receipt of an approval, if the person can see every workspace that it names.
-    async fn receipt(&self, user: &CurrentUser, id: Uuid) -> Result<Option<Receipt>, Error> {
-        let lister = user.caller.calling(Rpc::ListApprovals);
-        // A use names no workspace but its own.
-        if !self.service.has_visible_use(&lister, &user.namespace, id).await? {
-            let (_, details) = self.read(user, id).await?;
-            if !details.has_receipt {
-                return Ok(None);
-            }
-        }
-        let scope = lister.scope(&user.namespace).unwrap_or(Scope::Subtrees(Vec::new()));
-        let store = self.service.store.for_reader(user.caller.principal());
-        match store.trees(Some(&user.namespace)).await?.first() {
-            Some(tree) => match store.receipt(tree, id, scope.roots()).await {
-                Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),
-                receipt => Ok(receipt?),
-            },
-            None => Ok(None),
-        }
-    }
 }

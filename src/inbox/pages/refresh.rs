@@ -3,7 +3,6 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use approval_engine::auth::permissions::Rpc;
 use axum::{
     body::Body,
     extract::State,
@@ -37,7 +36,7 @@ pub(in crate::inbox) async fn stream(
     query: FormFields,
 ) -> Response {
     let service = &inbox.service;
-    let caller = user.caller.calling(Rpc::WatchApprovals);
+    let caller = user.caller.clone();
     let Some(permit) = inbox.refresh_streams.try_acquire(caller.principal()) else {
         return StatusCode::TOO_MANY_REQUESTS.into_response();
     };
@@ -49,7 +48,7 @@ pub(in crate::inbox) async fn stream(
         // The page tries again.
         Err(_) => return StatusCode::SERVICE_UNAVAILABLE.into_response(),
     };
-    let draining = service.draining.clone();
+    let draining = service.draining();
     let state = (inbox.clone(), headers, watch, draining, permit);
     let messages = stream::unfold(state, async |(inbox, headers, mut watch, draining, permit)| {
         let message = next(&mut watch, &draining).await?;

@@ -5,9 +5,8 @@
 use std::sync::Arc;
 
 use approval_api::{escape::quoted, proto};
-use approval_core::{approval::stop::Stop, error::Error};
+use approval_core::error::Error;
 use approval_display as display;
-use approval_engine::auth::permissions::Rpc;
 use askama::Template;
 use axum::{extract::State, http::StatusCode, response::Response};
 use jiff::Timestamp;
@@ -25,7 +24,7 @@ use crate::{
         },
     },
     proto::{fields::FieldParser, grpc_status, links::link},
-    rpc::stop::parse_stop,
+    rpc::stop::NewStop,
 };
 
 /// The field with the id of the stop that was just created.
@@ -123,7 +122,7 @@ pub(in crate::inbox) async fn stop(
             let stop = requested_stop(parser, &user, &fields);
             stop.zip(parser.reason(fields.get("reason")))
         })?;
-        inbox.service.create_stop(&user.caller.calling(Rpc::Stop), stop, reason).await
+        inbox.service.create_stop(&user.caller, stop, reason).await
     };
     match stopped.await {
         Ok(stop) => {
@@ -140,7 +139,7 @@ pub(in crate::inbox) async fn resume(
     PostedForm(fields): PostedForm,
 ) -> Result<Response, Problem> {
     let user = user.in_namespace_of(&inbox, &fields).await?;
-    let caller = user.resuming_stops().calling(Rpc::Resume);
+    let caller = user.resuming_stops();
     let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
         Ok(caller) => caller,
         Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
@@ -162,9 +161,9 @@ fn requested_stop(
     parser: &mut FieldParser,
     user: &CurrentUser,
     fields: &FormFields,
-) -> Option<Stop> {
+) -> Option<NewStop> {
     let namespace = Some(user.namespace.clone());
-    parse_stop(parser, &user.caller, namespace, fields.get("workspace"), fields.get("requester"))
+    NewStop::parse(parser, namespace, fields.get("workspace"), fields.get("requester"))
 }
 
 fn refusal(error: &Error) -> String {
@@ -183,9 +182,10 @@ async fn render_form(
     notice: String,
 ) -> Response {
     let layout = user.layout("Stop", "/stop");
-    let caller = user.caller.calling(Rpc::Stop);
-    let impact =
-        inbox.service.active_stop_impact(&caller, &user.namespace, fields.get(STOPPED_FIELD)).await;
+    let impact = inbox
+        .service
+        .active_stop_impact(&user.caller, &user.namespace, fields.get(STOPPED_FIELD))
+        .await;
     let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
     let resume_form = |at: usize| {
         let stop = &layout.stops[at];
@@ -234,11 +234,10 @@ async fn render_confirmation(
     fields: &FormFields,
     notice: String,
 ) -> Result<Response, Problem> {
-    let caller = user.caller.calling(Rpc::Stop);
     let mut ending = Vec::new();
     let impact = async {
         let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
-        let impact = inbox.service.preview_impact(&caller, stop).await?;
+        let impact = inbox.service.preview_impact(&user.caller, stop).await?;
         ending = inbox.cards(user, &impact.open).await?;
         Ok::<_, Error>(impact)
     };

@@ -33,7 +33,7 @@ impl Buttons {
         approval: &Approval,
         summary: &proto::Approval,
     ) -> Self {
-        if approval.has_expired(reader.now) {
+        if approval.has_expired(reader.now()) {
             return Self::Nothing("This request has expired");
         }
         if let (State::Pending, Some(view)) = (approval.state(), &summary.reader_view) {
@@ -45,7 +45,7 @@ impl Buttons {
                 (_, why) => Self::Nothing(ineligible(why)),
             };
         }
-        let change = ApprovalChange::of(approval, reader.caller, reader.now);
+        let change = ApprovalChange::of(approval, reader.caller(), reader.now());
         match change.filter(|change| reader.may_call(change.rpc(), approval)) {
             Some(change) if reader.must_log_in(approval) && change.needs_confirmation() => {
                 Self::LoginToChange(change)

@@ -108,8 +108,8 @@ pub(in crate::inbox) struct Card {
 impl Card {
     /// The approval as a person sees it.
     pub(in crate::inbox) fn new(approval: &ApprovalView, reader: &Reader<'_>) -> Self {
-        let policy = &*reader.caller.policy();
-        let now = reader.now;
+        let policy = &*reader.caller().policy();
+        let now = reader.now();
         let request = &approval.request;
         let expire_time = approval.status.expire_time;
         let description = policy.describe(&request.operation);

@@ -1,7 +1,10 @@
 //! Changes to an approval that need a reason: when the page offers each one, its form, and its
 //! call.
 
-use approval_api::names::{Namespace, Text};
+use approval_api::{
+    names::{Namespace, Text},
+    proto,
+};
 use approval_core::{
     approval::{
         Approval, OperationResult, State,
@@ -109,43 +112,30 @@ impl ApprovalChange {
     }
 }
 
-/// Makes the call of the button with this value. `None`: no button has it.
+/// Makes the call of the button with this value, and returns the changed approval. `None`: no
+/// button has the value.
 pub(in crate::inbox) async fn call(
     service: &ApprovalService,
-    caller: &Caller,
+    caller: Caller,
     button: &str,
     (namespace, id): (&Namespace, Uuid),
     text: &str,
-) -> Option<Result<(), Error>> {
+) -> Result<Option<proto::Approval>, Error> {
     let reason = || FieldParser::run(|fields| fields.reason(text));
-    let report = |result| {
-        let detail = FieldParser::run(|fields| fields.detail(text));
-        detail.map(|detail| Command::Report {
-            reporter: caller.principal().clone(),
-            result,
-            detail,
-        })
-    };
-    let (change, command) = match button {
-        "revoke" => {
-            let approver = caller.principal().clone();
-            (ApprovalChange::Revoke, reason().map(|reason| Command::Revoke { approver, reason }))
+    let detail = || FieldParser::run(|fields| fields.detail(text));
+    let changed = match button {
+        "revoke" => service.record_revocation(caller, namespace, id, reason()?).await,
+        "lift" => service.record_lifted_denial(caller, namespace, id, reason()?).await,
+        "failed" => {
+            service.record_result(caller, namespace, id, OperationResult::Failed, detail()?).await
         }
-        "lift" => {
-            let approver = caller.actor();
-            let passkeys = caller.passkeys().to_vec();
-            let command = reason().map(|reason| Command::LiftDenial { approver, reason, passkeys });
-            (ApprovalChange::LiftDenial, command)
+        "succeeded" => {
+            let result = OperationResult::Succeeded;
+            service.record_result(caller, namespace, id, result, detail()?).await
         }
-        "failed" => (ApprovalChange::Report, report(OperationResult::Failed)),
-        "succeeded" => (ApprovalChange::Report, report(OperationResult::Succeeded)),
-        _ => return None,
+        _ => return Ok(None),
     };
-    let caller = caller.calling(change.rpc());
-    Some(match command {
-        Ok(command) => service.command(caller, namespace, id, |_| command.clone()).await.map(drop),
-        Err(error) => Err(error),
-    })
+    changed.map(Some)
 }
 
 /// Whether the denial is in its cooldown, and the rules let the caller lift it.

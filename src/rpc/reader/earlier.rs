@@ -45,7 +45,7 @@ impl ApprovalService {
 
     /// The requester's previous request for this workspace and action, if it was denied without a
     /// cooldown. Its parameters may differ, if the approver asked for a change.
-    pub(crate) async fn previous_denial(
+    pub async fn previous_denial(
         &self,
         caller: &Caller,
         approval: &Approval,
@@ -64,7 +64,7 @@ impl ApprovalService {
 
     /// In a series, the approval that its last run consumed. Otherwise, the newest earlier request
     /// for the same workspace and action that was approved.
-    pub(crate) async fn to_compare_with(
+    pub async fn to_compare_with(
         &self,
         caller: &Caller,
         approval: &ApprovalView,
@@ -105,7 +105,7 @@ impl ApprovalService {
         let request = &approval.request;
         let namespace = &request.namespace;
         let store = self.store.for_reader(caller.principal());
-        let Some(scope) = caller.calling(Rpc::ListApprovals).scope(namespace) else {
+        let Some(scope) = caller.scope_for(Rpc::ListApprovals, namespace) else {
             return Ok(false);
         };
         is_in_scope(&scope, &store, namespace, &request.operation.workspace_id).await

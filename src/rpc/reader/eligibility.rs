@@ -18,13 +18,13 @@ use super::Reader;
 
 impl Reader<'_> {
     /// Whether the caller's roles permit a call about an approval.
-    pub(crate) fn may_call(&self, rpc: Rpc, approval: &Approval) -> bool {
+    pub fn may_call(&self, rpc: Rpc, approval: &Approval) -> bool {
         let request = &approval.request;
         let scope = self.caller.scope_about(rpc.grants(), &request.namespace, &request.operation);
         scope.is_some_and(|scope| scope.covers(self.path(approval)))
     }
 
-    pub(crate) fn must_log_in(&self, approval: &Approval) -> bool {
+    pub fn must_log_in(&self, approval: &Approval) -> bool {
         // Login times use this server's clock.
         self.caller.confirm(&approval.request.operation.action, Timestamp::now()).is_err()
     }

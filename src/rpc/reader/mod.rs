@@ -27,9 +27,9 @@ mod earlier;
 mod eligibility;
 
 /// A caller, and the facts about a page of approvals that they may see.
-pub(crate) struct Reader<'a> {
-    pub(crate) caller: &'a Caller,
-    pub(crate) now: Timestamp,
+pub struct Reader<'a> {
+    caller: &'a Caller,
+    now: Timestamp,
     /// Where the caller may list approvals and workspaces.
     scope: Option<Scope>,
     placements: HashMap<WorkspaceId, Placement>,
@@ -39,7 +39,7 @@ pub(crate) struct Reader<'a> {
 
 impl ApprovalService {
     /// Reads the facts about any number of approvals with three statements.
-    pub(crate) async fn reader<'a>(
+    pub async fn reader<'a>(
         &self,
         caller: &'a Caller,
         namespace: &Namespace,
@@ -54,7 +54,7 @@ impl ApprovalService {
         let reader = Reader {
             caller,
             now,
-            scope: caller.calling(Rpc::ListApprovals).scope(namespace),
+            scope: caller.scope_for(Rpc::ListApprovals, namespace),
             placements: store.placements(namespace, &workspaces).await?,
             names: store.registered_names(namespace, &workspaces).await?,
             runs: store.earlier_runs(namespace, &pending).await?,
@@ -62,11 +62,33 @@ impl ApprovalService {
         caller.check_again()?;
         Ok(reader)
     }
+
+    /// The display names of the [visible path](Reader::visible_path) of an approval, from the top.
+    pub async fn breadcrumbs(
+        &self,
+        reader: &Reader<'_>,
+        approval: &Approval,
+    ) -> Result<Vec<String>, Error> {
+        let store = self.store.for_reader(reader.caller.principal());
+        let path = reader.visible_path(approval);
+        let mut names = store.display_names(&approval.request.namespace, path).await?;
+        names.reverse();
+        Ok(names)
+    }
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub fn caller(&self) -> &'a Caller {
+        self.caller
+    }
+
+    /// The time against which expiry is checked.
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
     /// An approval's workspace and its ancestors.
-    pub(crate) fn path(&self, approval: &Approval) -> &[WorkspaceId] {
+    pub fn path(&self, approval: &Approval) -> &[WorkspaceId] {
         match self.placements.get_key_value(&approval.request.operation.workspace_id) {
             // An unregistered workspace is a root.
             Some((id, placement)) if placement.path.is_empty() => std::slice::from_ref(id),
@@ -75,24 +97,38 @@ impl Reader<'_> {
         }
     }
 
+    /// The part of an approval's path whose names the caller may know: the workspace itself, and
+    /// its ancestors within their scope.
+    pub fn visible_path(&self, approval: &Approval) -> &[WorkspaceId] {
+        let path = self.path(approval);
+        let length = match &self.scope {
+            Some(Scope::All) => path.len(),
+            Some(Scope::Subtrees(roots)) => {
+                path.iter().rposition(|workspace| roots.contains(workspace)).unwrap_or_default() + 1
+            }
+            None => 1,
+        };
+        &path[..length.min(path.len())]
+    }
+
     /// False for a requester that sees only its own approvals there.
     fn may_list(&self, approval: &Approval) -> bool {
         self.scope.as_ref().is_some_and(|scope| scope.covers(self.path(approval)))
     }
 
     /// Empty if the workspace has no name, or the caller may not know it.
-    pub(crate) fn workspace_name(&self, approval: &Approval) -> &str {
+    pub fn workspace_name(&self, approval: &Approval) -> &str {
         let name = self.names.get(&approval.request.operation.workspace_id);
         name.filter(|_| self.may_list(approval)).map_or("", String::as_str)
     }
 
     /// An approval with its `reader_view`, but without its context.
-    pub(crate) fn summary(&self, approval: &ApprovalView) -> proto::Approval {
+    pub fn summary(&self, approval: &ApprovalView) -> proto::Approval {
         self.described(approval, &self.caller.policy().describe(&approval.request.operation))
     }
 
     /// A [`summary`](Self::summary) for a caller that needs the description, too.
-    pub(crate) fn described(
+    pub fn described(
         &self,
         approval: &ApprovalView,
         description: &Description<'_>,
@@ -125,7 +161,7 @@ impl Reader<'_> {
     }
 
     /// An approval as the API returns it. `more` follows the notices that need no other approval.
-    pub(crate) fn message(
+    pub fn message(
         &self,
         approval: &ApprovalView,
         more: &[Notice],

@@ -27,19 +27,19 @@ const UNKNOWN_WORKSPACE_WARNING: &str = "no such workspace is known; check its s
 const UNKNOWN_NAME_WARNING: &str = "nobody with this name has requested an approval";
 
 #[derive(Debug, Default)]
-pub(crate) struct Impact {
+pub struct Impact {
     /// How many requests and unused approvals it closes, [`MAX_COUNTED_APPROVALS`] at most. `None`
     /// if they could not be counted in time.
-    pub(crate) cancelled: Option<u32>,
+    pub cancelled: Option<u32>,
     /// Why the stop may not be what the approver meant. Empty if nothing seems wrong.
-    pub(crate) warning: &'static str,
+    pub warning: &'static str,
     /// Those that are still open.
-    pub(crate) open: Vec<ApprovalView>,
+    pub open: Vec<ApprovalView>,
 }
 
 impl ApprovalService {
     /// Counts the approvals that a stop closes, or would close.
-    pub(crate) async fn impact(&self, stop: Stop, people: &People) -> Impact {
+    pub(super) async fn impact(&self, stop: Stop, people: &People) -> Impact {
         let impact = timeout(COUNT_TIMEOUT, self.count(stop, people)).await;
         match impact.unwrap_or_else(|_| Err(StoreError::Busy("counting timed out".to_owned()))) {
             Ok(impact) => impact,

@@ -3,27 +3,29 @@
 use std::{sync::Arc, time::Duration};
 
 use approval_api::{
-    names::{Namespace, OnBehalfOf, Text, WorkspaceId},
+    names::{Namespace, Text, WorkspaceId},
     proto,
 };
 use approval_core::{
     approval::{people::target::Target, stop::Stop},
     error::Error,
 };
-use approval_engine::auth::{Caller, Scope};
+use approval_engine::auth::{Caller, Scope, permissions::Rpc};
 use approval_store::Store;
 use jiff::Timestamp;
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
-use self::{impact::Impact, visibility::StopVisibility};
+use self::visibility::StopVisibility;
+pub use self::{impact::Impact, new_stop::NewStop};
 use crate::{
     proto::{convert, fields::FieldParser},
     rpc::{ApprovalService, scope::is_in_scope},
 };
 
-pub(crate) mod impact;
+mod impact;
 mod list;
+mod new_stop;
 pub(crate) mod visibility;
 
 /// How long a stop or resume is retried while another transaction holds the log's lock.
@@ -37,8 +39,7 @@ impl ApprovalService {
     ) -> Result<proto::StopResponse, Error> {
         let (stop, reason) = FieldParser::run(|fields| {
             let namespace = fields.namespace(&request.namespace);
-            let stop =
-                parse_stop(fields, &caller, namespace, &request.workspace_id, &request.requester);
+            let stop = NewStop::parse(fields, namespace, &request.workspace_id, &request.requester);
             stop.zip(fields.reason(&request.reason))
         })?;
         let stop = self.create_stop(&caller, stop, reason).await?;
@@ -50,14 +51,15 @@ impl ApprovalService {
         })
     }
 
-    /// Commits a stop from [`parse_stop`] if the caller may create it, and returns it as stored.
-    pub(crate) async fn create_stop(
+    /// Commits a stop if the caller may create it, and returns it as stored.
+    pub async fn create_stop(
         &self,
         caller: &Caller,
-        stop: Stop,
+        stop: NewStop,
         reason: Text,
     ) -> Result<Stop, Error> {
-        self.check_scope(caller, &stop).await?;
+        let stop = stop.by(caller);
+        self.check_scope(caller, Rpc::Stop, &stop).await?;
         let people = caller.policy().people();
         let aliases =
             stop.requester.as_ref().map_or_else(Vec::new, |name| Target::new(name, people).keys());
@@ -73,17 +75,17 @@ impl ApprovalService {
     }
 
     /// The impact that a stop would have.
-    pub(crate) async fn preview_impact(
-        &self,
-        caller: &Caller,
-        stop: Stop,
-    ) -> Result<Impact, Error> {
-        self.check_scope(caller, &stop).await?;
+    pub async fn preview_impact(&self, caller: &Caller, stop: NewStop) -> Result<Impact, Error> {
+        self.impact_in_scope(caller, stop.by(caller)).await
+    }
+
+    async fn impact_in_scope(&self, caller: &Caller, stop: Stop) -> Result<Impact, Error> {
+        self.check_scope(caller, Rpc::Stop, &stop).await?;
         Ok(self.impact(stop, caller.policy().people()).await)
     }
 
     /// The impact of an active stop, if the caller may create it.
-    pub(crate) async fn active_stop_impact(
+    pub async fn active_stop_impact(
         &self,
         caller: &Caller,
         namespace: &Namespace,
@@ -93,7 +95,7 @@ impl ApprovalService {
         let stop = Stop::clone(
             self.stops.active().await.ok()?.of(namespace).iter().find(|stop| stop.id == id)?,
         );
-        self.preview_impact(caller, stop).await.ok()
+        self.impact_in_scope(caller, stop).await.ok()
     }
 
     pub(super) async fn resume(
@@ -112,7 +114,7 @@ impl ApprovalService {
     }
 
     /// Ends an active stop if the caller may.
-    pub(crate) async fn resume_stop(
+    pub async fn resume_stop(
         &self,
         caller: &Caller,
         namespace: &Namespace,
@@ -123,10 +125,10 @@ impl ApprovalService {
             return Err(Error::RoleMissing);
         }
         // A caller who may not resume any stop must not learn which ones exist.
-        let scope = caller.scope(namespace).ok_or(Error::RoleMissing)?;
+        let scope = caller.scope_for(Rpc::Resume, namespace).ok_or(Error::RoleMissing)?;
         let stops = self.store.active_stops_in(namespace).await?;
         let stop = stops.iter().find(|stop| stop.id == id).ok_or(Error::StopNotFound)?;
-        self.check_scope(caller, stop).await.map_err(|error| match error {
+        self.check_scope(caller, Rpc::Resume, stop).await.map_err(|error| match error {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
@@ -167,26 +169,27 @@ impl ApprovalService {
     }
 
     /// Whether this server knows of a restore's stop, during which no approver can resume.
-    pub(crate) async fn is_being_restored(&self, namespace: &Namespace) -> bool {
+    pub async fn is_being_restored(&self, namespace: &Namespace) -> bool {
         let active = self.stops.active().await;
         active.is_ok_and(|active| active.of(namespace).iter().any(|stop| stop.is_from_restore()))
     }
 
     /// Like `ListStops`, but from this server's cache.
-    pub(crate) async fn cached_stops(
+    pub async fn cached_stops(
         &self,
         caller: &Caller,
         namespace: &Namespace,
     ) -> Result<Vec<proto::Stop>, Error> {
         let stops = self.stops.active().await?.of(namespace).to_vec();
-        let visibility = StopVisibility::read(&self.store, caller, namespace, &stops).await?;
+        let caller = caller.calling(Rpc::ListStops);
+        let visibility = StopVisibility::read(&self.store, &caller, namespace, &stops).await?;
         Ok(stops.iter().filter_map(|stop| visibility.view(stop)).collect())
     }
 
     /// Whether a caller may create or resume a stop. A namespace-wide stop requires a role in all
     /// workspaces.
-    async fn check_scope(&self, caller: &Caller, stop: &Stop) -> Result<(), Error> {
-        let scope = caller.scope(&stop.namespace).ok_or(Error::NotAnApprover)?;
+    async fn check_scope(&self, caller: &Caller, rpc: Rpc, stop: &Stop) -> Result<(), Error> {
+        let scope = caller.scope_for(rpc, &stop.namespace).ok_or(Error::NotAnApprover)?;
         let is_allowed = if stop.is_everywhere() {
             scope == Scope::All
         } else {
@@ -227,36 +230,4 @@ where
             changed => return changed,
         }
     }
-}
-
-/// The stop that a caller asks for, without its reason. The database sets its time. `namespace` is
-/// `None` if it was invalid, and an empty `workspace` or `requester` means all.
-pub(crate) fn parse_stop(
-    fields: &mut FieldParser,
-    caller: &Caller,
-    namespace: Option<Namespace>,
-    workspace: &str,
-    requester: &str,
-) -> Option<Stop> {
-    let workspace = fields.optional("workspace_id", workspace, |id| WorkspaceId::parse(id));
-    let requester = fields.optional("requester", requester, |name| OnBehalfOf::parse(name));
-    let namespace = namespace?;
-    let workspace = workspace?;
-    let requester = requester?;
-    let workspace_id = match workspace {
-        Some(workspace) => workspace,
-        None => WorkspaceId::wildcard(),
-    };
-    Some(Stop {
-        id: Uuid::new_v4(),
-        namespace,
-        workspace_id,
-        requester,
-        aliases: Vec::new(),
-        users: Vec::new(),
-        reason: Text::empty(),
-        stopped_by: caller.principal().clone(),
-        stop_time: Timestamp::now(),
-        is_resumed: false,
-    })
 }

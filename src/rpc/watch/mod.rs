@@ -11,7 +11,7 @@ use approval_api::{
 };
 use approval_core::{approval::ApprovalView, error::Error};
 use approval_engine::{
-    auth::{Caller, ReadScope},
+    auth::{Caller, ReadScope, permissions::Rpc},
     feed::{Feed, Subscription, cursor::Cursor},
 };
 use approval_policy::Policy;
@@ -26,7 +26,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status};
 use uuid::Uuid;
 
-pub(crate) use self::query::WatchQuery;
+pub use self::query::WatchQuery;
 use self::{ancestors::Ancestors, filter::EventFilter};
 use super::{ApprovalService, renewed_caller::RenewedCaller};
 use crate::{
@@ -68,7 +68,7 @@ pub(super) async fn watch_approvals(
 }
 
 /// A message before its conversion. A converted context takes more memory.
-pub(crate) struct Update {
+pub struct Update {
     payload: Payload,
     namespace: Namespace,
     /// Empty while the stream cannot be resumed.
@@ -101,12 +101,12 @@ impl Update {
     }
 
     /// The position after the message. Empty while the stream cannot be resumed.
-    pub(crate) fn cursor(&self) -> &str {
+    pub fn cursor(&self) -> &str {
         &self.cursor
     }
 
     /// Whether the message is an event.
-    pub(crate) fn is_event(&self) -> bool {
+    pub fn is_event(&self) -> bool {
         matches!(self.payload, Payload::Event(_))
     }
 
@@ -138,7 +138,7 @@ impl Update {
 }
 
 /// A validated subscription and its starting position.
-pub(crate) struct Watch {
+pub struct Watch {
     store: Store,
     /// The remaining pending approvals, as they were at the start.
     pending: VecDeque<Uuid>,
@@ -157,7 +157,7 @@ pub(crate) struct Watch {
 }
 
 /// Checks the caller's permissions and finds the start of the subscription.
-pub(crate) async fn start(
+pub async fn start(
     service: &ApprovalService,
     caller: Caller,
     query: WatchQuery,
@@ -166,6 +166,7 @@ pub(crate) async fn start(
     let feed = &service.feed.for_reader(caller.principal());
     let WatchQuery { namespace, workspaces, include_descendants, types, from, after_cursor } =
         query;
+    let caller = caller.into_calling(Rpc::WatchApprovals);
     let mut permissions = RenewedCaller::new(&service.access, caller, namespace.clone());
     let read_scope = permissions.read_scope()?;
     let filter = EventFilter { read_scope, workspaces, include_descendants, types };
@@ -231,7 +232,7 @@ impl Watch {
     }
 
     /// Waits for the next message. An error ends the stream.
-    pub(crate) async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
+    pub async fn next(&mut self, draining: &CancellationToken) -> Result<Update, Error> {
         if self.permissions.are_stale() {
             self.renew_permissions()?;
         }

@@ -9,7 +9,7 @@ use approval_core::error::Error;
 use crate::proto::fields::FieldParser;
 
 /// The events to send, and where to start. Empty lists match everything.
-pub(crate) struct WatchQuery {
+pub struct WatchQuery {
     pub(super) namespace: Namespace,
     pub(super) workspaces: Vec<WorkspaceId>,
     pub(super) include_descendants: bool,
@@ -21,7 +21,7 @@ pub(crate) struct WatchQuery {
 
 impl WatchQuery {
     /// All events after a cursor, or from now on if it is empty.
-    pub(crate) fn after(namespace: Namespace, after_cursor: String) -> Self {
+    pub fn after(namespace: Namespace, after_cursor: String) -> Self {
         Self {
             namespace,
             workspaces: Vec::new(),

@@ -193,7 +193,12 @@ impl Caller {
 
     /// The same caller, for an API call.
     pub fn calling(&self, rpc: Rpc) -> Self {
-        Self { grants: rpc.grants(), ..self.clone() }
+        self.clone().into_calling(rpc)
+    }
+
+    /// Like [`Self::calling`], without a copy.
+    pub fn into_calling(self, rpc: Rpc) -> Self {
+        Self { grants: rpc.grants(), ..self }
     }
 
     /// The same session user with a different login time.
@@ -292,6 +297,11 @@ impl Caller {
     /// The workspaces of a namespace for which the caller may make this call.
     pub fn scope(&self, namespace: &Namespace) -> Option<Scope> {
         self.scope_by(self.grants, namespace, None)
+    }
+
+    /// The workspaces of a namespace for which the caller may make another call.
+    pub fn scope_for(&self, rpc: Rpc, namespace: &Namespace) -> Option<Scope> {
+        self.scope_by(rpc.grants(), namespace, None)
     }
 
     /// The approvals of a namespace that the caller may see with this call. `None` if it may not
