@@ -38,3 +38,4 @@ pub mod proto;
 pub mod rpc;
 pub mod server;
 pub mod transport;
+pub mod urls;

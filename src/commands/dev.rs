@@ -35,11 +35,12 @@ use super::{
     serve::{serve, start_database, with_database},
 };
 use crate::{
-    config::{self, Config, PublicUrl, default_data_dir},
+    config::{self, Config, default_data_dir},
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
+    urls::PublicUrl,
 };
 
 const BACKEND: &str = "workspace-server";

@@ -16,7 +16,7 @@ use approval_engine::auth::{
     mtls,
     tokens::Tokens,
 };
-use approval_policy::{Policy, file};
+use approval_policy::{Policy, file, proxy_config::ProxyConfig};
 use approval_runtime::telemetry::{metrics::METRICS, outage::failing};
 use futures_util::future::join_all;
 use tokio::{
@@ -26,7 +26,7 @@ use tokio::{
     time::sleep,
 };
 
-use crate::config::{Config, JwksSource, JwtConfig, ProxyConfig};
+use crate::config::{Config, JwksSource, JwtConfig};
 
 /// The delay after a request with a wrong fingerprint. Any program on this machine can
 /// send one, and each makes the server read its files.

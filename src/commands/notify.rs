@@ -8,8 +8,11 @@ use approval_store::{Store, log::Position};
 
 use crate::{
     commands::open_store::open_store,
-    config::{Config, EndpointKind, NotifyConfig},
-    notify::EndpointGroup,
+    config::Config,
+    notify::{
+        EndpointGroup,
+        config::{EndpointKind, NotifyConfig},
+    },
 };
 
 pub(super) async fn test(config: &Path, name: &str) -> Result<()> {

@@ -29,10 +29,7 @@ use super::{
     qr_code::qr_code,
     removals::{self, Removal},
 };
-use crate::{
-    config::{Config, PublicUrl},
-    inbox::auth::passkeys,
-};
+use crate::{config::Config, inbox::auth::passkeys, urls::PublicUrl};
 
 /// Arguments of `passkeys invite`.
 #[derive(clap::Args)]

@@ -10,6 +10,8 @@ use jiff::SignedDuration;
 use reqwest::Url;
 use serde::Deserialize;
 
+use crate::urls::is_loopback;
+
 const MAX_NAME_CHARS: usize = 63;
 
 /// The names of other authenticators.
@@ -85,13 +87,6 @@ impl TryFrom<String> for JwksSource {
             }
         }
     }
-}
-
-/// Whether a URL is on this machine.
-pub fn is_loopback(url: &Url) -> bool {
-    let host = url.host_str().unwrap_or_default();
-    let address = host.trim_start_matches('[').trim_end_matches(']').parse::<std::net::IpAddr>();
-    address.map_or(host == "localhost", |address| address.is_loopback())
 }
 
 impl JwksSource {

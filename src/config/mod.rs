@@ -10,27 +10,25 @@ use std::{
 };
 
 use approval_policy::parse::{document, duration};
-pub use approval_policy::proxy_config::{PendingStatus, ProxyConfig, UserSource};
+use approval_policy::proxy_config::ProxyConfig;
 use approval_runtime::{logs::LogFormat, tls::TlsConfig};
 use jiff::SignedDuration;
 use serde::{Deserialize, Deserializer, de::Error};
 use toml::{Table, Value};
 
-pub use self::jwt::{JwksSource, JwtConfig, is_loopback};
+pub use self::jwt::{JwksSource, JwtConfig};
+use crate::{
+    inbox::config::InboxConfig,
+    notify::{self, config::NotifyConfig},
+};
 
 mod database;
 mod evidence;
-mod inbox;
 mod jwt;
-mod notify;
-mod proxy;
 mod tls;
 
 pub use database::DatabaseConfig;
 pub use evidence::EvidenceConfig;
-pub use inbox::{InboxConfig, PublicUrl, is_secure_url};
-pub use notify::{EndpointKind, NotifyConfig};
-pub use proxy::route_settings;
 pub use tls::MtlsConfig;
 
 /// The prefix of our environment variables.
@@ -406,9 +404,10 @@ impl Config {
         }
         jwt::check(&self.auth.jwt)?;
         if let Some(inbox) = &self.inbox {
-            inbox.check(&self.auth.jwt)?;
+            let issuer = self.auth.jwt.get(&inbox.login).map(|login| login.issuer.as_str());
+            inbox.check(issuer).map_err(|why| why.to_string())?;
         }
-        notify::check(&self.notify)?;
+        notify::config::check(&self.notify).map_err(|why| why.to_string())?;
         if self.retention.events < MIN_RETENTION {
             return Err("retention.events must be at least a day".to_owned());
         }

@@ -1,13 +1,13 @@
 //! Which backend a proxy may use.
 
 use approval_engine::auth::Caller;
+use approval_policy::proxy_config::UserSource;
 use approval_routes::{
     Refusal,
     backend::{Backend, extensions::Extensions},
 };
 
 use super::user::NO_USER_SOURCE;
-use crate::config::UserSource;
 
 /// The backend that the proxy names, if the proxy may use it. The proxy must also be able to
 /// identify its users, or they could approve their own requests, and evade their stops.

@@ -9,6 +9,7 @@ use std::{convert::Infallible, sync::Arc};
 use approval_api::ext_authz::ErrorFormat;
 use approval_core::error::Error;
 use approval_engine::auth::permissions::Rpc;
+use approval_policy::proxy_config::PendingStatus;
 use approval_routes::{BodySent, backend::extensions::Extensions};
 use approval_runtime::listener::Peer;
 use futures_util::future::Either;
@@ -22,7 +23,6 @@ use super::{
     text,
 };
 use crate::{
-    config::PendingStatus,
     proto::{
         DESCRIPTORS,
         envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},

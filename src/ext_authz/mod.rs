@@ -28,6 +28,7 @@ use approval_routes::{
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
+pub use self::config::Proxy;
 use self::{
     ask::Ask,
     backend::named_backend,
@@ -38,7 +39,6 @@ use self::{
     wait::Waiting,
 };
 use crate::{
-    config::{PendingStatus, ProxyConfig, UserSource},
     proto::{
         envoy::{
             self, AttributeContext, CheckRequest, CheckResponse, HeaderValue, authorization_server,
@@ -54,6 +54,7 @@ use crate::{
 
 mod ask;
 mod backend;
+mod config;
 pub(crate) mod forward_auth;
 mod observe;
 mod other_headers;
@@ -66,28 +67,6 @@ mod wait;
 
 /// The header with which clients mark retries of a request.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
-
-#[derive(Clone, Debug)]
-pub struct Proxy {
-    /// Where the name of the user comes from.
-    pub on_behalf_of: UserSource,
-    /// The settings for matching requests against the policy.
-    pub requests: Settings,
-    /// The HTTP status of a pending request.
-    pub pending_status: PendingStatus,
-    /// The header in which every proxy sends its own id of a request to `/check`.
-    pub request_id: Option<String>,
-}
-
-/// One agent behind the proxy.
-impl Default for Proxy {
-    fn default() -> Self {
-        let max_body_bytes = ProxyConfig::default().max_body_bytes;
-        let requests = Settings { max_body_bytes, ..Settings::default() };
-        let pending_status = PendingStatus::default();
-        Self { on_behalf_of: UserSource::Nobody, requests, pending_status, request_id: None }
-    }
-}
 
 pub(crate) struct AuthorizationService {
     approvals: Arc<ApprovalService>,

@@ -1,11 +1,12 @@
 //! The user who sent a request, as the proxy names them.
 
 use approval_api::names::OnBehalfOf;
+use approval_policy::proxy_config::UserSource;
 use approval_routes::{HttpRequest, is_cgi_alias};
 use prost::Message;
 use prost_types::{Struct, value::Kind};
 
-use crate::{config::UserSource, proto::envoy::AttributeContext};
+use crate::proto::envoy::AttributeContext;
 
 /// Envoy's JWT verification filter.
 const JWT_FILTER: &str = "envoy.filters.http.jwt_authn";

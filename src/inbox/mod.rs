@@ -7,6 +7,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`auth`] | OpenID Connect and passkey login, sessions, host and CSRF checks, security headers |
+//! | [`config`] | `[inbox]` in the configuration file |
 //! | `pages` | the handlers of pages and forms |
 //! | `view` | the parts that several pages show |
 //! | `lookup` | reads approvals with the permissions of the current user |
@@ -29,9 +30,10 @@ use self::{
     auth::{login::LoginMethod, passkeys::Passkeys},
     person_limit::PersonLimit,
 };
-use crate::{config::PublicUrl, rpc::ApprovalService};
+use crate::{rpc::ApprovalService, urls::PublicUrl};
 
 pub mod auth;
+pub mod config;
 mod form;
 mod lookup;
 mod pages;

@@ -9,7 +9,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use jiff::Timestamp;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
 
-use crate::config::is_secure_url;
+use crate::urls::is_secure_url;
 
 pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 

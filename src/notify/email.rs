@@ -21,7 +21,7 @@ use super::{
     escape::escape_and_truncate,
     message::{Message, Style},
 };
-use crate::config::is_loopback;
+use crate::urls::is_loopback;
 
 /// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
 /// slow server would get the message repeatedly.

@@ -25,7 +25,7 @@ use super::{
     webhook::{Webhook, parse_headers},
 };
 use crate::{
-    config::{EndpointKind, NotifyConfig},
+    notify::config::{EndpointKind, NotifyConfig},
     proto,
 };
 

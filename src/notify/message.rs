@@ -17,11 +17,11 @@ use uuid::Uuid;
 
 use super::escape::{escape, escape_lines};
 use crate::{
-    config::PublicUrl,
     proto::{
         convert,
         links::{group_page, link, page_of},
     },
+    urls::PublicUrl,
 };
 
 /// A request that escalates later than this was not decided by its first approvers.

@@ -7,6 +7,7 @@
 //!
 //! | module | content |
 //! |---|---|
+//! | [`config`] | `[[notify]]` in the configuration file |
 //! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
 //! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
 //! | `worker` | the lease of an endpoint, attempts and delays |
@@ -28,9 +29,10 @@ use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::config::PublicUrl;
+use crate::urls::PublicUrl;
 
 mod announced;
+pub mod config;
 mod delays;
 mod delivery;
 mod digest;

@@ -18,7 +18,7 @@ use super::{
     ntfy::Topic,
     recipient::Recipient,
 };
-use crate::config::NotifyConfig;
+use crate::notify::config::NotifyConfig;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -27,7 +27,7 @@ use super::{
     delivery::{Backoff, SendError},
     endpoint::{Endpoint, Receiver},
 };
-use crate::config::PublicUrl;
+use crate::urls::PublicUrl;
 
 /// The maximum number of logs in one read, and of events. Each event can have the largest context.
 pub(super) const MAX_READ_SIZE: u8 = 64;

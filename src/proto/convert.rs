@@ -28,11 +28,11 @@ use jiff::{SignedDuration, Timestamp};
 use prost_types::{Duration as ProtoDuration, Timestamp as ProtoTimestamp};
 
 use crate::{
-    config::PublicUrl,
     proto::{
         links::page_of,
         policy::{policy_change, presentation},
     },
+    urls::PublicUrl,
 };
 
 /// Converts an approval.

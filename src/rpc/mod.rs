@@ -11,7 +11,7 @@ use approval_engine::{
 use approval_store::Store;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::PublicUrl;
+use crate::urls::PublicUrl;
 
 mod approval_service;
 mod change;

@@ -25,7 +25,7 @@ use self::{
     },
 };
 use super::qr_code::qr_code;
-use crate::config::PublicUrl;
+use crate::urls::PublicUrl;
 
 pub(super) mod names;
 pub(super) mod templates;

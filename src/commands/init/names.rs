@@ -4,7 +4,7 @@ use std::fmt;
 
 use reqwest::Url;
 
-use crate::config::{PublicUrl, is_secure_url};
+use crate::urls::{PublicUrl, is_secure_url};
 
 const MAX_NAME_CHARS: usize = 32;
 

@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 use approval_engine::auth::tokens;
 
 use super::names::{Approver, BACKEND, VIEWER};
-use crate::{commands::evidence::random_key, config::PublicUrl};
+use crate::{commands::evidence::random_key, urls::PublicUrl};
 
 pub(in crate::commands) const CONFIG_FILE: &str = "approval-authority.toml";
 /// `dev` rewrites it at each start. Its name distinguishes a `dev` directory from an `init` one.

@@ -33,11 +33,12 @@ use super::{
 };
 use crate::{
     commands::open_store::open_store,
-    config::{Config, InboxConfig, LimitsConfig, route_settings, warn_of_ignored_variables},
+    config::{Config, LimitsConfig, warn_of_ignored_variables},
     ext_authz::Proxy,
     inbox::{
         self,
         auth::{login::LoginMethod, oidc::OidcProvider, passkeys::Passkeys},
+        config::InboxConfig,
     },
     notify::{Delays, EndpointGroup},
     server::Server,
@@ -205,11 +206,7 @@ async fn prepare(
     let drain_grace = Duration::try_from(config.server.drain_grace)?;
     let reflection = config.server.reflection;
     let limits = limits(config)?;
-    let on_behalf_of = config.proxy.on_behalf_of.clone();
-    let requests = route_settings(&config.proxy).map_err(|why| anyhow!(why))?;
-    let request_id = config.proxy.request_id.clone().map(|header| header.0);
-    let proxy =
-        Proxy { on_behalf_of, requests, pending_status: config.proxy.pending_status, request_id };
+    let proxy = Proxy::read(&config.proxy)?;
     let inbox = match &config.inbox {
         Some(inbox) => Some(open_inbox(inbox, config).await?),
         None => None,

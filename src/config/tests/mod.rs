@@ -1,4 +1,5 @@
 use super::*;
+use crate::ext_authz::Proxy;
 
 mod documented;
 
@@ -83,7 +84,7 @@ fn a_policy_that_hides_values_needs_a_key() {
     let proxy = ProxyConfig { redaction_key_file: Some(file.clone()), ..ProxyConfig::default() };
     for (key, is_long) in [("short", false), (&*"x".repeat(32), true)] {
         std::fs::write(&file, format!("{key}\n")).unwrap();
-        assert_eq!(route_settings(&proxy).is_ok(), is_long, "{key}");
+        assert_eq!(Proxy::read(&proxy).is_ok(), is_long, "{key}");
     }
 }
 

@@ -18,6 +18,7 @@ use approval_core::{
     error::Error,
     traffic::RefusalRule,
 };
+use approval_policy::proxy_config::PendingStatus;
 use approval_routes::{
     ClientRequest, ELICITATION_KEY_PREFIX, PERSISTED_QUERY_NOT_FOUND, UNKNOWN_METHOD,
 };
@@ -25,16 +26,13 @@ use serde_json::{Map, Value, json};
 use tonic::Code;
 use tonic_types::{ErrorDetails, StatusExt};
 
-use crate::{
-    config::PendingStatus,
-    proto::{
-        envoy::{
-            CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
-            OkHttpResponse, Status, check_response::HttpResponse,
-            header_value_option::HeaderAppendAction,
-        },
-        grpc_status::DOMAIN,
+use crate::proto::{
+    envoy::{
+        CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
+        OkHttpResponse, Status, check_response::HttpResponse,
+        header_value_option::HeaderAppendAction,
     },
+    grpc_status::DOMAIN,
 };
 
 mod causes;

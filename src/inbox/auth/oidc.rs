@@ -32,7 +32,7 @@ use sha2::{Digest, Sha256};
 use tokio::sync::{Mutex, Semaphore};
 
 use super::token_response::OidcTokens;
-use crate::config::{InboxConfig, is_secure_url};
+use crate::{inbox::config::InboxConfig, urls::is_secure_url};
 
 /// How long the provider's metadata is cached.
 const DISCOVERY_TTL: Duration = Duration::from_hours(1);

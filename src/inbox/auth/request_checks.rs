@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use tower_http::csrf::CsrfLayer;
 
 use crate::{
-    config::PublicUrl,
     inbox::{Inbox, form::MAX_FORM_BYTES, pages::resubmit::preserve_form, view::layout::Problem},
+    urls::PublicUrl,
 };
 
 /// The timeout for a page, including reading the request body.

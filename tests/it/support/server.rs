@@ -9,15 +9,15 @@ use std::{
 };
 
 use approval_authority::{
-    config::{NotifyConfig, PublicUrl},
     ext_authz::Proxy,
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
-    notify::{Delays, EndpointGroup},
+    notify::{Delays, EndpointGroup, config::NotifyConfig},
     server::{Drained, Server},
     transport::limits::Limits,
+    urls::PublicUrl,
 };
 use approval_engine::auth::{
     Access,

@@ -25,7 +25,7 @@ use webauthn_rs::prelude::{
 use self::challenge::{CHALLENGE_TTL, Challenge, Signer};
 pub(in crate::inbox) use self::{challenge::Purpose, error::PasskeyError};
 use super::session::{key_hash, new_key};
-use crate::config::PublicUrl;
+use crate::urls::PublicUrl;
 
 mod challenge;
 mod error;

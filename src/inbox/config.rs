@@ -1,16 +1,16 @@
 //! `[inbox]`: the page on which people decide.
 
 use std::{
-    collections::BTreeMap,
     net::SocketAddr,
     path::{Path, PathBuf},
 };
 
+use anyhow::{Result, anyhow, bail};
 use approval_engine::auth::PASSKEYS;
 use reqwest::Url;
 use serde::Deserialize;
 
-use super::jwt::{JwtConfig, is_loopback};
+use crate::urls::{PublicUrl, is_secure_url};
 
 /// `[inbox]`
 #[derive(Clone, Debug, Deserialize)]
@@ -40,55 +40,6 @@ fn default_scopes() -> Vec<String> {
     ["openid", "email", "profile"].map(str::to_owned).to_vec()
 }
 
-/// An origin without a path: `https://approvals.example.com`. Plaintext only on this machine.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-pub struct PublicUrl(Url);
-
-impl PublicUrl {
-    /// The URL of a path, which begins with a slash.
-    pub fn join(&self, path: &str) -> String {
-        format!("{}{path}", self.0.origin().ascii_serialization())
-    }
-
-    pub fn url(&self) -> &Url {
-        &self.0
-    }
-
-    /// The host name to which passkeys are bound. The error says why the URL cannot have passkeys.
-    pub(crate) fn passkey_host(&self) -> Result<&str, &'static str> {
-        self.0.domain().ok_or(
-            "must have a host name, because browsers do not create passkeys for an IP address; \
-             on this machine, use http://localhost",
-        )
-    }
-}
-
-impl TryFrom<String> for PublicUrl {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        let url = Url::parse(&text)
-            .map_err(|_| "must be a URL, such as https://approvals.example.com")?;
-        if !is_secure_url(&url) || url.host_str().is_none() {
-            return Err("must be an https URL, because browsers send the session cookie to it");
-        }
-        if url.path() != "/"
-            || url.query().is_some()
-            || url.fragment().is_some()
-            || !url.username().is_empty()
-        {
-            return Err("must be a scheme and a host, without a path");
-        }
-        Ok(Self(url))
-    }
-}
-
-/// Whether traffic to a URL is safe from eavesdropping and tampering on the network.
-pub fn is_secure_url(url: &Url) -> bool {
-    url.scheme() == "https" || url.scheme() == "http" && is_loopback(url)
-}
-
 impl InboxConfig {
     /// Whether people sign in with passkeys instead of an OpenID provider.
     pub fn has_passkeys(&self) -> bool {
@@ -96,45 +47,48 @@ impl InboxConfig {
     }
 
     /// Resolves the path of the secret relative to `dir`.
-    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+    pub fn resolve_paths(self, dir: &Path) -> Self {
         let client_secret_file = self.client_secret_file.map(|file| dir.join(file));
         Self { client_secret_file, ..self }
     }
 
-    /// Checks the values that depend on each other. `issuers` are those of `[auth.jwt]`.
-    pub(super) fn check(&self, issuers: &BTreeMap<String, JwtConfig>) -> Result<(), String> {
+    /// Checks the values that depend on each other. `issuer` is the `iss` of the entry in
+    /// `[auth.jwt]` that `login` names, if there is one.
+    ///
+    /// # Errors
+    ///
+    /// Names the key and the remedy.
+    pub fn check(&self, issuer: Option<&str>) -> Result<()> {
         let Self { listen, allow_plaintext, login, client_id, scopes, .. } = self;
         if !listen.ip().is_loopback() && !allow_plaintext {
-            return Err(format!(
+            bail!(
                 "inbox.listen = {listen} would accept session cookies in plaintext from the \
                  network; run a TLS proxy on this machine, or set inbox.allow_plaintext = true \
                  if the network between them is private"
-            ));
+            );
         }
         if self.has_passkeys() {
             return self.check_passkeys();
         }
-        let Some(JwtConfig { issuer, .. }) = issuers.get(login) else {
-            return Err(format!(
-                "inbox.login = {login:?} is neither {PASSKEYS:?} nor an issuer of auth.jwt"
-            ));
+        let Some(issuer) = issuer else {
+            bail!("inbox.login = {login:?} is neither {PASSKEYS:?} nor an issuer of auth.jwt");
         };
         if !Url::parse(issuer).is_ok_and(|issuer| is_secure_url(&issuer)) {
-            return Err(format!(
+            bail!(
                 "auth.jwt.{login}.issuer must be an https URL for inbox.login: the page sends its client secret there"
-            ));
+            );
         }
         if client_id.is_empty() {
-            return Err("inbox.client_id is required with an OpenID provider".to_owned());
+            bail!("inbox.client_id is required with an OpenID provider");
         }
         if !scopes.iter().any(|scope| scope == "openid") {
-            return Err("inbox.scopes must contain \"openid\"".to_owned());
+            bail!("inbox.scopes must contain \"openid\"");
         }
         Ok(())
     }
 
-    fn check_passkeys(&self) -> Result<(), String> {
-        self.public_url.passkey_host().map_err(|why| format!("inbox.public_url {why}"))?;
+    fn check_passkeys(&self) -> Result<()> {
+        self.public_url.passkey_host().map_err(|why| anyhow!("inbox.public_url {why}"))?;
         let provider_keys = [
             ("inbox.client_id", !self.client_id.is_empty()),
             ("inbox.client_secret_file", self.client_secret_file.is_some()),
@@ -145,7 +99,7 @@ impl InboxConfig {
         if set.is_empty() {
             return Ok(());
         }
-        Err(format!("remove {}: passkeys need no OpenID provider", set.join(" and ")))
+        bail!("remove {}: passkeys need no OpenID provider", set.join(" and "))
     }
 }
 
@@ -159,7 +113,8 @@ mod tests {
             let text = format!(
                 "listen = '127.0.0.1:8080'\nlogin = 'passkeys'\npublic_url = '{url}'\n{more}"
             );
-            toml::from_str::<InboxConfig>(&text).expect("a section").check(&BTreeMap::new())
+            let config: InboxConfig = toml::from_str(&text).expect("a section");
+            config.check(None).map_err(|why| why.to_string())
         };
         assert_eq!(check("https://approvals.example.com", ""), Ok(()));
         assert_eq!(check("http://localhost:8080", ""), Ok(()));
@@ -168,24 +123,5 @@ mod tests {
         }
         let why = check("http://localhost", "client_id = 'a'\nscopes = []").expect_err("unused");
         assert!(why.contains("inbox.client_id and inbox.scopes"), "{why}");
-    }
-
-    #[test]
-    fn the_public_url_is_an_origin_over_tls() {
-        let url = |text: &str| PublicUrl::try_from(text.to_owned());
-        let good = url("https://approvals.example.com/").expect("an origin");
-        assert_eq!(good.join("/approvals/1"), "https://approvals.example.com/approvals/1");
-        let local = url("http://127.0.0.1:8080").expect("on this machine");
-        assert_eq!(local.join("/"), "http://127.0.0.1:8080/");
-        for refused in [
-            "approvals.example.com",
-            "http://approvals.example.com",
-            "https://approvals.example.com/inbox",
-            "https://approvals.example.com/?a=b",
-            "https://user@approvals.example.com",
-            "file:///tmp",
-        ] {
-            assert!(url(refused).is_err(), "{refused}");
-        }
     }
 }

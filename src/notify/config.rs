@@ -5,6 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use anyhow::{anyhow, bail};
 use approval_api::{
     names::{Namespace, WorkspaceId},
     selector::Selector,
@@ -87,7 +88,7 @@ impl NotifyConfig {
     }
 
     /// Resolves the paths relative to `dir`.
-    pub(super) fn resolve_paths(self, dir: &Path) -> Self {
+    pub fn resolve_paths(self, dir: &Path) -> Self {
         let url_file = dir.join(self.url_file);
         let headers_file = self.headers_file.map(|file| dir.join(file));
         Self {
@@ -134,22 +135,26 @@ impl NotifyConfig {
 }
 
 /// Checks all endpoints. Their names must differ, since their cursors are keyed by name.
-pub(super) fn check(endpoints: &[NotifyConfig]) -> Result<(), String> {
+///
+/// # Errors
+///
+/// Names the first endpoint that is invalid, and why.
+pub fn check(endpoints: &[NotifyConfig]) -> anyhow::Result<()> {
     let mut seen = BTreeSet::new();
     for endpoint in endpoints {
         let name = &endpoint.name;
         let allowed =
             |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '_';
         if name.is_empty() || name.len() > MAX_NAME_CHARS || !name.chars().all(allowed) {
-            return Err(format!(
+            bail!(
                 "notify: name = {name:?}: a name must have 1 to {MAX_NAME_CHARS} characters of \
                  a-z, 0-9, '-' and '_'"
-            ));
+            );
         }
         if !seen.insert(name) {
-            return Err(format!("notify: two endpoints are named {name:?}"));
+            bail!("notify: two endpoints are named {name:?}");
         }
-        endpoint.check().map_err(|why| format!("notify: the endpoint {name:?} {why}"))?;
+        endpoint.check().map_err(|why| anyhow!("notify: the endpoint {name:?} {why}"))?;
     }
     Ok(())
 }
@@ -169,7 +174,7 @@ mod tests {
 
     fn checked(text: &str) -> Result<(), String> {
         let endpoint = endpoint(text).map_err(|error| error.to_string())?;
-        check(&[endpoint])
+        check(&[endpoint]).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -211,6 +216,6 @@ mod tests {
         }
         let twice = [WEBHOOK, MAIL].map(|text| endpoint(&text.replace("\"mail\"", "\"audit\"")));
         let twice = twice.map(|endpoint| endpoint.expect("well-formed"));
-        assert!(check(&twice).expect_err("one name").contains("two endpoints"));
+        assert!(check(&twice).expect_err("one name").to_string().contains("two endpoints"));
     }
 }
