@@ -32,6 +32,8 @@
 pub mod commands;
 pub mod config;
 pub mod ext_authz;
+#[cfg(test)]
+mod fuzz_tests;
 pub mod inbox;
 pub mod notify;
 pub mod proto;
@@ -39,3 +41,4 @@ pub mod rpc;
 pub mod server;
 pub mod transport;
 pub mod urls;
+pub mod wiring;

@@ -1,10 +1,20 @@
 //! The server: runs the services until shutdown, and then finishes its calls.
+//!
+//! [`Server::start`] creates the gate. The program then adds its extensions, and calls
+//! [`Server::run`]. A shutdown has this order:
+//!
+//! 1. Health reports that the server is draining, and new calls are refused.
+//! 2. Streams end after their last event, and the calls in progress finish.
+//! 3. The [shutdown tasks](Server::add_shutdown_task) run.
+//! 4. The [background tasks](Server::add_background_task) are aborted.
+//!
+//! After `drain_grace`, the server skips to the last step.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use approval_engine::{
-    auth::{Access, CurrentPolicy, SignIn},
-    background::{BackgroundJobs, revoke_distrusted, stops::Stops, traffic::Traffic},
+    auth::Access,
+    background::{BackgroundJobs, revoke_distrusted, stops::Stops},
     executor::Executor,
     feed::Feed,
 };
@@ -14,26 +24,22 @@ use approval_runtime::{
     listener::{Listener, Tls},
 };
 use approval_store::Store;
-use futures_util::FutureExt;
+use futures_util::{FutureExt, future::BoxFuture};
 use jiff::SignedDuration;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tonic::service::Routes;
+use tokio_util::sync::CancellationToken;
+use tonic::{
+    body::Body,
+    server::NamedService,
+    service::{Routes, RoutesBuilder},
+};
 use tonic_health::pb::health_server::{self, HealthServer};
 use tonic_reflection::pb;
+use tower::Service;
 
 use crate::{
-    ext_authz::{AuthorizationService, Proxy, forward_auth, reports::ReportService},
-    inbox,
-    notify::{Delays, EndpointGroup, Notifier},
     proto::{
-        DESCRIPTORS,
-        approval_service_server::ApprovalServiceServer,
-        envoy::authorization_server::AuthorizationServer,
-        v1alpha::{
-            report_service_server::ReportServiceServer,
-            tool_call_service_server::ToolCallServiceServer,
-        },
+        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
         workspace_service_server::WorkspaceServiceServer,
     },
     rpc::{ApprovalService, workspaces::WorkspaceService},
@@ -43,10 +49,12 @@ use crate::{
         connect::ConnectLayer,
         grpc_server,
         health::Health,
+        http_routes::{self, HttpHandler, HttpRoute},
         limits::{CallLimits, Limits},
         metrics::MetricsService,
         unauthenticated::{self, UnauthenticatedService},
     },
+    urls::PublicUrl,
 };
 
 /// Memory of a call to the health service.
@@ -55,11 +63,8 @@ const HEALTH_CALL_BYTES: usize = 16 * 1024;
 /// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
 const REFLECTION_CALL_BYTES: usize = 96 * 1024;
 
-/// How long a draining server tries to store its final request counts.
-const LAST_COUNTS_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The parts of a server.
-pub struct Server {
+/// What a server is made from.
+pub struct Settings {
     /// The database, after a check of its schema.
     pub store: Store,
     /// The current policy and credentials.
@@ -71,16 +76,23 @@ pub struct Server {
     pub retention: SignedDuration,
     /// How long ungated operations are allowed while the stops cannot be read from the database.
     pub stop_max_staleness: Duration,
-    pub proxy: Proxy,
-    /// The inbox page. `None` if there is none.
-    pub inbox: Option<inbox::Settings>,
-    pub notify: Vec<EndpointGroup>,
-    pub notify_delays: Delays,
     pub reflection: bool,
     /// Whether the server is ready for callers.
     pub readiness: Readiness,
     /// How long calls and streams get to finish after a shutdown has begun.
     pub drain_grace: Duration,
+}
+
+/// A server that accepts no calls yet.
+pub struct Server {
+    settings: Settings,
+    approvals: Arc<ApprovalService>,
+    auth_layer: AuthLayer,
+    services: RoutesBuilder,
+    http_routes: Vec<HttpRoute>,
+    shutdown_tasks: Vec<BoxFuture<'static, ()>>,
+    /// Boxed, so that tokio's task code is compiled once for all of them.
+    background: Vec<BoxFuture<'static, ()>>,
 }
 
 /// The outcome of a shutdown.
@@ -93,96 +105,125 @@ pub enum Drained {
 }
 
 impl Server {
-    /// Serves calls until `shutdown`. Then it refuses new calls, closes streams after their last
-    /// event, and finishes the calls in progress.
-    pub async fn run(self, listener: TcpListener, shutdown: impl Future<Output = ()>) -> Drained {
-        let draining = CancellationToken::new();
-        let feed = Feed::new(self.store.clone());
-        let stops = Stops::new(&self.store, self.stop_max_staleness);
+    /// Creates the gate, and tries once to load the stops. `inbox` is the address of the page that
+    /// responses link to, if there is one.
+    pub async fn start(settings: Settings, inbox: Option<PublicUrl>) -> Self {
+        let Settings { store, access, limits, .. } = &settings;
+        let feed = Feed::new(store.clone());
+        let stops = Stops::new(store, settings.stop_max_staleness);
         if let Err(failure) = stops.read().await {
             failure.log("ungated calls must wait until the stops are loaded");
         }
-        let executor = Executor::new(self.store.clone());
-        let jobs = BackgroundJobs::new(self.store.clone(), executor.clone(), self.retention);
-        let public_url = self.inbox.as_ref().map(|settings| &settings.public_url);
-        let has_passkeys = self.inbox.as_ref().is_some_and(inbox::Settings::has_passkeys);
-        let notifier = Notifier::new(
-            self.notify,
-            self.notify_delays,
-            self.store.deliveries(),
-            CurrentPolicy::new(self.access.clone()),
-            public_url,
-            has_passkeys,
-            &draining,
-        );
-        let sign_in = SignIn::new(self.access.clone());
-        let logins = self.store.logins();
-        let traffic = Traffic::new(self.store.traffic_counts());
+        let executor = Executor::new(store.clone());
+        let call_limits = CallLimits::new(*limits);
+        let background = vec![
+            feed.clone().run().boxed(),
+            BackgroundJobs::new(store.clone(), executor.clone(), settings.retention).run().boxed(),
+            stops.clone().follow(executor.clone(), access.clone()).boxed(),
+            revoke_distrusted(store.clone(), executor.clone(), access.clone()).boxed(),
+            call_limits.unread().clone().close_overdue().boxed(),
+        ];
         let approvals = Arc::new(ApprovalService {
-            store: self.store.clone(),
-            executor: executor.clone(),
-            feed: feed.clone(),
-            access: self.access.clone(),
-            write_timeout: self.limits.write_timeout,
-            draining: draining.clone(),
-            inbox: public_url.cloned(),
-            stops: stops.clone(),
-            traffic: traffic.clone(),
+            store: store.clone(),
+            executor,
+            feed,
+            access: access.clone(),
+            write_timeout: limits.write_timeout,
+            draining: CancellationToken::new(),
+            inbox,
+            stops,
         });
-        let call_limits = CallLimits::new(self.limits);
-        let auth_layer =
-            AuthLayer { access: self.access.clone(), call_limits: call_limits.clone() };
-        let (health, health_service) = Health::serving(self.readiness).await;
-        let checks = Arc::new(AuthorizationService::new(approvals.clone(), self.proxy));
-        let service = services(
-            &auth_layer,
-            approvals.clone(),
-            checks.clone(),
-            health_service,
-            self.reflection,
+        let mut server = Self {
+            auth_layer: AuthLayer { access: access.clone(), call_limits },
+            settings,
+            approvals: approvals.clone(),
+            services: RoutesBuilder::default(),
+            http_routes: Vec::new(),
+            shutdown_tasks: Vec::new(),
+            background,
+        };
+        let workspaces = WorkspaceService { approvals: approvals.clone() };
+        server.add_service(
+            ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES),
         );
+        server.add_service(
+            WorkspaceServiceServer::new(workspaces).max_decoding_message_size(MAX_REQUEST_BYTES),
+        );
+        server
+    }
+
+    pub fn approvals(&self) -> Arc<ApprovalService> {
+        self.approvals.clone()
+    }
+
+    /// The layer with which an [HTTP route](Self::add_http_route) authenticates its requests.
+    pub fn auth_layer(&self) -> AuthLayer {
+        self.auth_layer.clone()
+    }
+
+    /// Serves a gRPC service behind authentication. Nobody may call a method that the permission
+    /// table does not list.
+    pub fn add_service<S>(&mut self, service: S)
+    where
+        S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>,
+        S: NamedService + Clone + Send + Sync + 'static,
+        S::Future: Send,
+    {
+        self.services.add_service(self.auth_layer.protect(service));
+    }
+
+    /// Serves a path, and all paths below it, as plain HTTP.
+    pub fn add_http_route(&mut self, path: &'static str, handler: HttpHandler) {
+        self.http_routes.push(HttpRoute { path, handler });
+    }
+
+    /// Adds a task that runs after the last call of a shutdown, and after those added before it.
+    pub fn add_shutdown_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.shutdown_tasks.push(task.boxed());
+    }
+
+    /// Adds a task that runs with the server. It stops last, because calls in progress may need it,
+    /// and gets no time to finish.
+    pub fn add_background_task(&mut self, task: impl Future<Output = ()> + Send + 'static) {
+        self.background.push(task.boxed());
+    }
+
+    /// The gRPC services that need a credential, each behind authentication.
+    pub fn services(&self) -> Routes {
+        self.services.clone().routes()
+    }
+
+    /// Serves calls until `shutdown`. Then it refuses new calls, closes streams after their last
+    /// event, and finishes the calls in progress.
+    pub async fn run(self, listener: TcpListener, shutdown: impl Future<Output = ()>) -> Drained {
+        let services = self.services();
+        let Settings { tls, limits, reflection, readiness, drain_grace, .. } = self.settings;
+        let draining = &self.approvals.draining;
+        let call_limits = &self.auth_layer.call_limits;
+        let (health, health_service) = Health::serving(readiness).await;
+        let service = with_open_services(services, call_limits, health_service, reflection);
         let service = ConnectLayer { service, call_limits: call_limits.clone() };
-        let service = forward_auth::before(service, auth_layer, checks);
+        let service = http_routes::serve_beside(service, self.http_routes);
 
         // These stop first. Once `draining` is cancelled, they finish the work in progress.
-        let listener =
-            Listener::new(listener, self.tls, self.limits.connections, self.limits.write_timeout);
-        let calls = grpc_server::serve(
-            listener,
-            &call_limits,
-            service,
-            self.limits.ping_interval,
-            &draining,
-        );
-        let notifications = AbortOnDropHandle::new(tokio::spawn(notifier.run()));
+        let listener = Listener::new(listener, tls, limits.connections, limits.write_timeout);
+        let calls =
+            grpc_server::serve(listener, call_limits, service, limits.ping_interval, draining);
         let serving = async {
             calls.await;
-            // The counts are not worth a slow shutdown if the database is unavailable.
-            let _ = tokio::time::timeout(LAST_COUNTS_TIMEOUT, traffic.store()).await;
-            if let Err(failure) = notifications.await {
-                tracing::error!(%failure, "the notification task exited early");
+            for task in self.shutdown_tasks {
+                task.await;
             }
         };
 
-        // These stop last, because calls in progress may need them. They have nothing to finish.
-        let mut background = JoinSet::new();
-        // Boxed, so that tokio's task code is compiled once for all of them.
-        background.spawn(feed.run().boxed());
-        background.spawn(jobs.run().boxed());
-        background.spawn(traffic.clone().run().boxed());
-        background.spawn(stops.follow(executor.clone(), self.access.clone()).boxed());
-        background.spawn(revoke_distrusted(self.store, executor, self.access).boxed());
-        background.spawn(call_limits.unread().clone().close_overdue().boxed());
-        if let Some(settings) = self.inbox {
-            background.spawn(inbox::serve(settings, approvals, sign_in, logins).boxed());
-        }
+        let mut background: JoinSet<()> = self.background.into_iter().collect();
 
         let stopping = async {
             shutdown.await;
             tracing::info!("draining");
             health.draining().await;
             draining.cancel();
-            tokio::time::sleep(self.drain_grace).await;
+            tokio::time::sleep(drain_grace).await;
         };
         let drained = tokio::select! {
             () = serving => Drained::Completely,
@@ -201,38 +242,20 @@ impl Server {
     }
 }
 
-/// The gRPC services, each behind authentication or open to all. Their calls are counted.
-fn services(
-    auth_layer: &AuthLayer,
-    approvals: Arc<ApprovalService>,
-    authorization: Arc<AuthorizationService>,
+/// Adds health and reflection, which are open to all, and counts the calls of all services.
+fn with_open_services(
+    services: Routes,
+    call_limits: &CallLimits,
     health: HealthServer<impl health_server::Health>,
     reflection: bool,
 ) -> MetricsService<Routes> {
-    let call_limits = &auth_layer.call_limits;
-    let workspaces = WorkspaceService { approvals: approvals.clone() };
-    let reports = ReportService { approvals: approvals.clone() };
-    let reports = ReportServiceServer::new(reports).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let approvals =
-        ApprovalServiceServer::new(approvals).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let workspaces =
-        WorkspaceServiceServer::new(workspaces).max_decoding_message_size(MAX_REQUEST_BYTES);
-    let tool_calls = ToolCallServiceServer::from_arc(authorization.clone())
-        .max_decoding_message_size(MAX_REQUEST_BYTES);
-    let authorization =
-        AuthorizationServer::from_arc(authorization).max_decoding_message_size(MAX_REQUEST_BYTES);
     let health = health.max_decoding_message_size(unauthenticated::MAX_REQUEST_BYTES);
-    let mut routes = Routes::new(auth_layer.protect(approvals))
-        .add_service(auth_layer.protect(workspaces))
-        .add_service(auth_layer.protect(reports))
-        .add_service(auth_layer.protect(tool_calls))
-        .add_service(auth_layer.protect(authorization))
-        .add_service(UnauthenticatedService::new(
-            MAX_UNAUTHENTICATED_CALLS,
-            HEALTH_CALL_BYTES,
-            call_limits,
-            health,
-        ));
+    let mut routes = services.add_service(UnauthenticatedService::new(
+        MAX_UNAUTHENTICATED_CALLS,
+        HEALTH_CALL_BYTES,
+        call_limits,
+        health,
+    ));
     let mut descriptors = vec![DESCRIPTORS, tonic_health::pb::FILE_DESCRIPTOR_SET];
     if reflection {
         routes = routes

@@ -12,7 +12,7 @@ use approval_core::{
     approval::{Operation, State, gate::Consumes},
     error::Error,
 };
-use approval_engine::{auth::Caller, background::traffic::CheckedRequest};
+use approval_engine::auth::Caller;
 use approval_routes::Wait;
 
 use super::{
@@ -22,7 +22,9 @@ use super::{
     response::{self, Hints, Pass, Rejection},
     wait::{self, Waiting},
 };
-use crate::{rpc::require::ParsedRequire, transport::limits::CallSlot};
+use crate::{
+    ext_authz::traffic::CheckedRequest, rpc::require::ParsedRequire, transport::limits::CallSlot,
+};
 
 /// A request that needs the gate's permission.
 pub(super) struct Ask {
@@ -63,7 +65,7 @@ impl AuthorizationService {
             }
         }
         let request = counted.take_if(|_| waiting.wait != Wait::default());
-        let mut dropped = CountOnDrop { traffic: &self.approvals.traffic, request };
+        let mut dropped = CountOnDrop { traffic: &self.traffic, request };
         let answer = waiting.ask(&self.approvals, deadline, slot, caller.clone(), call.clone());
         let answer = answer.await;
         let may_replay = idempotent || has_proxy_key;

@@ -12,7 +12,6 @@ use approval_engine::auth::permissions::Rpc;
 use approval_policy::proxy_config::PendingStatus;
 use approval_routes::{BodySent, backend::extensions::Extensions};
 use approval_runtime::listener::Peer;
-use futures_util::future::Either;
 use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};
 use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
 use tower::{Service, service_fn};
@@ -28,7 +27,7 @@ use crate::{
         envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
         grpc_status::to_status,
     },
-    transport::{auth_layer::AuthLayer, metrics::MetricsService},
+    transport::{auth_layer::AuthLayer, http_routes::HttpHandler, metrics::MetricsService},
 };
 
 /// With the value 1, the proxy promises: if the check has no body, the backend gets none.
@@ -41,32 +40,23 @@ const BODY_HEADER: &str = "x-approval-body";
 #[derive(Clone)]
 struct NamedBackend(String);
 
-/// Serves `/check`, and leaves all other paths to `calls`. The gRPC layers must not see a check:
-/// its `grpc-timeout`, `Origin` and `Content-Type` are the client's.
-pub(crate) fn before<S>(
-    mut calls: S,
-    auth: AuthLayer,
-    service: Arc<AuthorizationService>,
-) -> impl Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send> + Clone
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>,
-    S: Clone + Send,
-{
+/// The path of a check. The name of a backend may follow, after a slash.
+pub const PATH: &str = "/check";
+
+/// The handler of [`PATH`]. The gRPC layers must not see a check: its `grpc-timeout`, `Origin` and
+/// `Content-Type` are the client's.
+pub fn handler(auth: AuthLayer, service: Arc<AuthorizationService>) -> HttpHandler {
     let auth = Arc::new(auth);
     let checks = service_fn(move |request| serve(auth.clone(), service.clone(), request));
-    // Shared, so that other calls do not pay for a copy of it.
-    let checks = Arc::new(MetricsService::new(checks, &[DESCRIPTORS]));
-    service_fn(move |mut request: Request<Body>| {
-        let path = request.uri().path();
-        if let Some(name) = path.strip_prefix("/check/").map(str::to_owned) {
+    let checks = MetricsService::new(checks, &[DESCRIPTORS]);
+    Box::new(move |mut request: Request<Body>| {
+        let name = request.uri().path().strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'));
+        if let Some(name) = name.map(str::to_owned) {
             request.extensions_mut().insert(NamedBackend(name));
-        } else if path != "/check" {
-            // The router is always ready.
-            return Either::Left(calls.call(request));
         }
         // This also drops the client's query, which Caddy adds.
         *request.uri_mut() = Uri::from_static(Rpc::Check.path());
-        Either::Right(MetricsService::clone(&checks).call(request))
+        checks.clone().call(request)
     })
 }
 

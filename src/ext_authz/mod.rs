@@ -16,10 +16,7 @@ use std::{
 
 use approval_api::{digest::sha256_hex, ext_authz::ErrorFormat, names::IdempotencyKey};
 use approval_core::{approval::gate::Consumes, error::Error, traffic::TrafficOutcome};
-use approval_engine::{
-    auth::Caller,
-    background::{stops::StopsByNamespace, traffic::CheckedRequest},
-};
+use approval_engine::{auth::Caller, background::stops::StopsByNamespace};
 use approval_routes::{
     BodySent, GatedRequest, HEADER_SEPARATOR, HttpRequest, Refusal, Settings, Transport, Treatment,
     Wait,
@@ -28,7 +25,8 @@ use approval_routes::{
 };
 use tonic::{Request, Response, Status, metadata::MetadataMap};
 
-pub use self::config::Proxy;
+use self::traffic::CheckedRequest;
+
 use self::{
     ask::Ask,
     backend::named_backend,
@@ -38,6 +36,7 @@ use self::{
     user::user,
     wait::Waiting,
 };
+pub use self::{config::Proxy, reports::ReportService, traffic::Traffic};
 use crate::{
     proto::{
         envoy::{
@@ -55,21 +54,24 @@ use crate::{
 mod ask;
 mod backend;
 mod config;
-pub(crate) mod forward_auth;
+pub mod forward_auth;
 mod observe;
 mod other_headers;
-pub(crate) mod reports;
+mod reports;
 mod response;
 mod stops;
-pub(crate) mod tool_calls;
+mod tool_calls;
+mod traffic;
 mod user;
 mod wait;
 
 /// The header with which clients mark retries of a request.
 const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 
-pub(crate) struct AuthorizationService {
+/// Serves `Check`, `CheckToolCall` and `/check`.
+pub struct AuthorizationService {
     approvals: Arc<ApprovalService>,
+    traffic: Traffic,
     proxy: Proxy,
     has_warned: AtomicBool,
 }
@@ -152,8 +154,8 @@ impl authorization_server::Authorization for AuthorizationService {
 }
 
 impl AuthorizationService {
-    pub(crate) fn new(approvals: Arc<ApprovalService>, proxy: Proxy) -> Self {
-        Self { approvals, proxy, has_warned: AtomicBool::new(false) }
+    pub fn new(approvals: Arc<ApprovalService>, traffic: Traffic, proxy: Proxy) -> Self {
+        Self { approvals, traffic, proxy, has_warned: AtomicBool::new(false) }
     }
 
     async fn decide(
@@ -177,7 +179,7 @@ impl AuthorizationService {
             Step::Ask(ask) => Box::pin(self.ask(*ask, caller, deadline, &slot, &mut counted)).await,
         };
         if let Some(counted) = counted {
-            self.approvals.traffic.count(counted);
+            self.traffic.count(counted);
         }
         slot.complete();
         Ok(Decided { outcome, reply })

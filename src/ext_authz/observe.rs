@@ -12,13 +12,7 @@ use approval_core::{
     error::Error,
     traffic::{RefusalRule, TrafficOutcome},
 };
-use approval_engine::{
-    auth::Caller,
-    background::{
-        stops::StopsByNamespace,
-        traffic::{CheckedRequest, Traffic},
-    },
-};
+use approval_engine::{auth::Caller, background::stops::StopsByNamespace};
 use approval_policy::Requirement;
 use approval_routes::{Treatment, backend::Backend};
 
@@ -27,7 +21,10 @@ use super::{
     response::{self, Pass, Rejection},
     stops::Sender,
 };
-use crate::rpc::require::ParsedRequire;
+use crate::{
+    ext_authz::traffic::{CheckedRequest, Traffic},
+    rpc::require::ParsedRequire,
+};
 
 /// How long an observed request waits for the tree of workspaces, which only refines its count.
 const TREE_TIMEOUT: Duration = Duration::from_millis(300);

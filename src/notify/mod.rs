@@ -79,18 +79,18 @@ impl Notifier {
         delays: Delays,
         store: Deliveries,
         policy: CurrentPolicy,
-        public_url: Option<&PublicUrl>,
+        public_url: Option<PublicUrl>,
         has_passkeys: bool,
-        draining: &CancellationToken,
+        draining: CancellationToken,
     ) -> Self {
         Self {
             groups,
             delays,
             store,
             policy,
-            public_url: public_url.cloned(),
+            public_url,
             has_passkeys,
-            draining: draining.clone(),
+            draining,
             start: Instant::now(),
         }
     }

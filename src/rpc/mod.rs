@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use approval_engine::{
     auth::{Access, Caller},
-    background::{stops::Stops, traffic::Traffic},
+    background::stops::Stops,
     executor::Executor,
     feed::Feed,
 };
@@ -16,8 +16,6 @@ use crate::urls::PublicUrl;
 mod approval_service;
 mod change;
 pub mod decide;
-#[cfg(test)]
-mod fuzz_tests;
 pub mod read;
 pub mod reader;
 mod receipt;
@@ -73,7 +71,6 @@ pub struct ApprovalService {
     /// The address of the inbox page, if there is one.
     pub(crate) inbox: Option<PublicUrl>,
     pub(crate) stops: Stops,
-    pub(crate) traffic: Traffic,
 }
 
 impl ApprovalService {

@@ -22,7 +22,8 @@ use crate::proto::{convert::timestamp, fields::FieldParser};
 const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ApprovalService {
-    pub(crate) async fn stats(
+    /// `GetStats`.
+    pub async fn stats(
         self: Arc<Self>,
         caller: Caller,
         request: v1alpha::GetStatsRequest,

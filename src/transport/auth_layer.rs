@@ -41,14 +41,14 @@ use crate::{proto::grpc_status::to_status, transport::bodies};
 
 /// The policy and credentials, and the limits.
 #[derive(Clone, Debug)]
-pub(crate) struct AuthLayer {
+pub struct AuthLayer {
     /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct AuthenticatedCall {
+pub struct AuthenticatedCall {
     pub(crate) caller: Caller,
     /// The call's slot within the limits.
     pub(crate) slot: Arc<CallSlot>,
@@ -61,7 +61,7 @@ impl AuthLayer {
     }
 
     /// Authenticates and serves a non-gRPC request. `refuse` builds the response for an error.
-    pub(crate) async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
+    pub async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
         &self,
         request: http::Request<Body>,
         respond: impl FnOnce(AuthenticatedCall, http::HeaderMap, Bytes) -> F,

@@ -29,6 +29,7 @@ pub(crate) mod connect;
 pub(crate) mod deadline;
 pub(crate) mod grpc_server;
 pub(crate) mod health;
+pub mod http_routes;
 pub mod limits;
 mod memory;
 pub(crate) mod metrics;

@@ -41,8 +41,9 @@ use crate::{
         config::InboxConfig,
     },
     notify::{Delays, EndpointGroup},
-    server::Server,
+    server::Settings,
     transport::limits::Limits,
+    wiring::{self, Extensions},
 };
 
 mod expiry;
@@ -132,17 +133,17 @@ pub(super) async fn serve(
     let (reloads, reload_requests) = mpsc::channel(1);
     // The listener starts before the database is reachable, and stops after the last call.
     let _admin_listener = start_admin_listener(config, readiness.clone(), reloads).await?;
-    let mut server = tokio::select! {
-        server = prepare(config, readiness.clone(), reload_requests) => server?,
+    let (settings, mut extensions) = tokio::select! {
+        prepared = prepare(config, readiness.clone(), reload_requests) => prepared?,
         () = &mut stop => return Ok(()),
     };
-    server.inbox = inbox.or(server.inbox);
+    extensions.inbox = inbox.or(extensions.inbox);
     let _signing = match &config.evidence {
-        Some(evidence) => Some(signing::start(evidence, &server.store).await?),
+        Some(evidence) => Some(signing::start(evidence, &settings.store).await?),
         None => None,
     };
     let traces = config.telemetry.otlp_endpoint.as_deref().map(TraceExporter::start).transpose()?;
-    let grace = server.drain_grace;
+    let grace = settings.drain_grace;
     let listen = config.server.listen;
     let listener =
         TcpListener::bind(listen).await.with_context(|| format!("cannot listen on {listen}"))?;
@@ -156,8 +157,8 @@ pub(super) async fn serve(
         service_manager::stopping();
         deadline = Instant::now() + grace;
     };
-    let store = server.store.clone();
-    server.run(listener, stop).await;
+    let store = settings.store.clone();
+    wiring::start(settings, extensions).await.run(listener, stop).await;
     // Otherwise the idle connections would report the shutdown of a private PostgreSQL as an
     // outage.
     store.close();
@@ -187,7 +188,7 @@ async fn prepare(
     config: &Config,
     readiness: Readiness,
     reloads: mpsc::Receiver<ReloadRequest>,
-) -> Result<Server> {
+) -> Result<(Settings, Extensions)> {
     let access = files::access(config, reloads)?;
     tokio::spawn(expiry::follow_tokens(access.clone()));
     let tls = match &config.server.tls {
@@ -212,21 +213,18 @@ async fn prepare(
         None => None,
     };
     let notify = config.notify.iter().map(EndpointGroup::read).collect::<Result<_>>()?;
-    Ok(Server {
+    let settings = Settings {
         store,
         access,
         tls,
         limits,
         retention: config.retention.events,
         stop_max_staleness: config.stop.max_staleness()?,
-        proxy,
-        inbox,
-        notify,
-        notify_delays: Delays::default(),
         reflection,
         readiness,
         drain_grace,
-    })
+    };
+    Ok((settings, Extensions { proxy, inbox, notify, notify_delays: Delays::default() }))
 }
 
 /// Opens the listener of the inbox page.

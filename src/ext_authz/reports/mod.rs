@@ -7,6 +7,7 @@ use approval_api::proto::v1alpha;
 use tonic::{Request, Response, Status};
 
 use self::traffic::{list_observed_backends, traffic_report};
+use super::Traffic;
 use crate::{
     proto::v1alpha::report_service_server,
     rpc::ApprovalService,
@@ -21,14 +22,23 @@ mod report;
 mod tests;
 mod traffic;
 
-pub(crate) struct ReportService {
-    pub(crate) approvals: Arc<ApprovalService>,
+/// Serves `GetTraffic`, `ListObservedBackends` and `GetStats`.
+#[derive(Clone)]
+pub struct ReportService {
+    approvals: Arc<ApprovalService>,
+    traffic: Traffic,
 }
 
-type Handler<Req, Resp> = deadline::Handler<Arc<ApprovalService>, Req, Resp>;
+impl ReportService {
+    pub fn new(approvals: Arc<ApprovalService>, traffic: Traffic) -> Self {
+        Self { approvals, traffic }
+    }
+}
+
+type Handler<Req, Resp> = deadline::Handler<ReportService, Req, Resp>;
 
 const STATS: Handler<v1alpha::GetStatsRequest, v1alpha::GetStatsResponse> =
-    |service, caller, request| Box::pin(service.stats(caller, request));
+    |service, caller, request| Box::pin(service.approvals.stats(caller, request));
 const TRAFFIC_REPORT: Handler<v1alpha::GetTrafficRequest, v1alpha::GetTrafficResponse> =
     |service, caller, request| Box::pin(traffic_report(service, caller, request));
 const OBSERVED_BACKENDS: Handler<
@@ -42,20 +52,20 @@ impl report_service_server::ReportService for ReportService {
         &self,
         request: Request<v1alpha::GetStatsRequest>,
     ) -> Result<Response<v1alpha::GetStatsResponse>, Status> {
-        run_unary(&self.approvals, request, STATS).await
+        run_unary(self, request, STATS).await
     }
 
     async fn get_traffic(
         &self,
         request: Request<v1alpha::GetTrafficRequest>,
     ) -> Result<Response<v1alpha::GetTrafficResponse>, Status> {
-        run_unary(&self.approvals, request, TRAFFIC_REPORT).await
+        run_unary(self, request, TRAFFIC_REPORT).await
     }
 
     async fn list_observed_backends(
         &self,
         request: Request<v1alpha::ListObservedBackendsRequest>,
     ) -> Result<Response<v1alpha::ListObservedBackendsResponse>, Status> {
-        run_unary(&self.approvals, request, OBSERVED_BACKENDS).await
+        run_unary(self, request, OBSERVED_BACKENDS).await
     }
 }

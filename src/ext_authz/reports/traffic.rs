@@ -1,6 +1,6 @@
 //! `GetTraffic` and `ListObservedBackends`.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use approval_api::{names::BackendName, proto::v1alpha};
 use approval_core::{
@@ -11,16 +11,16 @@ use approval_core::{
 use approval_engine::auth::Caller;
 use approval_policy::Policy;
 use approval_routes::backend::{Backend, Mode};
-use approval_store::approvals::listing::Filter;
 use jiff::Timestamp;
 
 use super::{
+    ReportService,
     advice::Advice,
     report::{self, ActionCount, Report},
 };
 use crate::{
     proto::{convert, fields::FieldParser},
-    rpc::ApprovalService,
+    rpc::read::ApprovalQuery,
 };
 
 /// How many of the latest denials keep their requests from being suggested for an `allow` route.
@@ -40,7 +40,7 @@ pub(super) fn list_observed_backends(
 }
 
 pub(super) async fn traffic_report(
-    service: Arc<ApprovalService>,
+    service: ReportService,
     caller: Caller,
     request: v1alpha::GetTrafficRequest,
 ) -> Result<v1alpha::GetTrafficResponse, Error> {
@@ -55,7 +55,6 @@ pub(super) async fn traffic_report(
     }
     // So that an operator sees the request that they have just sent.
     service.traffic.store().await;
-    let store = service.store.for_reader(caller.principal());
     let policy = caller.policy().clone();
     let is_wanted = |backend: &Backend| {
         backend.namespace == namespace && name.as_ref().is_none_or(|name| backend.name == *name)
@@ -63,18 +62,14 @@ pub(super) async fn traffic_report(
     let mut stored = Vec::new();
     for (index, backend) in caller.policy().backends().iter().enumerate() {
         if is_wanted(backend) {
-            let counts = service
-                .store
-                .traffic_counts()
-                .request_groups(caller.principal(), &namespace, backend.name.as_str(), since)
-                .await?;
+            let counts = service.traffic.stored(caller.principal(), backend, since).await?;
             stored.push((index, counts));
         }
     }
-    let filter = Filter { states: vec![State::Denied], ..Filter::default() };
-    let denied = store.approvals(&namespace, &filter, None, MAX_DENIALS).await?.approvals;
+    let search = ApprovalQuery { states: vec![State::Denied], ..ApprovalQuery::default() };
+    let denied = service.approvals.find(&caller, &namespace, search, None, MAX_DENIALS).await?;
     let denied: Vec<Operation> =
-        denied.iter().map(|approval| approval.request.operation.clone()).collect();
+        denied.approvals.iter().map(|approval| approval.request.operation.clone()).collect();
     // Trying the suggestions against a large policy takes a while.
     let backends = tokio::task::spawn_blocking(move || reports(&policy, stored, &denied)).await;
     caller.check_again()?;

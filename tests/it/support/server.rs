@@ -9,15 +9,15 @@ use std::{
 };
 
 use approval_authority::{
-    ext_authz::Proxy,
     inbox::{
         self,
         auth::login::{LoginMethod, OneTimeLink},
     },
     notify::{Delays, EndpointGroup, config::NotifyConfig},
-    server::{Drained, Server},
+    server::{Drained, Settings},
     transport::limits::Limits,
     urls::PublicUrl,
+    wiring::{self, Extensions},
 };
 use approval_engine::auth::{
     Access,
@@ -198,21 +198,19 @@ impl ServerBuilder {
         let inbox = if self.has_inbox { Some(closed_inbox().await) } else { None };
         let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
-        let server = Server {
+        let settings = Settings {
             store: store(&self.url),
             access: receiver,
             tls: None,
             limits: self.limits.unwrap_or(LIMITS),
             retention: RETENTION,
             stop_max_staleness: Duration::from_secs(60),
-            proxy: Proxy::default(),
-            inbox,
-            notify: self.notify,
-            notify_delays: self.notify_delays,
             reflection: true,
             readiness: Readiness::default(),
             drain_grace: Duration::from_secs(10),
         };
+        let Self { notify, notify_delays, .. } = self;
+        let extensions = Extensions { inbox, notify, notify_delays, ..Extensions::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (stop, stopped) = oneshot::channel();
@@ -221,7 +219,7 @@ impl ServerBuilder {
                 // Dropping it stops the server.
                 let _ = stopped.await;
             };
-            server.run(listener, stopped).await
+            wiring::start(settings, extensions).await.run(listener, stopped).await
         });
         TestServer { address, access: sender, stop: Some(stop), running }
     }

@@ -17,7 +17,6 @@ mod pending_count;
 mod retention;
 pub mod signer;
 pub mod stops;
-pub mod traffic;
 
 pub use distrust::revoke_distrusted;
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use approval_api::names::{BackendName, Namespace};
+use approval_api::names::{BackendName, Namespace, Principal};
 use approval_core::traffic::{
     Count, FieldNames, Group, MAX_GROUPS, RefusalRule, Tally, TrafficOutcome,
 };
@@ -26,14 +26,14 @@ const LOG_BACKOFF: Duration = Duration::from_secs(3_600);
 type BackendKey = (Namespace, BackendName);
 
 /// A request that is counted once its outcome is known.
-pub struct CheckedRequest {
+pub(crate) struct CheckedRequest {
     backend: BackendKey,
     group: Group,
     names: FieldNames,
 }
 
 impl CheckedRequest {
-    pub fn new(backend: &Backend, group: Group, request: &HttpRequest<'_>) -> Self {
+    pub(crate) fn new(backend: &Backend, group: Group, request: &HttpRequest<'_>) -> Self {
         // Most requests are allowed, and must stay cheap.
         let is_allowed = group.outcome == TrafficOutcome::Allowed;
         let names = if is_allowed { FieldNames::default() } else { field_names(request) };
@@ -41,12 +41,12 @@ impl CheckedRequest {
     }
 
     /// Replaces the outcome that its route gave it. `rule` is set for a refusal.
-    pub fn set_outcome(&mut self, outcome: TrafficOutcome, rule: Option<RefusalRule>) {
+    pub(crate) fn set_outcome(&mut self, outcome: TrafficOutcome, rule: Option<RefusalRule>) {
         (self.group.outcome, self.group.rule) = (outcome, rule);
     }
 
     /// Records that only these headers keep it from matching an open approval.
-    pub fn set_differing_headers(&mut self, headers: &[String]) {
+    pub(crate) fn set_differing_headers(&mut self, headers: &[String]) {
         self.set_outcome(TrafficOutcome::HeadersDiffer, None);
         self.names = header_names(headers);
     }
@@ -82,7 +82,7 @@ impl Traffic {
         Self(Arc::new(Shared { counts, unstored, logged, storing }))
     }
 
-    pub fn count(&self, CheckedRequest { backend, group, names }: CheckedRequest) {
+    pub(crate) fn count(&self, CheckedRequest { backend, group, names }: CheckedRequest) {
         METRICS.proxy_requests.with_label_values(&[group.outcome.as_str()]).inc();
         if let Some(rule) = group.rule
             && self.is_first_refusal(&backend, &group)
@@ -101,6 +101,16 @@ impl Traffic {
         }
         let count = Count::once(Timestamp::now(), names);
         self.0.unstored.lock().entry(backend).or_default().add(group, count);
+    }
+
+    /// The stored counts of a backend since a time, in no particular order.
+    pub(crate) async fn stored(
+        &self,
+        reader: &Principal,
+        backend: &Backend,
+        since: Timestamp,
+    ) -> Result<Vec<(Group, Count)>, StoreError> {
+        self.0.counts.request_groups(reader, &backend.namespace, backend.name.as_str(), since).await
     }
 
     fn is_first_refusal(&self, backend: &BackendKey, group: &Group) -> bool {

@@ -1,4 +1,4 @@
-//! Sends malformed requests forevery method to the services behind `AuthLayer`. There is no
+//! Sends malformed requests for every method to the services behind `AuthLayer`. There is no
 //! database, so a request that needs it has passed field validation.
 
 use std::{
@@ -14,43 +14,35 @@ use approval_engine::{
         jwt::Issuers,
         tokens::{self, Tokens},
     },
-    background::{stops::Stops, traffic::Traffic},
-    executor::Executor,
-    feed::{Feed, cursor::Cursor},
+    feed::cursor::Cursor,
 };
 use approval_fuzz::{CaseResult, check_displayable, few_mutations, mutate, run, texts};
 use approval_policy::file;
 use approval_runtime::{
+    admin::Readiness,
     connections::{ConnectionSlot, Connections},
     listener::Peer,
 };
 use approval_store::{Store, StoreConfig};
 use http_body_util::{BodyExt, Full};
+use jiff::SignedDuration;
 use proptest::{collection::vec, prelude::*, sample::Index};
 use prost::Message;
 use prost_types::{FileDescriptorSet, field_descriptor_proto::Type};
 use tokio::{runtime::Runtime, sync::watch};
-use tokio_util::sync::CancellationToken;
 use tonic::{
     Code, Status,
     body::Body,
     codegen::{Bytes, Service, http},
+    service::Routes,
 };
 use tonic_types::StatusExt;
 
-use super::ApprovalService;
 use crate::{
-    ext_authz::reports::ReportService,
-    proto::{
-        DESCRIPTORS, approval_service_server::ApprovalServiceServer,
-        v1alpha::report_service_server::ReportServiceServer,
-        workspace_service_server::WorkspaceServiceServer,
-    },
-    rpc::workspaces::WorkspaceService,
-    transport::{
-        auth_layer::{AuthLayer, AuthService},
-        limits::{CallLimits, Limits},
-    },
+    proto::DESCRIPTORS,
+    server::Settings,
+    transport::limits::Limits,
+    wiring::{self, Extensions},
 };
 
 mod canonical;
@@ -87,9 +79,7 @@ workspaces = ["*"]
 /// The services, with a caller who may do everything.
 struct Harness {
     runtime: Runtime,
-    approvals: AuthService<ApprovalServiceServer<Arc<ApprovalService>>>,
-    reports: AuthService<ReportServiceServer<ReportService>>,
-    workspaces: AuthService<WorkspaceServiceServer<WorkspaceService>>,
+    services: Routes,
     slot: ConnectionSlot,
 }
 
@@ -120,26 +110,20 @@ impl Harness {
             write_timeout,
             ping_interval: write_timeout,
         };
-        let auth = AuthLayer { access: access.clone(), call_limits: CallLimits::new(limits) };
-        let service = Arc::new(ApprovalService {
-            store: store.clone(),
-            executor: Executor::new(store.clone()),
-            feed: Feed::new(store.clone()),
+        let settings = Settings {
+            store,
             access,
-            write_timeout,
-            draining: CancellationToken::new(),
-            inbox: None,
-            stops: Stops::new(&store, write_timeout),
-            traffic: Traffic::new(store.traffic_counts()),
-        });
-        let reports = ReportServiceServer::new(ReportService { approvals: service.clone() });
-        let reports = auth.protect(reports);
-        let approvals = ApprovalServiceServer::new(service.clone());
-        let workspaces = WorkspaceServiceServer::new(WorkspaceService { approvals: service });
-        let approvals = auth.protect(approvals);
-        let workspaces = auth.protect(workspaces);
+            tls: None,
+            limits,
+            retention: SignedDuration::from_hours(24),
+            stop_max_staleness: write_timeout,
+            reflection: false,
+            readiness: Readiness::default(),
+            drain_grace: Duration::ZERO,
+        };
+        let services = runtime.block_on(wiring::start(settings, Extensions::default())).services();
         let slot = Connections::new(1).slot().unwrap();
-        Self { runtime, approvals, reports, workspaces, slot }
+        Self { runtime, services, slot }
     }
 
     /// Makes a call with an arbitrary body.
@@ -152,13 +136,7 @@ impl Harness {
         let peer = Peer { certificate: None, connection: self.slot.connection().clone() };
         request.extensions_mut().insert(peer);
         self.runtime.block_on(async {
-            let answer = if path.contains("WorkspaceService") {
-                self.workspaces.clone().call(request).await
-            } else if path.contains("ReportService") {
-                self.reports.clone().call(request).await
-            } else {
-                self.approvals.clone().call(request).await
-            };
+            let answer = self.services.clone().call(request).await;
             let (head, body) = answer.unwrap().into_parts();
             let trailers = body.collect().await.unwrap().trailers().cloned().unwrap_or_default();
             let status = Status::from_header_map(&head.headers);
