@@ -7,8 +7,6 @@
 //! It takes longer to write ten million approvals than to measure. `BENCH_DATABASE=dir` keeps
 //! the database for the next run, and for `tests/it/operations/performance/plans/mod.rs`.
 
-use std::path::PathBuf;
-
 use approval_client::proto::{ApprovalState, ListApprovalsRequest};
 use approval_store::postgres::Keep;
 use jiff::Timestamp;
@@ -64,7 +62,7 @@ async fn main() {
     }
     let closed =
         std::env::args().find_map(|argument| argument.parse().ok()).unwrap_or(CLOSED_APPROVALS);
-    let kept = std::env::var_os("BENCH_DATABASE").map(PathBuf::from);
+    let kept = bench::path_from_env("BENCH_DATABASE");
     let is_filled = kept.as_ref().is_some_and(|dir| dir.exists());
     let bench = match kept {
         Some(dir) => Bench::start_in(&dir, Keep::Data).await,

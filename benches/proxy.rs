@@ -11,16 +11,15 @@
 #![allow(clippy::unwrap_used)]
 
 use std::{
-    env,
     path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
 
-use approval_authority::proto::envoy::{
+use approval_client::proto::Struct;
+use approval_service::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
 };
-use approval_client::proto::Struct;
 use http::uri::PathAndQuery;
 use http_body_util::BodyExt;
 use nix::unistd::Pid;
@@ -92,8 +91,8 @@ const HEADERS: [(&str, &str); 14] = [
 async fn main() {
     let bench = Bench::start_build(&server_binary()).await;
     println!("{}", head());
-    if let Some(baseline) = env::var_os("BASELINE") {
-        return compare(&bench, &Bench::start_build(Path::new(&baseline)).await).await;
+    if let Some(baseline) = bench::path_from_env("BASELINE") {
+        return compare(&bench, &Bench::start_build(&baseline).await).await;
     }
     if is_selected("builtin") {
         beside_envoy(&bench).await;
@@ -133,11 +132,11 @@ async fn main() {
 }
 
 fn server_binary() -> PathBuf {
-    env::var_os("SERVER_BINARY").map_or_else(|| PathBuf::from(CURRENT_BINARY), PathBuf::from)
+    bench::path_from_env("SERVER_BINARY").unwrap_or_else(|| PathBuf::from(CURRENT_BINARY))
 }
 
 fn ctl_binary() -> PathBuf {
-    env::var_os("CTL_BINARY").map_or_else(|| bench::approvalctl(&server_binary()), PathBuf::from)
+    bench::path_from_env("CTL_BINARY").unwrap_or_else(|| bench::approvalctl(&server_binary()))
 }
 
 /// Measures this build and another one by turns, with 64 callers.
@@ -272,7 +271,7 @@ fn grpc_backend() -> u16 {
 /// An Envoy with the configuration of the example, with or without the filter. `cluster` has
 /// further lines for the backend's cluster.
 async fn envoy(bench: &Bench, backend: u16, filter: bool, cluster: &str) -> (Child, String) {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let root = Path::new(env!("CARGO_WORKSPACE_DIR"));
     let config = std::fs::read_to_string(root.join("examples/envoy/envoy.yaml")).expect("there");
     let port = {
         let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");

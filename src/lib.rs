@@ -1,21 +1,22 @@
-//! An authority for human approvals: each approval permits one destructive operation, once.
+//! The gRPC service, as a library. `main` is in `server/src/main.rs`.
 //!
-//! This crate is the service. Its API is not for external use: it exists for the binary, its tests
-//! and its benchmarks. It builds on [`approval_engine`], [`approval_store`] and
-//! [`approval_runtime`]. The rules are in [`approval_core`] and [`approval_policy`], and the names
-//! and messages in [`approval_api`]. Backends use the crate `approval-client`.
+//! This is an authority for human approvals: each approval permits one destructive operation, once.
+//! The crate builds on [`approval_engine`], [`approval_store`] and [`approval_runtime`]. The rules
+//! are in [`approval_core`] and [`approval_policy`], and the names and messages in
+//! [`approval_api`]. Together they are the gate.
+//!
+//! The inbox, notifications and the checks for proxies are crates in `extensions/`. They use this
+//! crate's public API, which exists only for them, the program and the tests. Backends use the
+//! crate `approval-client`.
 //!
 //! | module | content |
 //! |---|---|
-//! | [`commands`] | the operator's commands |
 //! | [`server`] | starts everything below, and shuts it down in order |
-//! | [`ext_authz`] | the checks that a proxy asks for |
-//! | [`inbox`] | the page on which people decide |
-//! | [`notify`] | notifications and webhooks |
-//! | [`rpc`] | the handlers of the gRPC API |
+//! | [`rpc`] | the handlers of the gRPC API, and [`ApprovalService`](rpc::ApprovalService) |
 //! | [`transport`] | authentication and limits. Knows nothing of approvals |
 //! | [`proto`] | the generated services, conversions and statuses |
-//! | [`config`] | the configuration file |
+//! | [`urls`] | the inbox's address, and the checks of configured URLs |
+//! | [`extension`] | what extensions can name of the engine and the store |
 //!
 //! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
 //!
@@ -29,16 +30,9 @@
 //! - Servers on one database do not talk to each other. A unique index on open approvals, row locks
 //!   and the log's lock keep them consistent.
 
-pub mod commands;
-pub mod config;
-pub mod ext_authz;
-#[cfg(test)]
-mod fuzz_tests;
-pub mod inbox;
-pub mod notify;
+pub mod extension;
 pub mod proto;
 pub mod rpc;
 pub mod server;
 pub mod transport;
 pub mod urls;
-pub mod wiring;

@@ -39,7 +39,7 @@ use tonic::{
 /// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
 const ACTIONS: &str = concat!(
     "unlisted_actions = \"allow\"\n",
-    include_str!("../../src/commands/sample_actions.toml")
+    include_str!("../../server/src/commands/sample_actions.toml")
 );
 
 /// The build under test.
@@ -397,4 +397,9 @@ impl Caller {
 pub fn percentile(values: &mut [Duration], percent: usize) -> Duration {
     values.sort_unstable();
     values[(values.len() * percent / 100).min(values.len() - 1)]
+}
+
+/// A relative path starts in the top directory, although cargo runs benchmarks in `server`.
+pub fn path_from_env(variable: &str) -> Option<PathBuf> {
+    std::env::var_os(variable).map(|path| Path::new(env!("CARGO_WORKSPACE_DIR")).join(path))
 }

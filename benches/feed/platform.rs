@@ -2,7 +2,6 @@
 //! Costs are the processor time of the server and PostgreSQL together.
 
 use std::{
-    env,
     path::Path,
     time::{Duration, Instant, SystemTime},
 };
@@ -56,8 +55,8 @@ pub async fn compare(streams: usize) {
             println!("  reconnecting after missed events / after none: {ratio:.2}");
         }
         drop(platform);
-        if let Some(baseline) = env::var_os("BASELINE") {
-            compare_builds(Path::new(&baseline), layout, streams).await;
+        if let Some(baseline) = crate::bench::path_from_env("BASELINE") {
+            compare_builds(&baseline, layout, streams).await;
         }
     }
 }

@@ -1,9 +1,9 @@
 //! The calls that are measured.
 
-use approval_authority::proto::envoy::{
+use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
+use approval_service::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
 };
-use approval_client::proto::{RequireApprovalRequest, RequireApprovalResponse};
 use http::uri::PathAndQuery;
 use prost_types::{Struct, Value, value::Kind};
 use tonic::{client::Grpc, transport::Channel};

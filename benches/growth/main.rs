@@ -4,7 +4,7 @@
 //! With `BASELINE=path/to/approval-authority`, it also compares this build with another one. Name
 //! rows to run only those: `cargo bench --features jemalloc --bench growth -- stop budget`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use futures_util::future::join_all;
 
@@ -80,7 +80,7 @@ const ROWS: [Row; 18] = [
 
 #[tokio::main]
 async fn main() {
-    let baseline = std::env::var_os("BASELINE").map(PathBuf::from);
+    let baseline = bench::path_from_env("BASELINE");
     println!(
         "| work; what grows | sizes | cost when small | large / small | target | two equal builds \
          | baseline: large / small | small, new / baseline | large, new / baseline |\n{}|",

@@ -56,14 +56,14 @@ cases = [{ when = "true", allow = true, budget = { name = "refunds", max_calls =
 
 #[tokio::main]
 async fn main() {
-    if let Some(baseline) = std::env::var_os("BASELINE") {
+    if let Some(baseline) = bench::path_from_env("BASELINE") {
         if is_selected("counts") {
-            counts::compare(Path::new(&baseline)).await;
+            counts::compare(&baseline).await;
         }
         if is_selected("remote") {
-            remote::compare(Path::new(&baseline)).await;
+            remote::compare(&baseline).await;
         }
-        return compare(Path::new(&baseline)).await;
+        return compare(&baseline).await;
     }
     if is_selected("sizing") {
         sizing::measure().await;

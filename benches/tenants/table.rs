@@ -1,9 +1,6 @@
 //! Prints the results as a Markdown table, with a column for each build.
 
-use std::{
-    env,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use crate::bench::{CURRENT_BINARY, is_selected};
 
@@ -38,7 +35,7 @@ pub struct Table {
 impl Table {
     /// Prints the header.
     pub fn start() -> Self {
-        let baseline = env::var_os("BASELINE").map(PathBuf::from);
+        let baseline = crate::bench::path_from_env("BASELINE");
         match baseline {
             Some(_) => println!("| work | baseline | this build |\n|---|---|---|"),
             None => println!("| work | this build |\n|---|---|"),

@@ -63,7 +63,7 @@ pub fn summary(view: &ApprovalView, policy: &Policy) -> proto::Approval {
 }
 
 /// A [`summary`] for a caller that needs the description, too.
-pub(crate) fn described(
+pub fn described(
     approval: &Approval,
     annotations: &Annotations,
     policy: &Policy,
@@ -206,7 +206,7 @@ fn run(run: &Run, shown_with: &Operation) -> proto::Run {
     }
 }
 
-pub(crate) fn repetition(runs: &EarlierRuns) -> proto::Repetition {
+pub fn repetition(runs: &EarlierRuns) -> proto::Repetition {
     proto::Repetition {
         last_run_time: runs.last_time.map(timestamp),
         restore_time: runs.restore_time.map(timestamp),

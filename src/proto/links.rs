@@ -4,14 +4,14 @@ use approval_api::{names::Namespace, proto::Approval};
 use uuid::Uuid;
 
 /// The name of the field for the namespace.
-pub(crate) const NAMESPACE: &str = "namespace";
+pub const NAMESPACE: &str = "namespace";
 
 /// The query fields that select one requester's requests.
-pub(crate) const REQUESTER: &str = "requester";
-pub(crate) const ON_BEHALF_OF: &str = "on_behalf_of";
+pub const REQUESTER: &str = "requester";
+pub const ON_BEHALF_OF: &str = "on_behalf_of";
 
 /// A link within the page: a path, the namespace unless it is the default, and other fields.
-pub(crate) fn link(path: &str, namespace: &Namespace, fields: &[(&str, &str)]) -> String {
+pub fn link(path: &str, namespace: &Namespace, fields: &[(&str, &str)]) -> String {
     let mut query = form_urlencoded::Serializer::new(String::new());
     if *namespace != Namespace::default_namespace() {
         query.append_pair(NAMESPACE, namespace.as_str());
@@ -24,7 +24,7 @@ pub(crate) fn link(path: &str, namespace: &Namespace, fields: &[(&str, &str)]) -
 }
 
 /// The page about some approvals: one, or several to decide together.
-pub(crate) fn page_of(namespace: &Namespace, ids: &[Uuid]) -> String {
+pub fn page_of(namespace: &Namespace, ids: &[Uuid]) -> String {
     match ids {
         [id] => link(&format!("/approvals/{id}"), namespace, &[]),
         ids => {
@@ -37,7 +37,7 @@ pub(crate) fn page_of(namespace: &Namespace, ids: &[Uuid]) -> String {
 }
 
 /// The page with the pending requests that share an approval's action and requester.
-pub(crate) fn group_page(approval: &Approval, namespace: &Namespace) -> String {
+pub fn group_page(approval: &Approval, namespace: &Namespace) -> String {
     let Approval { action, requested_by, on_behalf_of, .. } = approval;
     let fields = [("action", &**action), (REQUESTER, requested_by), (ON_BEHALF_OF, on_behalf_of)];
     link("/", namespace, &fields)

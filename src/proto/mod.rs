@@ -19,12 +19,14 @@ use prost_types::{
     DescriptorProto, FileDescriptorSet, OneofDescriptorProto, field_descriptor_proto,
 };
 use serde_json::Value;
-pub use services::*;
+
+// Private, so that an extension cannot call a gRPC handler with the caller of another call.
+pub(crate) use self::services::*;
 
 pub mod convert;
 pub mod fields;
 pub mod grpc_status;
-pub(crate) mod links;
+pub mod links;
 pub mod page_token;
 pub mod policy;
 

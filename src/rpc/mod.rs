@@ -27,7 +27,7 @@ mod status;
 pub mod stop;
 pub mod wait;
 pub mod watch;
-pub mod workspaces;
+pub(crate) mod workspaces;
 
 /// The service. Each call keeps a clone while its work continues.
 ///
@@ -38,7 +38,7 @@ pub mod workspaces;
 /// extensions.
 ///
 /// ```
-/// fn extend(service: &approval_authority::rpc::ApprovalService) {
+/// fn extend(service: &approval_service::rpc::ApprovalService) {
 ///     let _ = service.stops();
 /// }
 /// ```
@@ -46,7 +46,7 @@ pub mod workspaces;
 /// The executor and the store are out of reach:
 ///
 /// ```compile_fail,E0616
-/// fn extend(service: &approval_authority::rpc::ApprovalService) {
+/// fn extend(service: &approval_service::rpc::ApprovalService) {
 ///     let _ = &service.executor;
 /// }
 /// ```

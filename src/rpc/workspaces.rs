@@ -25,8 +25,8 @@ use crate::{
 };
 
 #[derive(Clone)]
-pub struct WorkspaceService {
-    pub approvals: Arc<ApprovalService>,
+pub(crate) struct WorkspaceService {
+    pub(crate) approvals: Arc<ApprovalService>,
 }
 
 type Handler<Req, Resp> = deadline::Handler<WorkspaceService, Req, Resp>;

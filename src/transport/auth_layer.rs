@@ -49,9 +49,9 @@ pub struct AuthLayer {
 
 #[derive(Clone, Debug)]
 pub struct AuthenticatedCall {
-    pub(crate) caller: Caller,
+    pub caller: Caller,
     /// The call's slot within the limits.
-    pub(crate) slot: Arc<CallSlot>,
+    pub slot: Arc<CallSlot>,
 }
 
 impl AuthLayer {
@@ -261,9 +261,7 @@ impl<S: NamedService> NamedService for AuthService<S> {
 }
 
 /// The authenticated call of a request. Fails if the request did not pass [`AuthLayer`].
-pub(crate) fn authenticated<T: Namespaced>(
-    request: &mut Request<T>,
-) -> Result<AuthenticatedCall, Error> {
+pub fn authenticated<T: Namespaced>(request: &mut Request<T>) -> Result<AuthenticatedCall, Error> {
     let authenticated =
         request.extensions_mut().remove::<AuthenticatedCall>().ok_or(Error::Unauthenticated)?;
     if let Some(namespace) = request.get_ref().namespace() {
@@ -274,7 +272,7 @@ pub(crate) fn authenticated<T: Namespaced>(
 
 /// Refuses a call whose metadata and message name different namespaces. Proxies route calls by the
 /// metadata, so such a call may be in the wrong cell.
-pub(crate) fn check_namespace(metadata: &MetadataMap, namespace: &str) -> Result<(), Error> {
+pub fn check_namespace(metadata: &MetadataMap, namespace: &str) -> Result<(), Error> {
     for routed in metadata.get_all(NAMESPACE_KEY) {
         if routed.as_bytes() != namespace.as_bytes() {
             let routed = routed.to_str().ok().and_then(|name| Namespace::parse(name).ok());

@@ -19,7 +19,7 @@ use tonic::{
 use super::limits::{CallSlot, ReservedMemory};
 
 /// The largest request, in bytes. A context takes 64 KiB in canonical form, and more as protobuf.
-pub(crate) const MAX_REQUEST_BYTES: usize = 512 * 1024;
+pub const MAX_REQUEST_BYTES: usize = 512 * 1024;
 
 /// The length of a gRPC message prefix.
 pub(super) const PREFIX_BYTES: usize = 5;

@@ -52,12 +52,11 @@ pub(crate) enum OnTimeout {
 
 /// The work of a unary call. Define each as a constant: inside an `async_trait` method, rustc 1.95
 /// is much slower to prove that a future is `Send`, and this crate took a sixth longer to compile.
-pub(crate) type Handler<S, Req, Resp> =
-    fn(S, Caller, Req) -> BoxFuture<'static, Result<Resp, Error>>;
+pub type Handler<S, Req, Resp> = fn(S, Caller, Req) -> BoxFuture<'static, Result<Resp, Error>>;
 
 /// Runs a call within the client's deadline, and cancels it on a timeout. It reserves memory for a
 /// context.
-pub(crate) async fn run_unary<S: Clone, Req, Resp>(
+pub async fn run_unary<S: Clone, Req, Resp>(
     service: &S,
     request: Request<Req>,
     work: Handler<S, Req, Resp>,

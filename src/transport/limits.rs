@@ -228,7 +228,7 @@ impl CallSlot {
     }
 
     /// Marks the response as complete. From now on, the client must read it in time.
-    pub(crate) fn complete(&self) {
+    pub fn complete(&self) {
         self.unread.get_or_init(|| self.call_limits.unread.add(&self.connection));
     }
 

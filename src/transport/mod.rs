@@ -23,18 +23,18 @@
 //! [`connections`]: approval_runtime::connections
 //! [`listener`]: approval_runtime::listener
 
-pub(crate) mod auth_layer;
-pub(crate) mod bodies;
+pub mod auth_layer;
+pub mod bodies;
 pub(crate) mod connect;
-pub(crate) mod deadline;
+pub mod deadline;
 pub(crate) mod grpc_server;
 pub(crate) mod health;
 pub mod http_routes;
 pub mod limits;
 mod memory;
-pub(crate) mod metrics;
+pub mod metrics;
 mod quota;
-pub(crate) mod timeout_header;
+pub mod timeout_header;
 pub(crate) mod unauthenticated;
 mod wait_quota;
 mod write_timeout;

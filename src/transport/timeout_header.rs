@@ -11,7 +11,7 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(5);
 /// The client's deadline from the `grpc-timeout` header: at most eight digits and a unit
 /// ("PROTOCOL-HTTP2" of the gRPC specification). An invalid header counts as none, since the
 /// transport refuses it.
-pub(crate) fn of(metadata: &MetadataMap) -> Option<Duration> {
+pub fn of(metadata: &MetadataMap) -> Option<Duration> {
     in_headers(metadata.as_ref())
 }
 

@@ -2,16 +2,16 @@
 
 use std::net::SocketAddr;
 
-use approval_authority::proto::{
-    envoy::authorization_client::AuthorizationClient,
-    v1alpha::{
-        report_service_client::ReportServiceClient, tool_call_service_client::ToolCallServiceClient,
-    },
-};
 use approval_client::proto::{
     self, ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     approval_service_client::ApprovalServiceClient,
     workspace_service_client::WorkspaceServiceClient,
+};
+use approval_service::proto::{
+    envoy::authorization_client::AuthorizationClient,
+    v1alpha::{
+        report_service_client::ReportServiceClient, tool_call_service_client::ToolCallServiceClient,
+    },
 };
 use tonic::{
     Code, Request, Status,

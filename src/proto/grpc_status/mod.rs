@@ -32,7 +32,7 @@ pub fn to_status(error: Error) -> Status {
 
 /// The error message for clients. An internal error is logged, and clients get only the trace id,
 /// or a new id if there is no trace.
-pub(crate) fn message(error: &Error) -> String {
+pub fn message(error: &Error) -> String {
     let Error::Internal(cause) = error else { return error.to_string() };
     let trace_id = traces::id().unwrap_or_else(|| Uuid::new_v4().to_string());
     tracing::error!(%trace_id, %cause, "internal error");

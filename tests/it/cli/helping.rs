@@ -57,7 +57,7 @@ async fn every_command_has_an_example_in_its_help() {
 
 #[tokio::test]
 async fn docs_mention_every_command() {
-    let pages = texts(&Path::new(env!("CARGO_MANIFEST_DIR")).join("docs"));
+    let pages = texts(&Path::new(env!("CARGO_WORKSPACE_DIR")).join("docs"));
     for (program, start) in PROGRAMS {
         for command in commands(&run(start(&["--help"])).await.out) {
             let is_named = |before: &str| pages.contains(&format!("{before}{command}"));

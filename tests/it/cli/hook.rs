@@ -22,7 +22,7 @@ use crate::{
 pub(super) const HELD_MESSAGE: &str = "Waiting for approval: ";
 
 pub(crate) const TEAM_RULES: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/cli/team-rules.toml");
+    concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/cli/team-rules.toml");
 
 /// The actions as `docs/guides/coding-agents.md` defines them.
 pub(super) fn actions() -> String {
@@ -303,7 +303,7 @@ async fn without_a_valid_answer_the_command_is_blocked() {
         (&["--all", "--rules", TEAM_RULES], &list, 2, "cannot be used with"),
         (&["--rules", "tests/it/cli/team-rules.toml"], &list, 2, "must be absolute"),
         (&["--rules", "/dev/null"], &list, 2, "not a regular file"),
-        (&["--rules", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")], &list, 2, "unknown key"),
+        (&["--rules", concat!(env!("CARGO_WORKSPACE_DIR"), "Cargo.toml")], &list, 2, "unknown key"),
         (&["--rules", "/nowhere"], &list, 2, "cannot use --rules /nowhere"),
         (&["--wait", "25h"], &delete, 2, "24h"),
         (&["--what"], &delete, 2, "--what"),
@@ -370,7 +370,9 @@ async fn hook_test_explains_a_command_offline() {
         (&["--rules", "tests/it/cli/team-rules.toml", "make deploy"], 3),
         (&["echo 'a"], 3),
     ] {
-        let ran = run(bare(&[&["hook", "test"], arguments].concat())).await;
+        let mut command = bare(&[&["hook", "test"], arguments].concat());
+        command.current_dir(env!("CARGO_WORKSPACE_DIR"));
+        let ran = run(command).await;
         assert_eq!((ran.code, ran.err.as_str()), (Some(code), ""), "{arguments:?}");
         printed += &format!("{arguments:?}\n{}\n", ran.out);
     }

@@ -42,7 +42,7 @@ fn driver() -> Option<&'static Path> {
 fn start_driver(chromium: String) -> PathBuf {
     let log = Path::new(env!("CARGO_TARGET_TMPDIR")).join("browser.log");
     let mut command = Command::new("node");
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/inbox/browser/driver.mjs"));
+    command.arg(Path::new(env!("CARGO_WORKSPACE_DIR")).join("tests/it/inbox/browser/driver.mjs"));
     command.args([tool("node-tests"), chromium]).stdin(Stdio::piped()).stdout(Stdio::piped());
     command.stderr(File::create(&log).unwrap()).process_group(0);
     let mut child = command.spawn().expect("started");

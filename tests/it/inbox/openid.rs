@@ -35,7 +35,7 @@ async fn an_approver_gets_their_groups_and_logs_in_once_more_to_decide() {
         let settings =
             json!({ "issuer": issuer, "client": client, "claimsParameter": claims_parameter });
         let mut node = Command::new("node");
-        node.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/inbox/browser/provider.mjs"));
+        node.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/inbox/browser/provider.mjs"));
         node.args([tool("node-tests"), settings.to_string()]);
         let _node = listening(node.stdout(Stdio::null()).stderr(Stdio::null()), provider).await;
         let database = Database::new().await;

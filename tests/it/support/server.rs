@@ -8,24 +8,22 @@ use std::{
     time::Duration,
 };
 
-use approval_authority::{
-    inbox::{
-        self,
-        auth::login::{LoginMethod, OneTimeLink},
-    },
-    notify::{Delays, EndpointGroup, config::NotifyConfig},
-    server::{Drained, Settings},
-    transport::limits::Limits,
-    urls::PublicUrl,
-    wiring::{self, Extensions},
-};
+use approval_authority::wiring::{self, Extensions};
 use approval_engine::auth::{
     Access,
     jwt::Issuers,
     tokens::{self, Tokens},
 };
+use approval_inbox as inbox;
+use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
+use approval_notify::{Delays, EndpointGroup, config::NotifyConfig};
 use approval_policy::file;
 use approval_runtime::admin::Readiness;
+use approval_service::{
+    server::{Drained, Settings},
+    transport::limits::Limits,
+    urls::PublicUrl,
+};
 use jiff::SignedDuration;
 use tempfile::TempDir;
 use tokio::{
@@ -61,7 +59,7 @@ pub const LIMITS: Limits = Limits {
 /// The start of a policy: it gates the four sample actions of `dev`, and allows all others.
 pub const ACTIONS: &str = concat!(
     "unlisted_actions = \"allow\"\n",
-    include_str!("../../../src/commands/sample_actions.toml")
+    include_str!("../../../server/src/commands/sample_actions.toml")
 );
 
 /// The policy that the tests run under.

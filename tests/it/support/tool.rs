@@ -14,7 +14,7 @@ pub fn tool(name: &str) -> String {
         std::env::var_os("ONLY_POSTGRES").is_none(),
         "mark this test with #[ignore = \"needs {name}\"], so that only `make test-all` runs it"
     );
-    let mut script = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/tool"));
+    let mut script = Command::new(Path::new(env!("CARGO_WORKSPACE_DIR")).join("scripts/tool"));
     let found = script.arg(name).env("NO_SUDO", "1").output().unwrap();
     let errors = String::from_utf8_lossy(&found.stderr);
     assert!(found.status.success(), "`scripts/tool {name}` failed: {errors}");

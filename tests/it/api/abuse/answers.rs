@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
+use approval_service::transport::limits::Limits;
 use tonic::{Code, transport::Endpoint};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 

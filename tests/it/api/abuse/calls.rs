@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{ListApprovalsRequest, Outcome, RequireApprovalRequest};
+use approval_service::transport::limits::Limits;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 use tonic_types::StatusExt;

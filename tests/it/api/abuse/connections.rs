@@ -2,8 +2,8 @@
 
 use std::{net::SocketAddr, process::Stdio, time::Duration};
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest};
+use approval_service::transport::limits::Limits;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,

@@ -62,7 +62,7 @@ async fn drain_finishes_despite_an_unfinished_handshake() {
 /// They don't delay the drain, so it completes.
 #[tokio::test]
 async fn drain_does_not_wait_for_connections_without_a_preface() {
-    use approval_authority::server::Drained;
+    use approval_service::server::Drained;
     let (_database, server) = TestServer::new().await;
     let _silent = TcpStream::connect(server.address).await.expect("accepted");
     super::assert_others_are_served(server.address).await;

@@ -1,7 +1,7 @@
 //! Streams never use up the room of other calls.
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{WatchApprovalsRequest, WatchApprovalsResponse};
+use approval_service::transport::limits::Limits;
 use tonic::{Status, Streaming};
 
 use super::calls::server;

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
     ApprovalState, Decision, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     RevokeApprovalRequest, WatchApprovalsRequest, WatchApprovalsResponse, WatchStart,
     watch_approvals_response::Message,
 };
+use approval_service::transport::limits::Limits;
 use serde_json::json;
 use tokio::task::JoinHandle;
 use tonic::{Code, Status, Streaming};

@@ -363,7 +363,7 @@ async fn nothing_secret_is_printed_in_a_whole_run() {
     for heard in [
         "TRACE",
         "h2::",
-        "approval_authority::transport::auth_layer",
+        "approval_service::transport::auth_layer",
         "refused a JWT",
         "is malformed",
         "password authentication failed",

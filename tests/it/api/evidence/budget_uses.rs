@@ -20,7 +20,7 @@ async fn receipt(site: &Site, id: &str, file: &str) -> String {
     let checked = site.verify(&[file, "--key", &site.key]).await;
     assert!(checked.status.success(), "{checked:?}");
     let mut python = tokio::process::Command::new("python3");
-    python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py"));
+    python.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "examples/check_receipt.py"));
     let example = python.arg(site.file(file)).arg(&site.key).output().await.expect("python3");
     assert!(String::from_utf8_lossy(&example.stdout).contains("amount: '20'"), "{example:?}");
     String::from_utf8(checked.stdout).expect("text")

@@ -51,7 +51,7 @@ async fn anybody_can_verify_an_approvals_history_from_its_receipt() {
         assert!(text.contains(words), "{words}: {text}");
     }
 
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py");
+    let script = concat!(env!("CARGO_WORKSPACE_DIR"), "examples/check_receipt.py");
     let python = async || {
         let mut python = Command::new("python3");
         python.arg(script).arg(site.file("r.json")).arg(&site.key);
@@ -122,7 +122,7 @@ async fn receipt_names_the_stop_and_the_exceeded_budget() {
 #[tokio::test]
 #[ignore = "needs Python"]
 async fn the_example_in_python_passes_the_vectors() {
-    let root = env!("CARGO_MANIFEST_DIR");
+    let root = env!("CARGO_WORKSPACE_DIR");
     let vectors = std::fs::read(format!("{root}/examples/receipts.json")).expect("a file");
     let vectors: serde_json::Value = serde_json::from_slice(&vectors).expect("JSON");
     let dir = tempfile::tempdir().expect("a directory");

@@ -7,9 +7,6 @@ use std::{
 };
 
 use approval_api::proto::v1alpha;
-use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
-};
 use approval_client::proto::{
     self, DeleteWorkspaceRequest, GetPolicyRequest, LiftDenialRequest, ListApprovalsRequest,
     ListStopsRequest, ListWorkspacesRequest, PrepareApprovalRequest, ReportResultRequest,
@@ -17,6 +14,9 @@ use approval_client::proto::{
     WatchApprovalsRequest, WatchStart, WithdrawApprovalRequest, watch_approvals_response::Message,
 };
 use approval_engine::auth::tokens;
+use approval_service::proto::envoy::{
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
+};
 use futures_util::future::join_all;
 use tonic::Status;
 

@@ -1,12 +1,12 @@
 //! Which roles may make which calls.
 
-use approval_authority::proto::DESCRIPTORS;
 use approval_client::proto::{self, Decision, GetPolicyRequest, ListApprovalsRequest};
 use approval_engine::auth::{
     permissions::{GrantedFor, Rpc},
     tokens,
 };
 use approval_policy::Role;
+use approval_service::proto::DESCRIPTORS;
 use prost::Message;
 use tonic::{Code, transport::Endpoint};
 use tonic_prost::ProstCodec;

@@ -2,8 +2,8 @@
 
 use std::process::Output;
 
-use approval_authority::proto::DESCRIPTORS;
 use approval_client::proto::ApprovalState;
+use approval_service::proto::DESCRIPTORS;
 use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -154,7 +154,7 @@ async fn official_connect_clients_work() {
     let descriptors = dir.path().join("approvals.bin");
     std::fs::write(&descriptors, DESCRIPTORS).unwrap();
     let url = format!("http://{}", server.address);
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/api/plain_http");
+    let dir = concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/api/plain_http");
     let read = |output: Output| serde_json::from_slice::<Value>(&output.stdout).expect("JSON");
 
     let details = "google.rpc.ErrorInfo google.rpc.BadRequest";

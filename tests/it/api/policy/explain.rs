@@ -6,7 +6,7 @@ use crate::{program::approvalctl, snapshot::assert_snapshot};
 
 /// Explains a request under the policy of the example.
 async fn explain(arguments: &[&str]) -> (Option<i32>, String) {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     explain_under(&std::fs::read_to_string(example).expect("the example"), arguments).await
 }
 
@@ -113,7 +113,7 @@ context = { amount = "body:/amount" }
 #[tokio::test]
 async fn policy_check_compares_the_policy_with_the_configuration() {
     let dir = tempfile::tempdir().expect("a directory");
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     let plain = std::fs::read_to_string(example).expect("the example");
     let hiding = plain.replace(
         "[[backends.api.tools]]",
@@ -149,7 +149,7 @@ async fn policy_check_compares_the_policy_with_the_configuration() {
 
 #[tokio::test]
 async fn policy_check_prints_the_routes_and_tools() {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     let output = approvalctl().args(["policy", "check"]).arg(example).output().await;
     let text = String::from_utf8(output.expect("the program").stdout).expect("text");
     let table = text.find("\nREQUEST ").expect("a table");
@@ -158,7 +158,7 @@ async fn policy_check_prints_the_routes_and_tools() {
 
 #[tokio::test]
 async fn policy_given_as_the_configuration_is_recognised() {
-    let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/policy.toml");
+    let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/policy.toml");
     for command in [&["policy", "explain", "GET", "/"][..], &["policy", "check"]] {
         let output = approvalctl().args(command).arg("--config").arg(&example).output().await;
         let output = output.expect("the program");

@@ -75,14 +75,14 @@ async fn run(language: &str) {
             "certificate": own.cert,
             "key": own.key,
         },
-        "cases": Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/conformance"),
+        "cases": Path::new(env!("CARGO_WORKSPACE_DIR")).join("clients/conformance"),
     });
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("run.json");
     std::fs::write(&file, servers_json.to_string()).unwrap();
 
     let mut suite = Command::new(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(language).join("test"),
+        Path::new(env!("CARGO_WORKSPACE_DIR")).join("clients").join(language).join("test"),
     );
     suite.env("CONFORMANCE", file).stdin(Stdio::null()).kill_on_drop(true);
     let done = suite.output().await.expect("started");

@@ -7,8 +7,8 @@ use std::{
 };
 
 use approval_api::digest::Context;
-use approval_authority::proto::DESCRIPTORS;
 use approval_client::proto::{RequireApprovalRequest, WatchApprovalsRequest, context::context};
+use approval_service::proto::DESCRIPTORS;
 use prost::{Message, Name};
 use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
 use serde::{Deserialize, de::DeserializeOwned};

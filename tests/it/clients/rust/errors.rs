@@ -61,7 +61,7 @@ async fn invalid_operations_are_held_without_a_call() {
 #[tokio::test]
 async fn an_overloaded_authority_holds_operations() {
     let database = Database::new().await;
-    let limits = approval_authority::transport::limits::Limits { calls: 0, ..LIMITS };
+    let limits = approval_service::transport::limits::Limits { calls: 0, ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let error = error_of(server.address, "backend", operation("w1")).await;
     assert!(matches!(error, Error::Unavailable(_)), "{error:?}");
@@ -71,7 +71,7 @@ async fn an_overloaded_authority_holds_operations() {
 #[tokio::test]
 async fn gate_pauses_when_the_server_ignores_its_wait() {
     let database = Database::new().await;
-    let limits = approval_authority::transport::limits::Limits { calls_per_principal: 1, ..LIMITS };
+    let limits = approval_service::transport::limits::Limits { calls_per_principal: 1, ..LIMITS };
     let server = ServerBuilder::new(&database.url).limits(limits).start().await;
     let wait = Duration::from_secs(5);
     let gate = gate_of("backend", &[server.address], |builder| builder.wait(wait)).await;

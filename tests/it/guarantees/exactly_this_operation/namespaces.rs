@@ -1,10 +1,10 @@
 //! The namespace in the metadata of a call.
 
-use approval_authority::proto::{
+use approval_client::proto::NAMESPACE_KEY;
+use approval_service::proto::{
     DESCRIPTORS,
     envoy::{self, AttributeContext, CheckRequest, HttpRequest},
 };
-use approval_client::proto::NAMESPACE_KEY;
 use prost_reflect::{DescriptorPool, DynamicMessage, MessageDescriptor, MethodDescriptor, Value};
 use tonic::{
     Code, Request, Status,

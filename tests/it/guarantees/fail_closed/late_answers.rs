@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use approval_api::names::Namespace;
-use approval_authority::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
 use approval_client::proto::RequireApprovalResponse;
 use approval_engine::background::stops::Stops;
+use approval_service::proto::envoy::{self, AttributeContext, CheckRequest, HttpRequest};
 use futures_util::future::join_all;
 use nix::sys::signal::Signal;
 use tokio::task::JoinHandle;

@@ -3,9 +3,6 @@
 use std::time::Duration;
 
 use approval_api::names::{Namespace, Text, WorkspaceId};
-use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
-};
 use approval_client::proto::{
     self, ApprovalState, EventType, ListStopsRequest, Outcome, RequireApprovalRequest,
     ResumeRequest, StopRequest, WatchStart, event::Subject, watch_approvals_response::Message,
@@ -18,6 +15,9 @@ use approval_core::{
     error::Error,
 };
 use approval_engine::executor::Executor;
+use approval_service::proto::envoy::{
+    self, AttributeContext, CheckRequest, HttpRequest, check_response::HttpResponse,
+};
 use approval_store::postgres::{Cluster, Keep};
 use tonic::{Code, Status};
 use uuid::Uuid;

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::transport::limits::Limits;
 use approval_client::proto::{
     ApprovalState, EventType, RequireApprovalRequest, WatchApprovalsRequest, WatchStart,
     watch_approvals_response::Message,
 };
+use approval_service::transport::limits::Limits;
 use futures_util::future::try_join_all;
 use tonic::Code;
 

@@ -3,12 +3,12 @@
 use std::{pin::pin, time::Duration};
 
 use approval_api::names::Namespace;
-use approval_authority::rpc::wait::WaitingCall;
 use approval_core::approval::{
     Decision,
     gate::{GateOutcome, Require},
 };
 use approval_engine::feed::{Feed, Topic};
+use approval_service::rpc::wait::WaitingCall;
 use approval_store::{Store, StoreConfig};
 use futures_util::poll;
 use tokio::time::{Instant, timeout};

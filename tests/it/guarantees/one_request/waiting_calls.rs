@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use approval_authority::server::Drained;
 use approval_client::proto::{
     ApprovalState, Outcome, RequireApprovalRequest, RequireApprovalResponse,
     WithdrawApprovalRequest,
 };
+use approval_service::server::Drained;
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tonic::{Code, Request, Status};

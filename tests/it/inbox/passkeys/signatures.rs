@@ -112,7 +112,7 @@ async fn receipt_proves_a_quorum_without_trusting_the_server() {
         fs::write(file("checked.json"), receipt).unwrap();
         let mut python = Command::new("python3");
         let mut ctl = approvalctl();
-        python.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/examples/check_receipt.py"));
+        python.arg(concat!(env!("CARGO_WORKSPACE_DIR"), "examples/check_receipt.py"));
         python.arg(file("checked.json")).arg(&key);
         ctl.arg("verify").arg(file("checked.json")).arg("--key").arg(&key);
         for mut verifier in [python, ctl] {

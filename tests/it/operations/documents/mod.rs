@@ -13,7 +13,7 @@ mod production;
 mod tutorials;
 
 pub fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    Path::new(env!("CARGO_WORKSPACE_DIR"))
 }
 
 pub fn read(path: &str) -> String {
@@ -82,8 +82,8 @@ pub fn texts(dir: &Path) -> String {
 /// Tests move, too, and the comments, pages and scripts that name their files do not notice.
 #[test]
 fn every_referenced_test_file_exists() {
-    let texts = ["benches", "crates", "docs", "scripts", "src"].map(|dir| texts(&root().join(dir)));
-    let texts = texts.concat();
+    let dirs = ["benches", "crates", "docs", "extensions", "scripts", "server", "src"];
+    let texts = dirs.map(|dir| texts(&root().join(dir))).concat();
     let named: Vec<&str> = texts.split("tests/it/").skip(1).collect();
     assert!(named.len() >= 5, "{named:?}");
     for rest in named {

@@ -26,7 +26,7 @@ struct MailServer {
 
 impl MailServer {
     async fn new(dir: &std::path::Path, authority: &Authority) -> Self {
-        let repository = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
+        let repository = PathBuf::from(env!("CARGO_WORKSPACE_DIR"));
         authority.certify(&["localhost"]).write(dir);
         let mut command = Command::new(tool("python-tests"));
         command.arg(repository.join("tests/it/operations/notify/mail_server.py"));

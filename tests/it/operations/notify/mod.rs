@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use approval_authority::notify::Delays;
+use approval_notify::Delays;
 use tempfile::TempDir;
 
 use crate::server::{Process, ServerBuilder, TestServer};

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use approval_authority::notify::Delays;
 use approval_client::proto::{StopRequest, WithdrawApprovalRequest};
+use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
 use futures_util::future::join_all;
 use serde_json::json;

@@ -23,7 +23,7 @@ async fn a_strict_postfix_delivers_the_mail() {
     let dir = tempfile::tempdir().expect("a directory");
     let address = address();
     let mut postfix =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/operations/notify/postfix.sh"));
+        Command::new(concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/notify/postfix.sh"));
     postfix.arg(package).arg(dir.path()).arg(address.to_string());
     let _postfix = listening(postfix.stdin(Stdio::piped()), address).await;
     let people = "from = 'approvals@example.com'\nto = ['gone@example.com', 'alice@example.com']";

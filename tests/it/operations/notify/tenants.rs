@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use approval_api::names::{Namespace, Principal, Text};
-use approval_authority::notify::Delays;
 use approval_client::proto::{RequireApprovalRequest, StopRequest, WithdrawApprovalRequest};
+use approval_notify::Delays;
 use axum::http::{StatusCode, header::RETRY_AFTER};
 
 use super::{Endpoint, Receiver, SHORT_DELAYS, programs::until_followed};

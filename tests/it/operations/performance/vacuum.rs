@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use approval_authority::server::Drained;
+use approval_service::server::Drained;
 use approval_store::postgres::{Cluster, Keep};
 use futures_util::future::join_all;
 use tokio::time::timeout;

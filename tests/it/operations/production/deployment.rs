@@ -129,7 +129,7 @@ async fn the_service_manager_is_notified_of_start_and_stop() {
 
 /// A copy of `deploy/compose`.
 fn compose_dir() -> TempDir {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/compose/.");
+    let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("deploy/compose/.");
     let copy = tempfile::tempdir().expect("a directory");
     let copied = std::process::Command::new("cp").arg("-r").arg(dir).arg(copy.path()).status();
     assert!(copied.expect("cp").success());

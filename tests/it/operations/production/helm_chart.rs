@@ -18,7 +18,7 @@ use crate::{
 
 /// The objects that `helm template` renders.
 async fn rendered(helm: &str, values: &Value) -> Vec<Value> {
-    let chart = Path::new(env!("CARGO_MANIFEST_DIR")).join("deploy/helm");
+    let chart = Path::new(env!("CARGO_WORKSPACE_DIR")).join("deploy/helm");
     let mut command = Command::new(helm);
     command.args(["template", "approvals", "--values", "-"]).arg(chart);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("Helm");

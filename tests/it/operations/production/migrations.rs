@@ -35,7 +35,7 @@ async fn shape(database: &Database) -> String {
 
 /// The reversals, newest first.
 fn reversals() -> Vec<(u32, String)> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations/revert");
+    let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("migrations/revert");
     let mut files: Vec<(u32, String)> = fs::read_dir(dir)
         .expect("a directory")
         .map(|entry| {

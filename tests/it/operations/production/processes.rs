@@ -2,12 +2,12 @@
 
 use std::{process::Stdio, time::Duration};
 
-use approval_authority::server::Drained;
 use approval_client::proto::{
     WatchApprovalsRequest, WatchStart, watch_approvals_response::Message,
 };
 use approval_engine::auth::tokens::Tokens;
 use approval_runtime::token::TokenHash;
+use approval_service::server::Drained;
 use approval_store::postgres::Cluster;
 use nix::{
     sys::signal::{Signal, kill},

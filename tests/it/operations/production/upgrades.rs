@@ -28,7 +28,7 @@ INSERT INTO approval_authority.schema_compatibility (migration, oldest_server) V
 
 /// `migrate`, as that release would.
 async fn expand(owner_url: &str) {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("migrations");
+    let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("migrations");
     let mut migrations = refinery::load_sql_migrations(dir).expect("ours");
     migrations.push(Migration::unapplied("V99__tickets", EXPAND).expect("a migration"));
     let mut runner = Runner::new(&migrations);

@@ -81,7 +81,7 @@ fn values(text: &str, key: &str) -> Vec<String> {
 
 async fn promtool(arguments: &[&str], input: &str) -> String {
     let mut command = Command::new(tool("promtool"));
-    command.args(arguments).current_dir(env!("CARGO_MANIFEST_DIR"));
+    command.args(arguments).current_dir(env!("CARGO_WORKSPACE_DIR"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().expect("promtool");
     let mut stdin = child.stdin.take().expect("piped");

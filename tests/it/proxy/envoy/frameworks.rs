@@ -28,7 +28,7 @@ const FORM: (&str, &str) = ("content-type", "application/x-www-form-urlencoded")
 async fn backend(program: &str, arguments: &[&str]) -> (Child, SocketAddr) {
     let port = free_port();
     let arguments = arguments.iter().map(|argument| argument.replace("PORT", &port.to_string()));
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/proxy/envoy/backends");
+    let dir = Path::new(env!("CARGO_WORKSPACE_DIR")).join("tests/it/proxy/envoy/backends");
     let mut command = Command::new(program);
     command.args(arguments).current_dir(dir).kill_on_drop(true);
     let child = command.spawn().expect("a backend");

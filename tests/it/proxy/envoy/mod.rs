@@ -253,7 +253,7 @@ impl Envoy {
 
     /// With parts of the configuration replaced.
     pub async fn with(authority: SocketAddr, backend: SocketAddr, edits: &[(&str, &str)]) -> Self {
-        let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/envoy/envoy.yaml");
+        let example = Path::new(env!("CARGO_WORKSPACE_DIR")).join("examples/envoy/envoy.yaml");
         let mut config = std::fs::read_to_string(example).expect("the example");
         let ports = [
             ("port_value: 10000", "port_value: 0".to_owned()),

@@ -19,7 +19,7 @@ use crate::{
 const EXAMPLE: &str = "examples/envoy/mcp_server.py";
 
 fn repository(path: &str) -> std::path::PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+    Path::new(env!("CARGO_WORKSPACE_DIR")).join(path)
 }
 
 struct McpServer {

@@ -21,7 +21,7 @@ const FILES: [&str; 3] = ["envoy.yaml", "backend.py", "policy.toml"];
 
 pub fn bash(script: &str) -> Command {
     let mut command = Command::new("bash");
-    command.args(["-c", script]).current_dir(env!("CARGO_MANIFEST_DIR")).kill_on_drop(true);
+    command.args(["-c", script]).current_dir(env!("CARGO_WORKSPACE_DIR")).kill_on_drop(true);
     command
 }
 

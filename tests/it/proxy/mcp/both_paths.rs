@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 
 use approval_api::proto::v1alpha::{CheckToolCallRequest, ToolCallOutcome};
-use approval_authority::proto::envoy::{
-    self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
-};
 use approval_client::proto::{
     self, ApprovalState, Decision, ListApprovalsRequest, ReportResultRequest,
+};
+use approval_service::proto::envoy::{
+    self, AttributeContext, CheckRequest, HeaderValueOption, check_response::HttpResponse,
 };
 use fastrand::Rng;
 use serde_json::{Value, json};

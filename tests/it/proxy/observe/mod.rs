@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use approval_api::proto::v1alpha::{BackendTraffic, GetTrafficRequest};
-use approval_authority::proto::envoy::{
+use approval_service::proto::envoy::{
     AttributeContext, CheckRequest, CheckResponse, Header, HttpRequest, Request,
     check_response::HttpResponse,
 };

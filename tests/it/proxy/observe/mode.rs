@@ -1,7 +1,7 @@
 //! Requests that pass in observe mode, and the places that report the mode.
 
-use approval_authority::proto::envoy::check_response::HttpResponse;
 use approval_client::proto::ApprovalState;
+use approval_service::proto::envoy::check_response::HttpResponse;
 use nix::sys::signal::Signal;
 
 use super::{

@@ -1,6 +1,6 @@
 //! Refused routes and actions, in both modes.
 
-use approval_authority::proto::envoy::check_response::HttpResponse;
+use approval_service::proto::envoy::check_response::HttpResponse;
 
 use super::{check, check_with, enforcing, observing, outcomes, start, traffic};
 use crate::server::tokens_text;

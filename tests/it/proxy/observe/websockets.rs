@@ -1,6 +1,6 @@
 //! What `Check` says about upgrades.
 
-use approval_authority::proto::envoy::check_response::HttpResponse;
+use approval_service::proto::envoy::check_response::HttpResponse;
 use prost::Message;
 
 use super::{check_with, enforcing, observing, outcome, outcomes, response, start, traffic};

@@ -2,7 +2,7 @@
 //! namespace that is missing from the statistics, beside a larger one, and PostgreSQL logs its plan
 //! (auto_explain).
 
-use std::{collections::BTreeMap, path::PathBuf};
+use std::collections::BTreeMap;
 
 use approval_api::names::Namespace;
 use approval_client::proto::WatchStart;
@@ -214,7 +214,8 @@ async fn no_statement_reads_too_much_after_an_early_vacuum() {
 #[ignore = "takes a database that benches/full.rs has filled"]
 async fn no_statement_reads_too_much_of_millions() {
     let dir = std::env::var_os("BENCH_DATABASE").expect("where benches/full.rs keeps it");
-    let cluster = Cluster::start(&installation(), &PathBuf::from(dir), &[], Keep::Data).await;
+    let dir = crate::operations::documents::root().join(dir);
+    let cluster = Cluster::start(&installation(), &dir, &[], Keep::Data).await;
     let cluster = cluster.expect("its cluster");
     let database = Database::of(&cluster, "bench");
     let lapse = "WITH woken AS (

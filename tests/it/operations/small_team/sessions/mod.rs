@@ -8,7 +8,7 @@ use super::{private_home, shell::Shell};
 use crate::{database::installation, harness::Caller, port::unused_address, tool::tool};
 
 const SCRIPTS: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/operations/small_team/sessions");
+    concat!(env!("CARGO_WORKSPACE_DIR"), "tests/it/operations/small_team/sessions");
 
 const RELOAD: &str = "approval-authority reload --config gate/dev.toml";
 

@@ -1,0 +1,155 @@
+//! Asks the gate about a gated request, and turns its answer into a decision.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{
+    escape::Sentence,
+    ext_authz::{Flag, RejectionKind},
+    names::Namespace,
+    proto::Outcome,
+};
+use approval_core::{
+    approval::{Operation, State, gate::Consumes},
+    error::Error,
+};
+use approval_routes::Wait;
+use approval_service::{
+    extension::auth::Caller, rpc::require::ParsedRequire, transport::limits::CallSlot,
+};
+
+use super::{
+    AuthorizationService,
+    observe::{CountOnDrop, gate_outcome},
+    other_headers::variants,
+    response::{self, Hints, Pass, Rejection},
+    wait::{self, Waiting},
+};
+use crate::traffic::CheckedRequest;
+
+/// A request that needs the gate's permission.
+pub(super) struct Ask {
+    pub(super) call: ParsedRequire,
+    pub(super) waiting: Waiting,
+    /// Whether the backend recognises a repeated `Idempotency-Key` itself.
+    pub(super) idempotent: bool,
+    /// Whether the key is the proxy's id of the request, and not the sender's.
+    pub(super) has_proxy_key: bool,
+    /// The values of the request that its route does not name.
+    pub(super) unnamed: Vec<String>,
+}
+
+impl AuthorizationService {
+    /// Also sets the outcome of `counted`, or clears it if another check counts the request.
+    pub(super) async fn ask(
+        &self,
+        Ask { call, waiting, idempotent, has_proxy_key, unnamed }: Ask,
+        caller: Caller,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        counted: &mut Option<CheckedRequest>,
+    ) -> Result<Pass, Rejection> {
+        if call.consumes.named().is_none() && unnamed.iter().any(|name| name.starts_with("header:"))
+        {
+            let variants =
+                variants(&self.approvals, &caller, &call.namespace, &call.operation).await;
+            if variants.are_too_many() {
+                if let Some(counted) = counted {
+                    counted.set_differing_headers(&variants.headers);
+                }
+                let names = variants.headers.join(", ");
+                let why = format!(
+                    "too many pending requests differ only in these headers: {}",
+                    Sentence(&names)
+                );
+                return Err(Rejection::plain(RejectionKind::Refused, why));
+            }
+        }
+        let request = counted.take_if(|_| waiting.wait != Wait::default());
+        let mut dropped = CountOnDrop { traffic: &self.traffic, request };
+        let answer = waiting.ask(&self.approvals, deadline, slot, caller.clone(), call.clone());
+        let answer = answer.await;
+        let may_replay = idempotent || has_proxy_key;
+        let request = dropped.request.take().or(counted.take());
+        // Separate checks name the approval on their own, and count as one.
+        let asked = if waiting.is_separate { Consumes::Any } else { call.consumes };
+        let continues = answer.as_ref().is_ok_and(|one| waiting.continues(call.consumes, one));
+        let outcome = gate_outcome(&answer, asked, may_replay).filter(|_| !continues);
+        *counted = request.zip(outcome).map(|(mut request, (outcome, rule))| {
+            request.set_outcome(outcome, rule);
+            request
+        });
+        let key = if has_proxy_key { "request id" } else { "Idempotency-Key" };
+        let let_through = |which: &str| format!("{which} request with this {key} was let through");
+        let why = match answer {
+            Ok(answer) if !call.consumes.may_consume() && response::would_pass(&answer) => {
+                return Err(Rejection::ready(&answer));
+            }
+            Ok(answer) if answer.replayed && !may_replay => let_through("an earlier"),
+            Ok(answer) if waiting.is_next(call.consumes, &answer) => {
+                let pending = response::of(&answer, Hints::default());
+                return pending.map_err(|pending| pending.with(Flag::MayWait));
+            }
+            Ok(answer) => {
+                let hints = match answer.outcome() {
+                    Outcome::Pending => Hints {
+                        other_headers: self
+                            .other_headers(&caller, &call.namespace, &call.operation)
+                            .await,
+                        unnamed_values: caller.policy().unread_values(
+                            &call.operation,
+                            call.proxied.as_ref(),
+                            &unnamed,
+                        ),
+                    },
+                    _ => Hints::default(),
+                };
+                if let Some(counted) = counted.as_mut().filter(|_| !hints.other_headers.is_empty())
+                {
+                    counted.set_differing_headers(&hints.other_headers);
+                }
+                let is_shared = idempotent && !has_proxy_key && call.key.is_some();
+                return response::of(&answer, hints)
+                    .map(|pass| Pass { is_exclusive: !is_shared, ..pass });
+            }
+            // The proxy checks one request twice, so the backend has not received it yet.
+            Err(Error::StoppedAfterUse { by, reason }) if has_proxy_key => {
+                return Err(Error::Stopped { by, reason }.into());
+            }
+            Err(Error::RefusedAfterUse { reason }) if has_proxy_key => {
+                return Err(Error::Refused { reason }.into());
+            }
+            Err(Error::RefusedAfterUse { reason }) => {
+                format!("the policy now refuses it ({reason}), and {}", let_through("an earlier"))
+            }
+            Err(Error::StoppedAfterUse { .. } | Error::IdempotencyKeySpent) => {
+                let_through("an earlier")
+            }
+            Err(Error::IdempotencyKeyReused) => let_through("a different"),
+            Err(Error::NotApproved(state)) if asked.named().is_none() => {
+                return Err(wait::ended(state));
+            }
+            Err(Error::NotApproved(State::Consumed)) => {
+                "an identical request was let through".to_owned()
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let earlier = self.approvals.earlier_approval(&caller, &call).await;
+        Err(Rejection::repeated(why, earlier.as_ref()))
+    }
+
+    /// The differing headers, if a held request differs from an open approval only in its headers.
+    async fn other_headers(
+        &self,
+        caller: &Caller,
+        namespace: &Namespace,
+        held: &Operation,
+    ) -> Vec<String> {
+        let names = variants(&self.approvals, caller, namespace, held).await.headers;
+        if !names.is_empty() {
+            let workspace = &held.workspace_id;
+            let headers = names.join(", ");
+            tracing::info!(%workspace, %headers, "a held request differs from an open approval only in its headers");
+        }
+        names
+    }
+}

@@ -1,0 +1,33 @@
+//! Which backend a proxy may use.
+
+use approval_policy::proxy_config::UserSource;
+use approval_routes::{
+    Refusal,
+    backend::{Backend, extensions::Extensions},
+};
+use approval_service::extension::auth::Caller;
+
+use super::user::NO_USER_SOURCE;
+
+/// The backend that the proxy names, if the proxy may use it. The proxy must also be able to
+/// identify its users, or they could approve their own requests, and evade their stops.
+pub(super) fn named_backend<'a>(
+    extensions: &Extensions,
+    caller: &'a Caller,
+    users: &UserSource,
+) -> Result<&'a Backend, Refusal> {
+    let backend = caller.policy().backends().get(extensions.backend.as_deref());
+    let backend = backend.map_err(|error| Refusal::Unlisted(error.to_string()))?;
+    let name = &backend.name;
+    let why = if !backend.principals.selects(caller.principal()) {
+        format!("the proxy is not among the principals of the backend {name}")
+    } else if caller.scope(&backend.namespace).is_none() {
+        // Its ungated requests would evade every stop.
+        format!("the proxy is not a requester in the namespace of the backend {name}")
+    } else if extensions.user.is_none() && *users == UserSource::Unset {
+        NO_USER_SOURCE.to_owned()
+    } else {
+        return Ok(backend);
+    };
+    Err(Refusal::Unlisted(why))
+}

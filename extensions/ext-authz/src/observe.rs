@@ -1,0 +1,219 @@
+//! Requests that pass because their backend is in observe mode, and the outcomes under which gated
+//! requests are counted.
+
+use std::time::Duration;
+
+use approval_api::{
+    names::WorkspaceId,
+    proto::{self, RequireApprovalResponse},
+};
+use approval_core::{
+    approval::{State, gate::Consumes},
+    error::Error,
+    traffic::{RefusalRule, TrafficOutcome},
+};
+use approval_policy::Requirement;
+use approval_routes::{Treatment, backend::Backend};
+use approval_service::{
+    extension::{StopsByNamespace, auth::Caller},
+    rpc::require::ParsedRequire,
+};
+
+use super::{
+    AuthorizationService,
+    response::{self, Pass, Rejection},
+    stops::Sender,
+};
+use crate::traffic::{CheckedRequest, Traffic};
+
+/// How long an observed request waits for the tree of workspaces, which only refines its count.
+const TREE_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// An outcome, and for a refusal its rule.
+type Counted = (TrafficOutcome, Option<RefusalRule>);
+
+/// A request that would have been gated or refused.
+pub(super) struct Observed {
+    /// The call that a gated request would have made, or why it would have made none.
+    pub(super) call: Option<Result<ParsedRequire, Rejection>>,
+    pub(super) sender: Sender,
+    /// The workspaces that it may act on. If `None`, it could be any, so all its stops apply.
+    /// Otherwise a sender could evade a stop with a path variant that would be refused, such as
+    /// `//`.
+    pub(super) workspaces: Option<Vec<WorkspaceId>>,
+    /// Whether stops apply to these workspaces in either case.
+    pub(super) ignores_case: bool,
+    pub(super) may_upgrade: bool,
+}
+
+impl Observed {
+    pub(super) fn new(
+        backend: &Backend,
+        treatment: &Treatment,
+        mut sender: Sender,
+        may_upgrade: bool,
+    ) -> Self {
+        let workspaces = match treatment {
+            _ if sender.stopped_namespaces.is_empty() => None,
+            Treatment::Gated(gated) if !gated.is_ambiguous => {
+                sender.stopped_namespaces.retain(|namespace| *namespace == gated.namespace);
+                // No approver sees the request, so nobody would notice a path variant.
+                let mut workspaces = vec![gated.workspace_id.clone()];
+                workspaces.extend_from_slice(&gated.other_workspaces);
+                Some(workspaces)
+            }
+            Treatment::Gated(_) | Treatment::Refused(_) | Treatment::Ungated => {
+                backend.only_workspace().map(|workspace| vec![workspace])
+            }
+        };
+        let ignores_case = matches!(treatment, Treatment::Gated(gated) if gated.may_ignore_case);
+        Self { call: None, sender, workspaces, ignores_case, may_upgrade }
+    }
+}
+
+impl AuthorizationService {
+    /// Responds without the gate, so it creates no approval and uses no budget.
+    pub(super) async fn observe(
+        &self,
+        Observed { call, sender, workspaces, ignores_case, may_upgrade }: Observed,
+        caller: &Caller,
+        counted: Option<&mut CheckedRequest>,
+    ) -> Result<Result<Pass, Rejection>, Error> {
+        let stops = self.approvals.stops();
+        let of_sender = |active: &StopsByNamespace| sender.stops(caller, active);
+        let is_stopped = match &workspaces {
+            Some(workspaces) => stops
+                .find_covering(of_sender, &Vec::from_iter(workspaces), ignores_case)
+                .await?
+                .is_some(),
+            None => !of_sender(stops.active().await?.as_ref()).is_empty(),
+        };
+        let outcome = match call {
+            _ if is_stopped => Some((TrafficOutcome::Stopped, None)),
+            None => None,
+            Some(Err(rejection)) => Some((TrafficOutcome::WouldRefuse, Some(rejection.rule()))),
+            Some(Ok(call)) => Some(self.foreseen_outcome(caller, &call).await),
+        };
+        if let Some((counted, (outcome, rule))) = counted.zip(outcome) {
+            counted.set_outcome(outcome, rule);
+        }
+        caller.check_again()?;
+        Ok(if is_stopped {
+            Err(Rejection::stopped())
+        } else {
+            Ok(Pass { may_upgrade, ..Pass::default() })
+        })
+    }
+
+    /// What the policy would require of the call.
+    async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
+        let required = self.approvals.apply_policy(caller, call);
+        let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
+        match required.unwrap_or(Err(Error::StoreUnavailable)) {
+            Ok(Requirement::Unlisted | Requirement::Exempt) => (TrafficOutcome::Exempt, None),
+            Ok(Requirement::Gated(terms)) if terms.refusal.is_some() => {
+                (TrafficOutcome::WouldRefuse, Some(RefusalRule::Policy))
+            }
+            Ok(Requirement::Gated(terms)) if terms.charges.is_empty() => {
+                (TrafficOutcome::WouldHold, None)
+            }
+            Ok(Requirement::Gated(_)) => (TrafficOutcome::WouldUseBudget, None),
+            Err(error) => match refusing_rule(&error) {
+                Some(rule) => (TrafficOutcome::WouldRefuse, Some(rule)),
+                None => (TrafficOutcome::WouldHold, None),
+            },
+        }
+    }
+}
+
+/// Counts a held request whose client disconnects while it waits, which drops its check.
+pub(super) struct CountOnDrop<'a> {
+    pub(super) traffic: &'a Traffic,
+    pub(super) request: Option<CheckedRequest>,
+}
+
+impl Drop for CountOnDrop<'_> {
+    fn drop(&mut self) {
+        if let Some(request) = self.request.take() {
+            self.traffic.count(request);
+        }
+    }
+}
+
+/// The outcome of a call to the gate. `may_replay`: a repeated key lets the request pass again.
+///
+/// `None` for a check that only prepares or follows another one about the same request.
+pub(super) fn gate_outcome(
+    answer: &Result<RequireApprovalResponse, Error>,
+    consumes: Consumes,
+    may_replay: bool,
+) -> Option<Counted> {
+    let answer = match answer {
+        Ok(answer) => answer,
+        Err(Error::Stopped { .. } | Error::StoppedAfterUse { .. }) => {
+            return Some((TrafficOutcome::Stopped, None));
+        }
+        // The request waited, and its approval expired or was cancelled. Nothing was repeated.
+        Err(Error::Cancelled(_)) => return Some((TrafficOutcome::Held, None)),
+        Err(Error::NotApproved(state))
+            if consumes.named().is_none() && *state != State::Consumed =>
+        {
+            return Some((TrafficOutcome::Held, None));
+        }
+        Err(error) => {
+            let rule = refusing_rule(error);
+            return Some((
+                if rule.is_some() { TrafficOutcome::Refused } else { TrafficOutcome::Failed },
+                rule,
+            ));
+        }
+    };
+    let outcome = match answer.outcome() {
+        _ if !consumes.may_consume() && response::would_pass(answer) => return None,
+        proto::Outcome::Pending if matches!(consumes, Consumes::NotYet(_)) => return None,
+        _ if answer.replayed && !may_replay => {
+            return Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)));
+        }
+        proto::Outcome::Pending => TrafficOutcome::Held,
+        proto::Outcome::Approved => TrafficOutcome::Approved,
+        proto::Outcome::Denied => TrafficOutcome::Denied,
+        proto::Outcome::NotRequired => TrafficOutcome::Exempt,
+        proto::Outcome::Unspecified => TrafficOutcome::Failed,
+    };
+    Some((outcome, None))
+}
+
+/// `None`: the error is not about the request.
+fn refusing_rule(error: &Error) -> Option<RefusalRule> {
+    match error {
+        Error::Invalid(_) | Error::ActionUnknown | Error::WorkspaceDeleted => {
+            Some(RefusalRule::InvalidOperation)
+        }
+        Error::Refused { .. } | Error::RefusedAfterUse { .. } => Some(RefusalRule::Policy),
+        Error::RoleMissing => Some(RefusalRule::RoleMissing),
+        Error::TooManyPending { .. } => Some(RefusalRule::TooManyPending),
+        Error::IdempotencyKeyReused
+        | Error::IdempotencyKeySpent
+        | Error::NotApproved(_)
+        | Error::ApprovalNotFound
+        | Error::OtherOperation => Some(RefusalRule::Repeated),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiter_counts_as_repeated_only_if_its_approval_was_used() {
+        let outcome = |state| gate_outcome(&Err(Error::NotApproved(state)), Consumes::Any, false);
+        for state in [State::Expired, State::Withdrawn, State::Revoked, State::Cancelled] {
+            assert_eq!(outcome(state), Some((TrafficOutcome::Held, None)));
+        }
+        assert_eq!(
+            outcome(State::Consumed),
+            Some((TrafficOutcome::Refused, Some(RefusalRule::Repeated)))
+        );
+    }
+}

@@ -1,0 +1,48 @@
+//! The rejection for each refusal of the routes, and for each error of the gate.
+
+use approval_api::ext_authz::{Flag, RejectionKind};
+use approval_core::error::Error;
+use approval_routes::Refusal;
+use approval_service::proto::grpc_status;
+
+use super::{PENDING_RETRY_SECONDS, Rejection};
+
+impl From<Refusal> for Rejection {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Invalid(why) => Self::plain(RejectionKind::Invalid, why),
+            Refusal::Incomplete(why) => Self::plain(RejectionKind::Incomplete, why),
+            Refusal::ByPolicy(why) => Self::plain(RejectionKind::RefusedByPolicy, why),
+            Refusal::Unlisted(why) => Self::plain(RejectionKind::Refused, why),
+        }
+    }
+}
+
+impl From<Error> for Rejection {
+    fn from(error: Error) -> Self {
+        let why = grpc_status::message(&error);
+        match error {
+            Error::Invalid(_) => Self::plain(RejectionKind::Invalid, why),
+            Error::RoleMissing
+            | Error::ActionUnknown
+            | Error::Stopped { .. }
+            | Error::Cancelled(_)
+            | Error::WorkspaceDeleted => Self::plain(RejectionKind::Refused, why),
+            Error::Refused { reason } => Self::plain(RejectionKind::RefusedByPolicy, reason),
+            // These concern a call that is repeated after its approval's page was shown.
+            Error::NotApproved(_) | Error::ApprovalNotFound | Error::OtherOperation => {
+                Self::plain(RejectionKind::Repeated, why)
+            }
+            Error::TooManyPending { .. } => Self {
+                retry_after: Some(PENDING_RETRY_SECONDS),
+                ..Self::plain(RejectionKind::TooMany, why)
+            },
+            // Every error refuses the request. The arms above only choose a better message.
+            error => Self {
+                flag: (error == Error::OutcomeUnknown).then_some(Flag::OutcomeUnknown),
+                failure: Some(Box::new(error)),
+                ..Self::unavailable(why)
+            },
+        }
+    }
+}

@@ -1,0 +1,466 @@
+//! The responses to a proxy, and through it to the sender of a request: in HTTP, gRPC, GraphQL, or
+//! JSON-RPC for a tool call.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    time::Duration,
+};
+
+use approval_api::{
+    ext_authz::{
+        APPROVAL_ID_HEADER, ErrorFormat, Flag, NAMESPACE_FIELD, RejectionKind, STATUS_HEADER,
+        tool_error,
+    },
+    proto::{self, Outcome, RequireApprovalResponse},
+};
+use approval_core::{
+    approval::{Approval, OperationResult},
+    error::Error,
+    traffic::RefusalRule,
+};
+use approval_policy::proxy_config::PendingStatus;
+use approval_routes::{
+    ClientRequest, ELICITATION_KEY_PREFIX, PERSISTED_QUERY_NOT_FOUND, UNKNOWN_METHOD,
+};
+use approval_service::proto::{
+    envoy::{
+        CheckResponse, DeniedHttpResponse, HeaderValue, HeaderValueOption, HttpStatus,
+        OkHttpResponse, Status, check_response::HttpResponse,
+        header_value_option::HeaderAppendAction,
+    },
+    grpc_status::DOMAIN,
+};
+use serde_json::{Map, Value, json};
+use tonic::Code;
+use tonic_types::{ErrorDetails, StatusExt};
+
+mod causes;
+mod message;
+pub(super) mod tool_call;
+
+pub(super) const UPGRADE_HEADER: &str = "upgrade";
+
+/// Headers with which some senders can make Envoy send a request twice. It asks about the request
+/// only once.
+const RETRY_HEADERS: [&str; 6] = [
+    "x-envoy-retry-on",
+    "x-envoy-retry-grpc-on",
+    "x-envoy-retriable-status-codes",
+    "x-envoy-retriable-header-names",
+    "x-envoy-max-retries",
+    "x-envoy-hedge-on-per-try-timeout",
+];
+
+/// When to retry a pending approval, in seconds. People need longer, and each retry costs a
+/// database read.
+const PENDING_RETRY_SECONDS: u64 = 10;
+
+/// When to try again after a transient failure, in seconds.
+const FAILURE_RETRY_SECONDS: u64 = 1;
+
+/// The response format that a sender understands.
+pub(super) enum ResponseFormat {
+    /// A status and JSON. A pending request has this status.
+    Http(PendingStatus, ErrorFormat),
+    /// A gRPC status with details, and this content type.
+    Grpc(String),
+    /// A GraphQL error.
+    Graphql,
+    /// The result of a tool call.
+    JsonRpc(ClientRequest),
+}
+
+/// The HTTP status and the gRPC code of a rejection.
+fn codes(kind: RejectionKind) -> (i32, Code) {
+    match kind {
+        RejectionKind::Pending => (403, Code::FailedPrecondition),
+        RejectionKind::Ready => (409, Code::FailedPrecondition),
+        RejectionKind::Denied | RejectionKind::Refused | RejectionKind::RefusedByPolicy => {
+            (403, Code::PermissionDenied)
+        }
+        RejectionKind::Repeated => (409, Code::AlreadyExists),
+        RejectionKind::Invalid => (400, Code::InvalidArgument),
+        RejectionKind::Incomplete => (413, Code::InvalidArgument),
+        RejectionKind::TooMany => (429, Code::ResourceExhausted),
+        RejectionKind::Unavailable => (503, Code::Unavailable),
+    }
+}
+
+/// The approval that a response is about.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ApprovalSummary {
+    id: String,
+    namespace: String,
+    action: String,
+    title: String,
+    /// Its page. Empty if there is none, or if there is no need to open it.
+    url: String,
+    /// See [`approval_display::previous_denial`].
+    previous_denial: String,
+    /// See [`approval_display::progress`].
+    progress: String,
+}
+
+impl ApprovalSummary {
+    fn of(answer: &RequireApprovalResponse) -> Option<Box<Self>> {
+        let approval = answer.approval.as_ref()?;
+        Some(Box::new(Self {
+            id: approval.id.clone(),
+            namespace: approval.namespace.clone(),
+            action: approval.action.clone(),
+            title: approval.title.clone(),
+            url: answer.url.clone(),
+            previous_denial: approval_display::previous_denial(approval),
+            progress: approval_display::progress(approval),
+        }))
+    }
+}
+
+/// A response to the sender of a request that does not pass.
+#[derive(Debug, PartialEq)]
+pub(super) struct Rejection {
+    kind: RejectionKind,
+    reason: String,
+    approval: Option<Box<ApprovalSummary>>,
+    /// Why a pending request cannot be approved.
+    blocked_reason: String,
+    hints: Box<Hints>,
+    retry_after: Option<u64>,
+    earlier: Earlier,
+    flag: Option<Flag>,
+    /// Set if the gate could not decide.
+    failure: Option<Box<Error>>,
+}
+
+/// What is known about earlier attempts of a rejected request.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Earlier {
+    /// None has passed, or nothing marks the request as a retry.
+    Nothing,
+    /// One may have passed.
+    Unknown,
+    /// One has passed, with this result if it was reported.
+    Passed(Option<OperationResult>),
+}
+
+/// Why a request is pending although its sender may expect it to pass.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Hints {
+    /// The differing headers, if it differs from another open approval only in its headers.
+    pub(super) other_headers: Vec<String>,
+    /// The values that keep a case of the policy from allowing it.
+    pub(super) unnamed_values: Vec<String>,
+}
+
+/// Permission to forward a request now, once.
+#[derive(Debug, Default)]
+pub(super) struct Pass {
+    /// The approval that it has consumed.
+    pub(super) approval: Option<Box<ApprovalSummary>>,
+    /// Whether no other request can pass on that approval.
+    pub(super) is_exclusive: bool,
+    pub(super) may_upgrade: bool,
+}
+
+/// The headers to strip from an allowed request. Some make Envoy retry it, a backend could mistake
+/// one for ours, and `Upgrade` opens a channel that the gate cannot see.
+pub(super) fn removed(headers: &[(&str, &str)]) -> Vec<String> {
+    let is_removed = |name: &&str| {
+        RETRY_HEADERS.contains(name) || [APPROVAL_ID_HEADER, UPGRADE_HEADER].contains(name)
+    };
+    headers.iter().map(|(name, _)| *name).filter(is_removed).map(str::to_owned).collect()
+}
+
+impl Pass {
+    /// Lets a request pass without some of its headers.
+    pub(super) fn response(
+        self,
+        mut removed: Vec<String>,
+        format: &ResponseFormat,
+    ) -> CheckResponse {
+        let mut headers = Vec::new();
+        let mut fields = BTreeMap::new();
+        if let Some(approval) = self.approval {
+            // Ours replaces it. Envoy removes headers after it has set others.
+            removed.retain(|name| name != APPROVAL_ID_HEADER);
+            headers.push(header(APPROVAL_ID_HEADER, &approval.id));
+            fields.insert(NAMESPACE_FIELD.to_owned(), approval.namespace.into());
+            fields.extend(self.is_exclusive.then(|| Flag::Exclusive.entry()));
+            fields.extend(match format {
+                ResponseFormat::Graphql => Some(Flag::Graphql.entry()),
+                ResponseFormat::JsonRpc(_) => Some(Flag::ToolCall.entry()),
+                ResponseFormat::Http(..) | ResponseFormat::Grpc(_) => None,
+            });
+        }
+        if self.may_upgrade {
+            removed.retain(|name| name != UPGRADE_HEADER);
+            fields.extend([Flag::WebSocket.entry()]);
+        }
+        let changes = OkHttpResponse { headers, headers_to_remove: removed };
+        CheckResponse {
+            status: Some(Status { code: Code::Ok.into() }),
+            http_response: Some(HttpResponse::OkResponse(changes)),
+            dynamic_metadata: (!fields.is_empty()).then(|| prost_types::Struct { fields }.into()),
+        }
+    }
+}
+
+/// Whether the request of a check that consumes nothing would pass.
+pub(super) fn would_pass(answer: &RequireApprovalResponse) -> bool {
+    let state = answer.approval.as_ref().map(proto::Approval::state);
+    answer.outcome() == Outcome::NotRequired || state == Some(proto::ApprovalState::Approved)
+}
+
+/// What the gate's answer means for a request. A replayed answer passes too, so the caller must
+/// refuse it first unless the request may pass again.
+pub(super) fn of(answer: &RequireApprovalResponse, hints: Hints) -> Result<Pass, Rejection> {
+    let outcome = answer.outcome();
+    let Some(approval) = &answer.approval else {
+        // A case of the policy allows the operation.
+        if outcome == Outcome::NotRequired {
+            return Ok(Pass::default());
+        }
+        return Err(Rejection::unavailable("the authority gave no valid answer"));
+    };
+    let about = |kind, reason: &str, retry_after| Rejection {
+        approval: ApprovalSummary::of(answer),
+        blocked_reason: answer.blocked_reason.clone(),
+        hints: Box::new(hints),
+        retry_after,
+        ..Rejection::plain(kind, reason)
+    };
+    Err(match outcome {
+        Outcome::Approved => {
+            return Ok(Pass { approval: ApprovalSummary::of(answer), ..Pass::default() });
+        }
+        Outcome::Pending => {
+            about(RejectionKind::Pending, &approval.reason, Some(PENDING_RETRY_SECONDS))
+        }
+        Outcome::Denied => {
+            let denial =
+                approval.verdicts.iter().find(|one| one.decision() == proto::Decision::Deny);
+            let reason = denial.map_or("", |denial| denial.reason.as_str());
+            // Rounded up, because a client that retries too early is refused again.
+            let seconds = answer.retry_after.map(|wait| wait.seconds + i64::from(wait.nanos > 0));
+            about(
+                RejectionKind::Denied,
+                reason,
+                seconds.and_then(|seconds| seconds.try_into().ok()),
+            )
+        }
+        Outcome::NotRequired | Outcome::Unspecified => {
+            Rejection::unavailable("the authority gave no valid answer")
+        }
+    })
+}
+
+impl Rejection {
+    pub(super) fn plain(kind: RejectionKind, reason: impl ToString) -> Self {
+        Self {
+            kind,
+            reason: reason.to_string(),
+            approval: None,
+            blocked_reason: String::new(),
+            hints: Box::default(),
+            retry_after: None,
+            earlier: Earlier::Nothing,
+            flag: None,
+            failure: None,
+        }
+    }
+
+    pub(super) fn with(self, flag: Flag) -> Self {
+        Self { flag: Some(flag), ..self }
+    }
+
+    /// For a request that does not pass because another one has, with this approval if it is known.
+    pub(super) fn repeated(reason: impl ToString, approval: Option<&Approval>) -> Self {
+        let summary = approval.map(|approval| {
+            let id = approval.id().to_string();
+            let request = &approval.request;
+            let action = request.operation.action.to_string();
+            let namespace = request.namespace.to_string();
+            Box::new(ApprovalSummary { id, namespace, action, ..ApprovalSummary::default() })
+        });
+        Self {
+            approval: summary,
+            earlier: Earlier::Passed(approval.and_then(|approval| approval.status.result)),
+            ..Self::plain(RejectionKind::Repeated, reason)
+        }
+    }
+
+    /// For a request with an `Idempotency-Key`, which may be a retry. A pending or denied one has
+    /// reached the gate, which has found the key unused.
+    pub(super) fn of_possible_retry(mut self) -> Self {
+        let is_first = matches!(self.kind, RejectionKind::Pending | RejectionKind::Denied);
+        if self.earlier == Earlier::Nothing && !is_first {
+            self.earlier = Earlier::Unknown;
+        }
+        self
+    }
+
+    fn unavailable(reason: impl ToString) -> Self {
+        Self {
+            retry_after: Some(FAILURE_RETRY_SECONDS),
+            ..Self::plain(RejectionKind::Unavailable, reason)
+        }
+    }
+
+    /// For a check that consumes nothing, if its request [would pass](would_pass).
+    pub(super) fn ready(answer: &RequireApprovalResponse) -> Self {
+        let why = "the request is permitted, but has not run yet; repeat it";
+        Self { approval: ApprovalSummary::of(answer), ..Self::plain(RejectionKind::Ready, why) }
+    }
+
+    /// For a check of the headers alone that cannot be decided.
+    pub(super) fn needs_body() -> Self {
+        Self::plain(RejectionKind::Incomplete, "the authority needs the body").with(Flag::NeedsBody)
+    }
+
+    /// For an ungated request while everything is stopped. Its sender need not know more.
+    pub(super) fn stopped() -> Self {
+        Self::plain(RejectionKind::Refused, "stopped")
+    }
+
+    /// For a request whose user is not known.
+    pub(super) fn unknown_user(why: String) -> Self {
+        Self::plain(RejectionKind::Refused, why)
+    }
+
+    /// The refusal rule, if this rejection keeps a gated request from reaching the gate.
+    pub(super) fn rule(&self) -> RefusalRule {
+        match self.kind {
+            RejectionKind::Refused => RefusalRule::UnknownUser,
+            _ => RefusalRule::InvalidOperation,
+        }
+    }
+
+    /// Refuses a request.
+    pub(super) fn response(self, format: &ResponseFormat) -> CheckResponse {
+        let (code, _) = codes(self.kind);
+        let label = self.kind.label();
+        let json = header("content-type", "application/json");
+        let (code, mut headers, body) = match format {
+            ResponseFormat::Http(pending, errors) => {
+                let code =
+                    if self.kind == RejectionKind::Pending { pending.0.into() } else { code };
+                let status = code.try_into().unwrap_or_default();
+                let mut body = errors.body(status, label, &self.reason, &self.message_for(*errors));
+                if let Some(ApprovalSummary { id, action, .. }) = self.approval.as_deref() {
+                    body["approval_id"] = id.as_str().into();
+                    body["action"] = action.as_str().into();
+                }
+                if let Earlier::Passed(Some(result)) = self.earlier {
+                    body["result"] = result.as_str().to_ascii_lowercase().into();
+                }
+                if !self.hints.other_headers.is_empty() {
+                    body["other_headers"] = self.hints.other_headers.clone().into();
+                }
+                if !self.hints.unnamed_values.is_empty() {
+                    body["unnamed_values"] = self.hints.unnamed_values.clone().into();
+                }
+                if !self.blocked_reason.is_empty() {
+                    body["blocked_reason"] = self.blocked_reason.as_str().into();
+                }
+                (code, vec![json], body.to_string())
+            }
+            ResponseFormat::Grpc(content_type) => {
+                (200, self.grpc_headers(content_type), String::new())
+            }
+            // With another status, Apollo Client reports only that status.
+            ResponseFormat::Graphql => {
+                let mut extensions = json!({ "code": label.to_ascii_uppercase() });
+                if let Some(approval) = &self.approval {
+                    extensions["approval_id"] = approval.id.as_str().into();
+                }
+                let mut message = self.http_message();
+                if self.is_invalid_for(PERSISTED_QUERY_NOT_FOUND) {
+                    message.clone_from(&self.reason);
+                    extensions["code"] = "PERSISTED_QUERY_NOT_FOUND".into();
+                }
+                let error = json!({ "message": message, "extensions": extensions });
+                let headers = vec![json, header("cache-control", "no-store")];
+                (200, headers, json!({ "errors": [error] }).to_string())
+            }
+            ResponseFormat::JsonRpc(client) => {
+                let result =
+                    self.elicitation(client).unwrap_or_else(|| tool_error(&self.message()));
+                let body = json!({ "jsonrpc": "2.0", "id": client.id, "result": result });
+                (200, vec![json], body.to_string())
+            }
+        };
+        headers.push(header(STATUS_HEADER, label));
+        headers.extend(self.approval.map(|about| header(APPROVAL_ID_HEADER, &about.id)));
+        headers.extend(self.retry_after.map(|wait| header("retry-after", &wait.to_string())));
+        let response = DeniedHttpResponse { status: Some(HttpStatus { code }), headers, body };
+        CheckResponse {
+            status: Some(Status { code: Code::PermissionDenied.into() }),
+            http_response: Some(HttpResponse::DeniedResponse(response)),
+            dynamic_metadata: self
+                .flag
+                .map(|flag| prost_types::Struct { fields: [flag.entry()].into() }.into()),
+        }
+    }
+
+    /// Asks the client to show the page of a pending approval and to repeat the call. Only once:
+    /// people are slower than a client's retries.
+    fn elicitation(&self, client: &ClientRequest) -> Option<Value> {
+        let ApprovalSummary { id, title, url, .. } = self.approval.as_deref()?;
+        let is_pending = self.kind == RejectionKind::Pending;
+        let can_be_given = is_pending && !url.is_empty() && self.blocked_reason.is_empty();
+        if !can_be_given || !client.shows_pages || client.shown.is_some() {
+            return None;
+        }
+        let message = format!("An approver must decide: {title}. This page shows the state.");
+        let params = json!({ "mode": "url", "message": message, "url": url });
+        let request = json!({ "method": "elicitation/create", "params": params });
+        let requests = Map::from_iter([(format!("{ELICITATION_KEY_PREFIX}{id}"), request)]);
+        Some(json!({ "resultType": "input_required", "inputRequests": requests }))
+    }
+
+    fn is_invalid_for(&self, reason: &str) -> bool {
+        self.kind == RejectionKind::Invalid && self.reason == reason
+    }
+
+    /// A headers-only gRPC response.
+    fn grpc_headers(&self, content_type: &str) -> Vec<HeaderValueOption> {
+        // Only after this code does grpcurl try the older version of reflection.
+        let code = if self.is_invalid_for(UNKNOWN_METHOD) {
+            Code::Unimplemented
+        } else {
+            codes(self.kind).1
+        };
+        let label = self.kind.label();
+        let about = self.approval.iter();
+        let about = about.flat_map(|one| [("approval_id", &one.id), ("action", &one.action)]);
+        let about: HashMap<String, String> =
+            about.map(|(key, value)| (key.to_owned(), value.clone())).collect();
+        let mut details = ErrorDetails::new();
+        details.set_error_info(label.to_ascii_uppercase(), DOMAIN, about);
+        if let Some(seconds) = self.retry_after {
+            details.set_retry_info(Some(Duration::from_secs(seconds)));
+        }
+        let status = tonic::Status::with_error_details(code, self.http_message(), details);
+        let response = status.into_http::<()>();
+        // gRPC-Web clients expect their own content type.
+        let headers = response.headers().iter().filter(|(name, _)| *name != "content-type");
+        let headers =
+            headers.filter_map(|(name, value)| Some(header(name.as_str(), value.to_str().ok()?)));
+        headers.chain([header("content-type", content_type)]).collect()
+    }
+}
+
+/// A header that replaces those of the same name.
+fn header(name: &str, value: &str) -> HeaderValueOption {
+    HeaderValueOption {
+        header: Some(HeaderValue {
+            key: name.to_owned(),
+            value: value.to_owned(),
+            raw_value: Default::default(),
+        }),
+        append_action: HeaderAppendAction::OverwriteIfExistsOrAdd.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,35 @@
+//! The response of `CheckToolCall`.
+
+use approval_api::{
+    ext_authz::RejectionKind,
+    proto::v1alpha::{CheckToolCallResponse, ToolCallOutcome},
+};
+use approval_core::error::Error;
+
+use super::{ApprovalSummary, Pass, Rejection};
+
+/// Fails if the gate could not decide, so that the caller retries as it does for other calls.
+pub(crate) fn response(decision: Result<Pass, Rejection>) -> Result<CheckToolCallResponse, Error> {
+    let (outcome, explanation, approval) = match decision {
+        Ok(pass) => (ToolCallOutcome::Allowed, String::new(), pass.approval),
+        Err(Rejection { failure: Some(error), .. }) => return Err(*error),
+        Err(rejection) => (outcome(rejection.kind), rejection.message(), rejection.approval),
+    };
+    let ApprovalSummary { id: approval_id, namespace, .. } = *approval.unwrap_or_default();
+    Ok(CheckToolCallResponse { outcome: outcome.into(), approval_id, namespace, explanation })
+}
+
+fn outcome(kind: RejectionKind) -> ToolCallOutcome {
+    match kind {
+        RejectionKind::Pending => ToolCallOutcome::Pending,
+        RejectionKind::Ready => ToolCallOutcome::Ready,
+        RejectionKind::Denied => ToolCallOutcome::Denied,
+        RejectionKind::Refused
+        | RejectionKind::RefusedByPolicy
+        | RejectionKind::Repeated
+        | RejectionKind::Invalid
+        | RejectionKind::Incomplete
+        | RejectionKind::TooMany
+        | RejectionKind::Unavailable => ToolCallOutcome::Refused,
+    }
+}

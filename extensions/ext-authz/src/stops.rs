@@ -1,0 +1,68 @@
+//! The stops for requests that pass without the gate.
+
+use std::sync::Arc;
+
+use approval_api::names::{Namespace, OnBehalfOf};
+use approval_core::approval::stop::Stop;
+use approval_routes::{HttpRequest, backend::Backend};
+use approval_service::extension::{StopSubject, StopsByNamespace, auth::Caller};
+
+use super::{AuthorizationService, ProxyCheck, user::names};
+
+/// The sender of a request, as far as stops depend on it.
+#[derive(Default)]
+pub(super) struct Sender {
+    /// The backend's namespaces that have a stop, and in which the proxy is a requester.
+    pub(super) stopped_namespaces: Vec<Namespace>,
+    /// The people that it acts for. `None` if they cannot be identified, so every stop applies.
+    names: Option<Vec<OnBehalfOf>>,
+}
+
+impl Sender {
+    /// The stops that apply to it, in any workspace.
+    pub(super) fn stops(&self, caller: &Caller, active: &StopsByNamespace) -> Vec<Arc<Stop>> {
+        let applies_to = |stop: &Stop, on_behalf_of: Option<&OnBehalfOf>| {
+            let requester = caller.actor();
+            let people = caller.policy().people();
+            StopSubject { requester, on_behalf_of, people }.is_stopped_by(stop)
+        };
+        let stops = self.stopped_namespaces.iter().flat_map(|namespace| active.of(namespace));
+        let applicable = stops.filter(|stop| match self.names.as_deref() {
+            None => true,
+            Some([]) => applies_to(stop, None),
+            Some(names) => names.iter().any(|name| applies_to(stop, Some(name))),
+        });
+        applicable.cloned().collect()
+    }
+}
+
+impl AuthorizationService {
+    pub(super) fn sender(
+        &self,
+        backend: &Backend,
+        request: &HttpRequest<'_>,
+        check: &ProxyCheck,
+        caller: &Caller,
+        active: &StopsByNamespace,
+    ) -> Sender {
+        let stopped_namespaces: Vec<_> = backend
+            .namespaces()
+            .filter(|namespace| {
+                !active.of(namespace).is_empty() && caller.scope(namespace).is_some()
+            })
+            .cloned()
+            .collect();
+        if stopped_namespaces.is_empty() {
+            return Sender::default();
+        }
+        let names = match &check.extensions.user {
+            Some(user) => vec![user.to_string()],
+            None => names(&self.proxy.on_behalf_of, request, &check.attributes),
+        };
+        let names = names.into_iter().filter(|name| !name.is_empty());
+        Sender {
+            stopped_namespaces,
+            names: names.map(|name| OnBehalfOf::parse(name).ok()).collect(),
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Keeps the check of a held request open, so that the request passes after a quick approval.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_api::{
+    ext_authz::RejectionKind,
+    proto::{Outcome, RequireApprovalResponse},
+};
+use approval_core::{
+    approval::{State, gate::Consumes},
+    error::Error,
+};
+use approval_routes::Wait;
+use approval_service::{
+    extension::auth::Caller,
+    rpc::{ApprovalService, require::ParsedRequire},
+    transport::limits::CallSlot,
+};
+use tokio::time::Instant;
+
+use super::response::{self, Rejection};
+
+/// How a check treats the `wait` of its route.
+#[derive(Clone, Copy)]
+pub(super) struct Waiting {
+    pub(super) wait: Wait,
+    /// The proxy makes three checks: one finds the request pending, one waits without consuming,
+    /// and one consumes. So it can cancel a wait without losing an approval.
+    pub(super) is_separate: bool,
+}
+
+impl Waiting {
+    /// Whether the proxy should follow this answer with a check that waits.
+    pub(super) fn is_next(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
+        let has_wait = self.is_separate && self.wait != Wait::default();
+        has_wait && consumes == Consumes::Any && can_be_approved(answer)
+    }
+
+    /// Whether another check follows this answer, and counts the request instead.
+    pub(super) fn continues(self, consumes: Consumes, answer: &RequireApprovalResponse) -> bool {
+        self.is_next(consumes, answer) || !consumes.may_consume() && response::would_pass(answer)
+    }
+
+    /// Asks the gate. If the request is pending and a slot is free, waits for the decision about
+    /// that approval, and consumes it unless the proxy has cancelled the check.
+    ///
+    /// Fails with [`Error::Cancelled`] or [`Error::NotApproved`] if the approval is closed in
+    /// another way, for example because an identical request has consumed it.
+    pub(super) async fn ask(
+        self,
+        approvals: &Arc<ApprovalService>,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        caller: Caller,
+        call: ParsedRequire,
+    ) -> Result<RequireApprovalResponse, Error> {
+        let Self { wait, is_separate } = self;
+        let wait = wait.within(deadline);
+        if is_separate && matches!(call.consumes, Consumes::NotYet(_)) {
+            return approvals
+                .answer_within_deadline(None, slot, caller, ParsedRequire { wait, ..call })
+                .await;
+        }
+        // A caller that uses `consume` or `approval_id` does its own waiting.
+        if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
+            return approvals.answer_within_deadline(deadline, slot, caller, call).await;
+        }
+        let until = Instant::now() + wait;
+        let answer =
+            approvals.answer_within_deadline(deadline, slot, caller.clone(), call.clone()).await?;
+        let wait = until.saturating_duration_since(Instant::now());
+        let pending =
+            answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
+        let Some(pending) = pending else { return Ok(answer) };
+        let id = pending.id.parse().map_err(Error::internal)?;
+        drop(answer);
+        // Without the id, the second of two identical waiters would ask the approvers again.
+        let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
+        // `wait` already ends before the deadline.
+        approvals.answer_within_deadline(None, slot, caller, call).await
+    }
+}
+
+fn can_be_approved(answer: &RequireApprovalResponse) -> bool {
+    answer.outcome() == Outcome::Pending && answer.blocked_reason.is_empty()
+}
+
+/// The rejection of a request whose approval was closed while it waited.
+pub(super) fn ended(state: State) -> Rejection {
+    if state == State::Consumed {
+        return Rejection::repeated("an identical request has used the approval", None);
+    }
+    let state = state.as_str().to_ascii_lowercase();
+    Rejection::plain(RejectionKind::Refused, format!("the request for approval is {state}"))
+}

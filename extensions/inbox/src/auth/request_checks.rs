@@ -1,0 +1,142 @@
+//! The checks on every request. The page responds only on its own host name and rejects cross-site
+//! forms. Its security headers disable every browser feature that it does not need.
+
+use std::{sync::Arc, time::Duration};
+
+use approval_service::urls::PublicUrl;
+use axum::{
+    Router,
+    extract::{DefaultBodyLimit, Request, State},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    middleware::{self, Next},
+    response::{IntoResponse, Response},
+};
+use reqwest::Url;
+use tokio::time::timeout;
+use tower_http::csrf::CsrfLayer;
+
+use crate::{Inbox, form::MAX_FORM_BYTES, pages::resubmit::preserve_form, view::layout::Problem};
+
+/// The timeout for a page, including reading the request body.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// No third-party or inline scripts, styles or frames, because requester input could contain them.
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; \
+    manifest-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
+
+const SECURITY_HEADERS: [(HeaderName, HeaderValue); 6] = [
+    (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(CONTENT_SECURITY_POLICY)),
+    (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+    (header::X_FRAME_OPTIONS, HeaderValue::from_static("DENY")),
+    // With `no-referrer`, browsers hide the origin of our own forms, too.
+    (header::REFERRER_POLICY, HeaderValue::from_static("same-origin")),
+    // A site that has opened one of our pages cannot navigate it away just as the user clicks.
+    (
+        HeaderName::from_static("cross-origin-opener-policy"),
+        HeaderValue::from_static("same-origin"),
+    ),
+    (header::CACHE_CONTROL, HeaderValue::from_static("no-store")),
+];
+
+/// Applies a timeout to all requests, and limits how many pages render concurrently. Forms arrive
+/// slowly and logins wait for the provider, so they don't count towards that limit.
+pub(crate) fn with_limits(
+    pages: Router<Arc<Inbox>>,
+    others: Router<Arc<Inbox>>,
+    inbox: &Arc<Inbox>,
+) -> Router<Arc<Inbox>> {
+    pages
+        .layer(middleware::from_fn_with_state(inbox.clone(), limit_concurrency))
+        .merge(others.layer(DefaultBodyLimit::max(MAX_FORM_BYTES)))
+        .layer(middleware::from_fn(limit_time))
+        .layer(middleware::from_fn(preserve_form))
+}
+
+async fn limit_concurrency(
+    State(inbox): State<Arc<Inbox>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    // The semaphore is never closed.
+    let _permit = inbox.pages.acquire().await;
+    next.run(request).await
+}
+
+async fn limit_time(request: Request, next: Next) -> Response {
+    let timed_out = |_| {
+        let text = "Check whether your decision was recorded before you try again.";
+        let next = ("Back to inbox", "/".to_owned());
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        Problem { next, ..Problem::new(status, "The request timed out", text) }.into_response()
+    };
+    timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(timed_out)
+}
+
+/// The checks and headers of all responses.
+pub(crate) fn with_security_checks(
+    app: Router<Arc<Inbox>>,
+    public_url: &PublicUrl,
+) -> Router<Arc<Inbox>> {
+    let allowed = Arc::new(AllowedHosts::of(public_url.url()));
+    app.layer(CsrfLayer::new()).layer(middleware::from_fn_with_state(allowed, check_host)).layer(
+        middleware::map_response(async |mut response: Response| {
+            response.headers_mut().extend(SECURITY_HEADERS);
+            response
+        }),
+    )
+}
+
+/// The accepted values of `Host`.
+struct AllowedHosts(Vec<String>);
+
+impl AllowedHosts {
+    fn of(url: &Url) -> Self {
+        let port = url.port().map_or_else(String::new, |port| format!(":{port}"));
+        let mut hosts = vec![url.host_str().unwrap_or_default()];
+        if url.scheme() == "http" {
+            // The usual names of the loopback interface.
+            hosts.extend(["127.0.0.1", "localhost", "[::1]"]);
+        }
+        Self(hosts.into_iter().map(|host| format!("{host}{port}")).collect())
+    }
+
+    fn matches(&self, headers: &HeaderMap) -> bool {
+        let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        host.is_some_and(|host| self.0.iter().any(|name| name.eq_ignore_ascii_case(host)))
+    }
+}
+
+/// Refuses requests for other hosts. Otherwise a website could point its own name at this machine
+/// and read the page (DNS rebinding).
+async fn check_host(
+    State(allowed): State<Arc<AllowedHosts>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if allowed.matches(request.headers()) {
+        return next.run(request).await;
+    }
+    let host = allowed.0.join(" or ");
+    let message = format!("This page answers only to {host}: see inbox.public_url.\n");
+    (StatusCode::MISDIRECTED_REQUEST, message).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_public_host_is_allowed() {
+        let answers = |url: &str, host: &'static str| {
+            let headers = HeaderMap::from_iter([(header::HOST, HeaderValue::from_static(host))]);
+            AllowedHosts::of(&Url::parse(url).expect("a URL")).matches(&headers)
+        };
+        assert!(answers("https://approvals.example.com", "approvals.example.com"));
+        assert!(answers("https://approvals.example.com", "Approvals.example.com"));
+        assert!(answers("https://approvals.example.com:8443", "approvals.example.com:8443"));
+        assert!(!answers("https://approvals.example.com:8443", "approvals.example.com"));
+        assert!(!answers("https://approvals.example.com", "127.0.0.1"));
+        assert!(answers("http://127.0.0.1:8080", "localhost:8080"));
+        assert!(!answers("http://127.0.0.1:8080", "evil.example:8080"));
+    }
+}

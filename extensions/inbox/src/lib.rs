@@ -1,0 +1,192 @@
+//! The inbox: pages on which people read requests and decide them.
+//!
+//! The pages are served by a separate listener. They call the API's handlers with typed values and
+//! the permissions of the person who is signed in, so no rule is duplicated here. They work without
+//! JavaScript, which only keeps them up to date and opens the passkey prompt.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`auth`] | OpenID Connect and passkey login, sessions, host and CSRF checks, security headers |
+//! | [`config`] | `[inbox]` in the configuration file |
+//! | `pages` | the handlers of pages and forms |
+//! | `view` | the parts that several pages show |
+//! | `lookup` | reads approvals with the permissions of the current user |
+//! | `search` | matches approvals against search words |
+//! | `form` | parses forms and query strings |
+
+use std::{sync::Arc, time::Duration};
+
+use approval_runtime::http_server::{self, HttpLimits};
+use approval_service::{
+    extension::{auth::SignIn, logins::Logins},
+    rpc::ApprovalService,
+    urls::PublicUrl,
+};
+use axum::{
+    Router,
+    http::header,
+    routing::{get, post},
+};
+use tokio::{net::TcpListener, sync::Semaphore};
+
+use self::{
+    auth::{login::LoginMethod, passkeys::Passkeys},
+    person_limit::PersonLimit,
+};
+
+pub mod auth;
+pub mod config;
+mod form;
+mod lookup;
+mod pages;
+mod pending;
+mod person_limit;
+mod search;
+mod view;
+
+pub const MAX_CONNECTIONS: usize = 1_000;
+
+/// Open pages keep a connection each. Behind a proxy, connections stay open between requests.
+const LIMITS: HttpLimits = HttpLimits {
+    connections: MAX_CONNECTIONS,
+    max_connection_age: Duration::from_hours(1),
+    header_timeout: Duration::from_secs(75),
+    header_bytes: 16 * 1024,
+    keep_alive: true,
+};
+
+/// Each page being rendered can hold a megabyte of contexts.
+const MAX_CONCURRENT_RENDERS: usize = 8;
+
+/// The settings of the page, and its listener.
+pub struct Settings {
+    pub listener: TcpListener,
+    /// The page's address for browsers.
+    pub public_url: PublicUrl,
+    /// How people sign in.
+    pub login: LoginMethod,
+}
+
+impl Settings {
+    pub fn has_passkeys(&self) -> bool {
+        matches!(self.login, LoginMethod::Passkeys(_))
+    }
+}
+
+struct Inbox {
+    service: Arc<ApprovalService>,
+    sign_in: SignIn,
+    public_url: PublicUrl,
+    login: LoginMethod,
+    /// Limits how many pages render concurrently.
+    pages: Semaphore,
+    /// The open pages of each person that listen for changes.
+    refresh_streams: PersonLimit,
+    /// The running downloads of each person.
+    exports: PersonLimit,
+    logins: Logins,
+}
+
+impl Inbox {
+    /// `None`: people sign in another way.
+    fn passkeys(&self) -> Option<&Passkeys> {
+        match &self.login {
+            LoginMethod::Passkeys(passkeys) => Some(passkeys),
+            LoginMethod::OidcProvider(_) | LoginMethod::OneTimeLink(_) => None,
+        }
+    }
+}
+
+/// Serves the inbox until it is dropped.
+pub async fn serve(
+    settings: Settings,
+    service: Arc<ApprovalService>,
+    sign_in: SignIn,
+    logins: Logins,
+) {
+    let Settings { listener, public_url, login } = settings;
+    let pages = Semaphore::new(MAX_CONCURRENT_RENDERS);
+    let refresh_streams = PersonLimit::new(pages::refresh::MAX_STREAMS_PER_PERSON);
+    let exports = PersonLimit::new(pages::export::MAX_EXPORTS_PER_PERSON);
+    let inbox = Arc::new(Inbox {
+        service,
+        sign_in,
+        public_url,
+        login,
+        pages,
+        refresh_streams,
+        exports,
+        logins,
+    });
+    http_server::serve(listener, router(inbox), LIMITS).await;
+}
+
+fn router(inbox: Arc<Inbox>) -> Router {
+    let pages = Router::new()
+        .route("/", get(pages::pending_list::page))
+        .route("/approvals/{id}", get(pages::approval::page))
+        .route("/approvals/{id}/receipt", get(pages::receipt_download::download))
+        .route("/review", get(pages::review::page))
+        .route("/history", get(pages::history::page))
+        .route("/history.csv", get(pages::export::download))
+        .route("/insights", get(pages::insights::page))
+        .route("/passkeys", get(pages::passkeys::list))
+        .route("/stop", get(pages::stop::page))
+        .route(pages::stop::CONFIRM_PATH, get(pages::stop::check_link));
+    let others = Router::new()
+        .route("/login", get(auth::login::start_login))
+        .route("/callback", get(auth::login::callback))
+        .route("/open", get(auth::login::open_link))
+        .route("/terminal", get(auth::login::start_terminal_login))
+        .route("/login", post(pages::passkeys::sign_in))
+        .route("/invite/{id}", get(pages::passkeys::invitation))
+        .route("/register", post(pages::passkeys::register))
+        .route("/challenge/login", post(pages::passkeys::sign_in_challenge))
+        .route("/challenge/register", post(pages::passkeys::registration_challenge))
+        .route("/challenge/decide", post(pages::decide::challenge))
+        .route("/challenge/{form}", post(pages::passkeys::confirmation_challenge))
+        .route("/decide", post(pages::decide::decide))
+        .route("/change", post(pages::decide::change))
+        .route(pages::stop::CONFIRM_PATH, post(pages::stop::check))
+        .route("/stop", post(pages::stop::stop))
+        .route("/resume", post(pages::stop::resume))
+        .route("/logout", post(auth::login::logout))
+        .route("/token", post(auth::login::issue_terminal_token));
+    let app = auth::request_checks::with_limits(pages, others, &inbox)
+        .route("/changes", get(pages::refresh::stream))
+        .merge(assets());
+    auth::request_checks::with_security_checks(app, &inbox.public_url).with_state(inbox)
+}
+
+/// The order matters, because later rules override earlier ones.
+const STYLESHEET: &str = concat!(
+    include_str!("../templates/styles/base.css"),
+    include_str!("../templates/styles/header.css"),
+    include_str!("../templates/styles/lists.css"),
+    include_str!("../templates/styles/history_and_groups.css"),
+    include_str!("../templates/styles/request.css"),
+    include_str!("../templates/styles/responsive.css"),
+);
+
+/// The static files. Anyone may read them.
+fn assets() -> Router<Arc<Inbox>> {
+    macro_rules! asset {
+        ($name:literal, $kind:literal) => {
+            (concat!("/", $name), $kind, &include_bytes!(concat!("../templates/", $name))[..])
+        };
+    }
+    let assets = [
+        ("/inbox.css", "text/css", STYLESHEET.as_bytes()),
+        asset!("parameters.css", "text/css"),
+        asset!("insights.css", "text/css"),
+        asset!("inbox.js", "text/javascript"),
+        asset!("passkeys.js", "text/javascript"),
+        asset!("manifest.webmanifest", "application/manifest+json"),
+        asset!("icon.svg", "image/svg+xml"),
+        asset!("icon-192.png", "image/png"),
+        asset!("icon-512.png", "image/png"),
+    ];
+    assets.into_iter().fold(Router::new(), |router, (path, kind, content)| {
+        router.route(path, get(move || async move { ([(header::CONTENT_TYPE, kind)], content) }))
+    })
+}

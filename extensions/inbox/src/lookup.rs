@@ -1,0 +1,245 @@
+//! The reads behind the pages, made with the current user's permissions.
+
+use std::cmp::Reverse;
+
+use approval_api::{names::WorkspaceId, proto::NoticeKind};
+use approval_core::{
+    approval::{Approval, ApprovalView, State},
+    error::Error,
+};
+use approval_display as display;
+use approval_service::{
+    extension::{
+        Cursor, Page,
+        auth::{Caller, Rpc, Scope},
+    },
+    proto::{convert, links::link},
+    rpc::read::ApprovalQuery,
+};
+use uuid::Uuid;
+
+use super::{
+    Inbox,
+    auth::session::CurrentUser,
+    pages::stop,
+    pending::{MAX_PENDING, PendingRequests},
+    view::{
+        card::{Card, OperationDetails, as_of},
+        difference::distinguish,
+        queue::{self, Queue},
+        quorum, text,
+    },
+};
+
+/// The maximum number of other namespaces that a page names.
+const MAX_OTHER_NAMESPACES: usize = 20;
+
+/// Links to the pages that stop an approval's principal, and the person or agent it acted for. An
+/// approver who cannot stop them everywhere stops them in the approval's workspace.
+fn stop_links(
+    caller: &Caller,
+    approval: &Approval,
+    path: &[WorkspaceId],
+) -> Vec<(text::Html, String)> {
+    let namespace = &approval.request.namespace;
+    let operation = &approval.request.operation;
+    let scope = caller.scope_for(Rpc::Stop, namespace);
+    let Some(scope) = scope.filter(|scope| scope.covers(path)) else { return Vec::new() };
+    let principal = (operation.requested_by.subject(), operation.requested_by.as_str());
+    let person = operation.on_behalf_of.as_ref().map(|name| (name.as_str(), name.as_str()));
+    let stop_link = |(label, requester): (&str, &str)| {
+        let mut fields = vec![("requester", requester)];
+        if scope != Scope::All {
+            fields.push(("workspace", operation.workspace_id.as_str()));
+        }
+        (text::sentence(&text::name(label)), link(stop::CONFIRM_PATH, namespace, &fields))
+    };
+    [principal].into_iter().chain(person).map(stop_link).collect()
+}
+
+impl Inbox {
+    /// A page of approvals, newest first.
+    pub(super) async fn find(
+        &self,
+        user: &CurrentUser,
+        search: ApprovalQuery,
+        before: Option<Uuid>,
+        size: usize,
+    ) -> Result<Page, Error> {
+        let _turn = self.service.page_turn(&user.caller).await?;
+        self.service.find(&user.caller, &user.namespace, search, before, size).await
+    }
+
+    /// The requests that `matches` selects among the next [`MAX_PENDING`]. The store ends a page
+    /// early if its requests are large, so this can take several.
+    pub(super) async fn find_pending(
+        &self,
+        user: &CurrentUser,
+        search: ApprovalQuery,
+        before: Option<Uuid>,
+        matches: impl Fn(&Approval) -> bool,
+    ) -> Result<PendingRequests, Error> {
+        let mut left = MAX_PENDING;
+        let mut page = self.find(user, search.clone(), before, left).await?;
+        let mut found = PendingRequests::new(Cursor::at_end(&user.namespace, &page.log).encode());
+        loop {
+            let count = page.approvals.len();
+            left -= count;
+            found.add(page.approvals.into_iter().filter(|one| matches(one)), user.caller.policy());
+            found.rest = page.rest;
+            if found.rest.is_none() || left == 0 || count == 0 {
+                return Ok(found);
+            }
+            page = self.find(user, search.clone(), found.rest, left).await?;
+        }
+    }
+
+    /// The unexpired requests as cards: those of high severity first, then the person's own, then
+    /// by expiry. A requester can name anybody as its owner, so that does not outrank severity.
+    pub(super) async fn pending_cards(
+        &self,
+        user: &CurrentUser,
+        mut pending: Vec<ApprovalView>,
+    ) -> Result<Vec<Card>, Error> {
+        let policy = user.caller.policy();
+        let actor = user.caller.actor();
+        pending.retain(|one| !one.has_expired(user.now));
+        pending.sort_by_cached_key(|one| {
+            let owner = one.request.operation.on_behalf_of.as_ref();
+            let is_own = owner.is_some_and(|name| policy.people().is_name_of(name, &actor));
+            (Reverse(policy.severity(&one.request)), !is_own, one.status.expire_time)
+        });
+        self.cards(user, &pending).await
+    }
+
+    /// The cards of a list, in the same order.
+    pub(super) async fn cards(
+        &self,
+        user: &CurrentUser,
+        approvals: &[ApprovalView],
+    ) -> Result<Vec<Card>, Error> {
+        let reader =
+            self.service.reader(&user.caller, &user.namespace, approvals, user.now).await?;
+        let mut cards: Vec<Card> = approvals.iter().map(|one| Card::new(one, &reader)).collect();
+        distinguish(&mut cards, user.caller.policy());
+        Ok(cards)
+    }
+
+    /// The requests that the person can approve. Empty if they cannot be listed, because the page
+    /// that shows them in its sidebar is useful without them.
+    pub(super) async fn queue(&self, user: &CurrentUser) -> Queue {
+        let search = ApprovalQuery { states: vec![State::Pending], ..ApprovalQuery::default() };
+        let Ok(found) = self.find_pending(user, search, None, |_| true).await else {
+            return Queue::default();
+        };
+        let mut cards = self.pending_cards(user, found.approvals).await.unwrap_or_default();
+        cards.retain(|card| card.buttons.is_mine());
+        Queue { rows: queue::rows(cards) }
+    }
+
+    /// An approval in full, and what the person can do with it.
+    pub(super) async fn read(
+        &self,
+        user: &CurrentUser,
+        id: Uuid,
+    ) -> Result<(Card, OperationDetails), Error> {
+        let namespace = &user.namespace;
+        let caller = user.deciding_on(&[id]);
+        let approval = self.service.visible(&caller, namespace, id).await?;
+        let reader = self
+            .service
+            .reader(&caller, namespace, std::slice::from_ref(&approval), user.now)
+            .await?;
+        let path = reader.path(&approval);
+        let can_list = caller.scope_for(Rpc::ListApprovals, namespace).is_some();
+        let has_receipt = self.service.may_read_receipt(&reader, &approval).await?;
+        let breadcrumbs = self.service.breadcrumbs(&reader, &approval).await?;
+        let earlier = self.service.to_compare_with(&caller, &approval).await?;
+        let mut card = Card::new(&approval, &reader);
+        let needs_passkey = user.has_passkey() && card.buttons != card.buttons.after_login();
+        if needs_passkey {
+            card.buttons = card.buttons.after_login();
+        }
+        let denied = self.service.previous_denial(&caller, &approval).await?;
+        card.previous_denial = denied.map(|denied| reader.summary(&denied));
+        let summary = card.summary.clone();
+        let shown = approval.clone();
+        let policy = caller.policy().clone();
+        // A requester can make each diff run until its timeout, and the gate shares these threads.
+        let details = tokio::task::spawn_blocking(move || {
+            OperationDetails::new(
+                &shown,
+                &summary,
+                earlier.as_ref(),
+                breadcrumbs,
+                has_receipt,
+                &policy,
+            )
+        });
+        let mut details = details.await.map_err(Error::internal)?;
+        // That heading has the warnings' messages. But only the built-in rules mark lines, so a
+        // warning of a team's rule must still name its command among several.
+        let lines = details.parameters.blocks().flat_map(|(_, block)| block.lines());
+        let marks: Vec<bool> =
+            lines.filter(|line| line.is_command).map(|line| line.is_highlighted).collect();
+        let is_marked = marks.iter().filter(|mark| **mark).count() >= card.dangerous_lines;
+        if details.introduction.is_some() && !marks.is_empty() && (is_marked || marks.len() == 1) {
+            card.notices.retain(|notice| notice.kind != NoticeKind::DangerousCommand);
+        }
+        card.notices.extend(details.comparison.as_ref().and_then(|one| one.warning.clone()));
+        if approval.erase_time.is_none() {
+            details.stops = stop_links(&caller, &approval, path);
+        }
+        if can_list && card.is_pending {
+            details.other_approvers = quorum::other_approvers(
+                &approval,
+                path,
+                reader.visible_path(&approval),
+                caller.policy(),
+                caller.principal(),
+                card.buttons.is_mine(),
+            );
+        }
+        details.needs_passkey = needs_passkey;
+        Ok((card, details))
+    }
+
+    /// The title and the state of an approval, if `on_behalf_of` is exactly the person's name.
+    pub(super) async fn state_for_beneficiary(
+        &self,
+        user: &CurrentUser,
+        id: Uuid,
+    ) -> Result<Option<(String, String)>, Error> {
+        let CurrentUser { caller, namespace, .. } = user;
+        let approval = self.service.requested_for(caller, namespace, id).await?;
+        let now = user.now;
+        Ok(approval.map(|approval| {
+            let summary = as_of(now, convert::summary(&approval, caller.policy()), &approval);
+            let title = caller.policy().title_alone(&approval.request.operation);
+            let state = display::state_alone(&summary, now);
+            match display::progress(&summary).as_str() {
+                "" => (title, state),
+                progress => (title, format!("{state}, {progress}")),
+            }
+        }))
+    }
+
+    /// Other namespaces in which something is pending and the person has a role, with links to
+    /// their lists.
+    pub(super) async fn other_namespaces(
+        &self,
+        user: &CurrentUser,
+    ) -> Result<Vec<(String, String)>, Error> {
+        if !user.caller.is_in_many_namespaces() {
+            return Ok(Vec::new());
+        }
+        // One more, because the current namespace may be among them.
+        let count = MAX_OTHER_NAMESPACES + 1;
+        let pending = self.service.namespaces_with_pending(&user.caller, count).await?;
+        let others = pending.into_iter().filter(|other| *other != user.namespace);
+        Ok(others
+            .take(MAX_OTHER_NAMESPACES)
+            .map(|other| (other.to_string(), link("/", &other, &[])))
+            .collect())
+    }
+}

@@ -1,0 +1,114 @@
+//! The page of one approval: the request, everything relevant to it, and the approve and deny
+//! buttons.
+
+use std::sync::Arc;
+
+use approval_core::error::Error;
+use approval_service::proto::links::{link, page_of};
+use askama::Template;
+use axum::{
+    extract::{Path, State},
+    http::StatusCode,
+    response::Response,
+};
+use uuid::Uuid;
+
+use crate::{
+    Inbox,
+    auth::session::{CurrentUser, SignedIn, login_again_path, no_role},
+    view::{
+        buttons::Buttons,
+        card::{Card, OperationDetails},
+        decision::DecisionControls,
+        layout::{Layout, Problem, render},
+        queue::{ListRow, Queue},
+    },
+};
+
+#[derive(Template)]
+#[template(path = "approval.html")]
+struct ApprovalPage {
+    layout: Layout,
+    card: Card,
+    details: OperationDetails,
+    /// Why the last decision was not recorded. Empty if it was, or if there was none.
+    notice: String,
+    /// What the person typed before.
+    reason: String,
+    controls: DecisionControls,
+    /// The link that logs the person in again for this decision.
+    login: String,
+    changes: String,
+    /// The link to the receipt. Empty if there is none for this person.
+    receipt: String,
+    /// The list beside the request. A refresh leaves it as it is, so that no row moves.
+    queue: Queue,
+}
+
+/// The page for the person on whose behalf the operation was requested, if they have no role that
+/// shows approvals.
+#[derive(Template)]
+#[template(path = "for_you.html")]
+struct BeneficiaryPage {
+    layout: Layout,
+    state: String,
+}
+
+pub(crate) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    SignedIn(user): SignedIn,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    let id = Uuid::try_parse(&id).map_err(|_| user.problem(&Error::ApprovalNotFound))?;
+    let response = render_page(&inbox, &user, id, String::new(), String::new()).await;
+    if !matches!(&response, Err(problem) if problem.status == StatusCode::NOT_FOUND) {
+        return response;
+    }
+    let state = inbox.state_for_beneficiary(&user, id).await;
+    match state.map_err(|error| user.problem(&error))? {
+        Some((title, state)) => {
+            let layout = Layout::without_links(title, user.name());
+            Ok(render(StatusCode::OK, &BeneficiaryPage { layout, state }))
+        }
+        None if user.caller.has_any_role() => response,
+        None => Err(no_role(user.caller.principal(), None)),
+    }
+}
+
+/// The page, with a notice if a decision was refused.
+pub(crate) async fn render_page(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    id: Uuid,
+    notice: String,
+    reason: String,
+) -> Result<Response, Problem> {
+    let namespace = &user.namespace;
+    let this = page_of(namespace, &[id]);
+    let read = inbox.read(user, id).await;
+    let (card, details) = read.map_err(|error| user.problem(&error))?;
+    let status = if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT };
+    let receipt = if details.has_receipt && !card.is_pending {
+        link(&format!("/approvals/{id}/receipt"), namespace, &[])
+    } else {
+        String::new()
+    };
+    let page = ApprovalPage {
+        layout: user.layout(card.title.clone(), if card.is_pending { "/" } else { "" }),
+        controls: DecisionControls {
+            can_only_deny: card.buttons != Buttons::Decide,
+            usable: card.is_gated().then(|| card.usable.clone()),
+            typed: reason.clone(),
+            ..DecisionControls::default()
+        },
+        card,
+        details,
+        notice,
+        reason,
+        login: login_again_path(&this),
+        changes: link("/changes", namespace, &[]),
+        receipt,
+        queue: if user.is_refresh { Queue::default() } else { inbox.queue(user).await },
+    };
+    Ok(render(status, &page))
+}

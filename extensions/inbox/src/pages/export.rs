@@ -1,0 +1,114 @@
+//! The history as a CSV download. A page of rows is read only when the browser has received the
+//! previous one, so memory does not grow with the export.
+
+use std::{io, sync::Arc};
+
+use approval_api::names::Namespace;
+use approval_core::error::Error;
+use approval_display::{export, record::HistoryRecord};
+use approval_service::{
+    extension::auth::Caller,
+    rpc::read::{ApprovalQuery, list_response},
+};
+use axum::{
+    body::Body,
+    extract::State,
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::sync::OwnedSemaphorePermit;
+use uuid::Uuid;
+
+use super::history;
+use crate::{Inbox, auth::session::CurrentUser, form::FormFields, view::layout::Problem};
+
+/// Each download holds a few megabytes while the browser does not read.
+pub(crate) const MAX_EXPORTS_PER_PERSON: usize = 2;
+
+/// Rows that are read at once.
+const PAGE_SIZE: usize = 500;
+
+/// Without it, Excel opens a downloaded file in the computer's legacy encoding.
+const BYTE_ORDER_MARK: &str = "\u{feff}";
+
+struct Export {
+    inbox: Arc<Inbox>,
+    caller: Caller,
+    /// The request's headers, with the session cookie.
+    headers: HeaderMap,
+    namespace: Namespace,
+    search: ApprovalQuery,
+    /// The next page has the ids below this one. After the first page, `None` means the end.
+    before: Option<Uuid>,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub(crate) async fn download(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    headers: HeaderMap,
+    query: FormFields,
+) -> Result<Response, Problem> {
+    let problem = |error| user.problem(&error);
+    // Unlike the page, the export also has the pending requests.
+    let (search, before) = history::search_by_state(&query, &[]).map_err(problem)?;
+    let _permit = inbox.exports.try_acquire(user.caller.principal()).ok_or_else(|| {
+        let text = "Wait until one of your downloads has finished.";
+        Problem::new(StatusCode::TOO_MANY_REQUESTS, "Too many exports at once", text)
+    })?;
+    let caller = user.caller.clone();
+    let namespace = user.namespace.clone();
+    let mut export = Export { inbox, caller, headers, namespace, search, before, _permit };
+    // Before the response starts, so that a refusal can be shown as an error page.
+    let rows = export.page().await.map_err(problem)?;
+    let header_line = export::header().map_err(|why| problem(Error::internal(why)))?;
+    let first = [BYTE_ORDER_MARK.as_bytes(), &header_line, &rows].concat();
+    // An error aborts the response, so the browser reports a failed download.
+    let later = stream::try_unfold(export, Export::next)
+        .map_err(|error| io::Error::other(error.to_string()));
+    let body = Body::from_stream(stream::iter([Ok(first)]).chain(later));
+    let headers = [
+        (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+        (header::CONTENT_DISPOSITION, "attachment; filename=\"approvals.csv\""),
+    ];
+    Ok((headers, body).into_response())
+}
+
+impl Export {
+    /// The lines of the next page, under the current permissions.
+    async fn page(&mut self) -> Result<Vec<u8>, Error> {
+        let Self { inbox, caller, namespace, search, before, .. } = &*self;
+        let service = &inbox.service;
+        let read = |caller: Caller| async move {
+            let found =
+                service.find(&caller, namespace, search.clone(), *before, PAGE_SIZE).await?;
+            let reader = service
+                .reader(&caller, namespace, &found.approvals, jiff::Timestamp::now())
+                .await?;
+            list_response(&found, &reader)
+        };
+        // A browser cannot retry in the middle of a download, as other callers of a list do.
+        let (page, rest) = loop {
+            match read(service.renewed(caller)?).await {
+                Err(Error::PolicyReloaded) => {}
+                page => break page?,
+            }
+        };
+        self.before = rest;
+        export::rows(&HistoryRecord::all(&page)).map_err(Error::internal)
+    }
+
+    /// A step of the stream after the first page. `None` at the end.
+    async fn next(mut self) -> Result<Option<(Vec<u8>, Self)>, Error> {
+        if self.before.is_none() {
+            return Ok(None);
+        }
+        if !self.inbox.is_signed_in(&self.headers).await.unwrap_or(false) {
+            return Err(Error::Unauthenticated);
+        }
+        let inbox = self.inbox.clone();
+        let _permit = inbox.pages.acquire().await;
+        Ok(Some((self.page().await?, self)))
+    }
+}

@@ -1,0 +1,184 @@
+//! The page of a group: one line for each request, and one form that decides many of them.
+//!
+//! The form carries the id and the hash of each displayed request, never a filter, so it cannot
+//! decide a request that arrived later. It names no last run, so it cannot approve a stale one.
+
+use approval_api::{escape::exact, proto::ActionPolicy};
+use approval_display::{
+    groups::{self, Fields},
+    parameters::rule_for,
+};
+use approval_service::proto::policy::presentation;
+use askama::Template;
+use axum::{http::StatusCode, response::Response};
+
+use crate::{
+    auth::session::CurrentUser,
+    form::FormFields,
+    view::{
+        buttons::Buttons,
+        card::Card,
+        decision::DecisionControls,
+        layout::{Layout, redirect, render},
+        queue::{Group, MAX_GROUP_LINES},
+        text::Html,
+    },
+};
+
+/// The maximum number of characters of parameters on one line, and in the list of common ones. A
+/// request with more is flagged, because the page does not show what it does.
+const MAX_LINE_CHARS: usize = 160;
+const MAX_COMMON_CHARS: usize = 1_000;
+
+const LONG_PARAMETERS_FLAG: &str = "Open to read";
+
+/// The links that the page shares with the inbox.
+pub(super) struct Links {
+    pub(super) current_url: String,
+    pub(super) older: Option<String>,
+    pub(super) changes: String,
+}
+
+struct RequestLine {
+    card: Card,
+    /// The parameters that are in neither its title nor the common parameters.
+    fields: Vec<(String, String)>,
+}
+
+#[derive(Template)]
+#[template(path = "group.html")]
+struct GroupPage {
+    layout: Layout,
+    links: Links,
+    heading: Html,
+    /// The parameters that most requests share.
+    common: Fields,
+    /// The reason of all requests. Empty if they differ.
+    reason: String,
+    /// The flagged ones come first.
+    lines: Vec<RequestLine>,
+    /// How many of them the person can approve, and how many of those are not flagged.
+    decidable: usize,
+    routine: usize,
+    /// How many requests are not displayed.
+    omitted: usize,
+    /// Whether the person followed "Select all" without JavaScript.
+    selects_all: bool,
+    /// Whether decisions need a fresh sign-in, which only counts for the review page.
+    must_log_in: bool,
+    needs_passkey: bool,
+    controls: DecisionControls,
+}
+
+/// `mine` are the requests that the person can approve, and `others` the rest. `omitted` counts
+/// the requests that were too large to list.
+pub(super) fn render_page(
+    user: &CurrentUser,
+    query: &FormFields,
+    mut mine: Vec<Card>,
+    others: Vec<Card>,
+    omitted: usize,
+    links: Links,
+) -> Response {
+    mine.extend(others);
+    let Some(Group { heading, mut cards, .. }) = Group::new(mine) else {
+        return redirect(&user.layout("", "").waiting);
+    };
+    let title = groups::heading(&cards[0].summary, cards.len(), exact);
+    let omitted = omitted + cards.len().saturating_sub(MAX_GROUP_LINES);
+    cards.truncate(MAX_GROUP_LINES);
+    let reason =
+        Some(&cards[0].reason).filter(|first| cards.iter().all(|one| one.reason == **first));
+    let reason = reason.cloned().unwrap_or_default();
+    let action = user
+        .caller
+        .policy()
+        .actions()
+        .iter()
+        .find(|(name, _)| name.as_str() == query.get("action"));
+    let in_title: Vec<&str> =
+        action.iter().flat_map(|(_, rule)| &rule.title).flat_map(|title| title.fields()).collect();
+
+    let rule = action.map(|(_, rule)| presentation(rule)).unwrap_or_default();
+    let all: Vec<Fields> = cards
+        .iter()
+        .map(|card| groups::fields(&card.context, &rule_for(&card.summary, &rule)))
+        .collect();
+    let mut common = groups::common_fields(&all);
+    if length(&common) > MAX_COMMON_CHARS {
+        common.clear();
+    }
+    let lines = cards
+        .into_iter()
+        .zip(all)
+        .map(|(card, fields)| RequestLine::new(card, fields, &common, &in_title, &rule));
+    let mut lines: Vec<RequestLine> = lines.collect();
+    lines.sort_by_key(|line| (!line.card.buttons.is_mine(), !line.card.is_flagged()));
+
+    let decidable = || lines.iter().map(|line| &line.card).filter(|card| card.buttons.is_mine());
+    // The list has no fresh sign-in of its own: see `CurrentUser::deciding_on`.
+    let needs_confirmation = action
+        .is_some_and(|(name, _)| user.caller.policy().confirmation(name).is_some())
+        || decidable().any(|card| card.buttons == Buttons::Login);
+    let page = GroupPage {
+        layout: user.layout(title, "/"),
+        decidable: decidable().count(),
+        routine: decidable().filter(|card| !card.is_flagged()).count(),
+        selects_all: query.get("select") == "all",
+        must_log_in: needs_confirmation && !user.has_passkey(),
+        needs_passkey: needs_confirmation && user.has_passkey(),
+        controls: DecisionControls {
+            total: Some(decidable().count()),
+            has_selection: true,
+            ..DecisionControls::default()
+        },
+        links,
+        heading,
+        common,
+        reason,
+        lines,
+        omitted,
+    };
+    render(StatusCode::OK, &page)
+}
+
+impl RequestLine {
+    fn new(
+        mut card: Card,
+        mut fields: Fields,
+        common: &Fields,
+        in_title: &[&str],
+        rule: &ActionPolicy,
+    ) -> Self {
+        let missing = common.keys().filter(|name| !fields.contains_key(*name));
+        let missing: Vec<_> = missing.map(|name| (format!("no {name}"), String::new())).collect();
+        let has_cut_amount = in_title.iter().any(|name| {
+            let is_cut = |value: &String| groups::is_cut_amount(&card.title, (name, value), rule);
+            fields.get(*name).is_some_and(is_cut)
+        });
+        // A title abbreviates long values.
+        let is_complete = !has_cut_amount && !card.title.contains('…');
+        // It may name only one command of a line, or shorten its placeholders.
+        let is_shell = |name: &str| rule.fields.get(name).is_some_and(|kind| kind == "shell");
+        let is_whole = |name: &str| card.whole_commands.iter().any(|field| field == name);
+        let is_in_title = |name: &str| {
+            is_complete && (!is_shell(name) || is_whole(name)) && in_title.contains(&name)
+        };
+        fields.retain(|name, value| common.get(name) != Some(value) && !is_in_title(name));
+        let is_long =
+            length(&fields) > MAX_LINE_CHARS || fields.values().any(|value| value.contains('\n'));
+        if is_long {
+            fields.clear();
+        }
+        if is_long || has_cut_amount {
+            card.flags.push(LONG_PARAMETERS_FLAG.to_owned());
+        }
+        let workspace = (!card.title_has_workspace)
+            .then(|| ("in".to_owned(), exact(&card.summary.workspace_id)));
+        Self { fields: workspace.into_iter().chain(fields).chain(missing).collect(), card }
+    }
+}
+
+fn length(fields: &Fields) -> usize {
+    fields.iter().map(|(name, value)| name.chars().count() + value.chars().count()).sum()
+}

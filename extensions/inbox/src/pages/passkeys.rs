@@ -1,0 +1,293 @@
+//! The list of one's passkeys, and the forms that need a passkey: registration, sign-in, and the
+//! confirmation of a decision.
+//!
+//! Before `passkeys.js` submits such a form to `/PATH`, it posts the same fields to
+//! `/challenge/PATH`, opens the browser's prompt, and adds the answer to the form.
+
+use std::sync::Arc;
+
+use approval_api::{escape::exact, names::Principal};
+use approval_core::approval::signature::Signature;
+use approval_evidence::passkey::Statement;
+use approval_service::{
+    extension::{
+        auth::{Caller, Identity},
+        logins::{LIFETIME, MAX_NAME_CHARS, PasskeyState},
+    },
+    proto::convert,
+};
+use askama::Template;
+use axum::{
+    extract::{Path, State},
+    http::{HeaderMap, StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use jiff::Timestamp;
+use uuid::Uuid;
+
+use crate::{
+    Inbox,
+    auth::{
+        login::local_path,
+        passkeys::{Answer, Invitation, PasskeyError, Passkeys, Prompt, Purpose, open_invitation},
+        session::{CurrentUser, database_problem, login_again_path},
+    },
+    form::{FormFields, PostedForm},
+    view::layout::{Layout, Problem, render},
+};
+
+/// The fields that say what a form does. `approval` has the id and the request's hash.
+const CONFIRMED_FIELDS: [&str; 4] = ["namespace", "approval", "change", "stop"];
+
+#[derive(Template)]
+#[template(path = "invitation.html")]
+struct InvitationPage<'a> {
+    layout: Layout,
+    id: &'a str,
+    name: &'a str,
+}
+
+#[derive(Template)]
+#[template(path = "passkeys.html")]
+struct PasskeysPage {
+    layout: Layout,
+    keys: Vec<ListedPasskey>,
+}
+
+struct ListedPasskey {
+    id: Uuid,
+    name: String,
+    register_time: prost_types::Timestamp,
+    use_time: prost_types::Timestamp,
+    /// Whether this session signed in with it.
+    is_current: bool,
+}
+
+/// The signed-in person's passkeys. Only the schema's owner can remove one.
+pub(crate) async fn list(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+) -> Result<Response, Problem> {
+    enabled(&inbox)?;
+    let records = inbox.logins.passkeys(Some(user.caller.principal())).await;
+    let records = records.map_err(database_problem)?;
+    let keys = records.iter().filter_map(|record| {
+        let registered =
+            record.register_time.filter(|_| record.state == PasskeyState::Registered)?;
+        Some(ListedPasskey {
+            id: record.id,
+            name: exact(&record.name),
+            register_time: convert::timestamp(registered),
+            use_time: convert::timestamp(record.use_time.unwrap_or(registered)),
+            is_current: user.caller.passkeys().contains(&record.id),
+        })
+    });
+    let page = PasskeysPage { layout: user.layout("Your passkeys", ""), keys: keys.collect() };
+    Ok(render(StatusCode::OK, &page))
+}
+
+/// The page of an invitation's link. It changes nothing, because chat apps fetch links for
+/// previews.
+pub(crate) async fn invitation(
+    State(inbox): State<Arc<Inbox>>,
+    Path(id): Path<String>,
+) -> Result<Response, Problem> {
+    enabled(&inbox)?;
+    let invitation = open_invitation(&inbox.logins, &id).await.map_err(not_registered)?;
+    let layout = Layout::signed_out("Create your passkey");
+    let page = InvitationPage { layout, id: &id, name: invitation.principal.subject() };
+    Ok(render(StatusCode::OK, &page))
+}
+
+pub(crate) async fn registration_challenge(
+    State(inbox): State<Arc<Inbox>>,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let invitation = check_invitation(&inbox, &form).await?;
+    let prompt = passkeys.start_registration(&inbox.logins, &invitation).await;
+    prompt.and_then(json).map_err(not_registered)
+}
+
+/// Registers a passkey, and signs its owner in.
+pub(crate) async fn register(
+    State(inbox): State<Arc<Inbox>>,
+    headers: HeaderMap,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let invitation = check_invitation(&inbox, &form).await?;
+    let name = passkey_name(form.get("name"));
+    passkeys
+        .register(&inbox.logins, &invitation, &name, answer(&form))
+        .await
+        .map_err(not_registered)?;
+    let record = invitation.record;
+    inbox.begin_session(identity(record.principal), Some(record.id), "/", false, &headers).await
+}
+
+/// The device has already created the passkey, so an unusable name is fixed instead of refused.
+fn passkey_name(typed: &str) -> String {
+    let name: String = typed.chars().filter(|c| !c.is_control()).take(MAX_NAME_CHARS).collect();
+    match name.trim() {
+        "" => "Unnamed".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+/// The invitation of a form. A name without a role gets no passkey, because it would become usable
+/// if the name were later given to someone else.
+async fn check_invitation<'a>(
+    inbox: &Inbox,
+    form: &'a FormFields,
+) -> Result<Invitation<'a>, Problem> {
+    let invitation = Invitation::check(&inbox.logins, form.get("invitation"), form.get("secret"));
+    let invitation = invitation.await.map_err(not_registered)?;
+    let principal = &invitation.record.principal;
+    let caller = inbox.sign_in.caller(identity(principal.clone()), None, Timestamp::now());
+    if caller.is_ok_and(|caller| caller.has_any_role()) {
+        return Ok(invitation);
+    }
+    let text = format!(
+        "The server's policy gives {principal} no role. Ask whoever invited you to reload the policy, and then try again."
+    );
+    Err(Problem::new(StatusCode::FORBIDDEN, "Cannot create a passkey", text))
+}
+
+pub(crate) async fn sign_in_challenge(
+    State(inbox): State<Arc<Inbox>>,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let prompt = passkeys.start_authentication(&inbox.logins, &Purpose::SignIn, None).await;
+    prompt.and_then(json).map_err(|error| problem("You are not signed in", error))
+}
+
+pub(crate) async fn sign_in(
+    State(inbox): State<Arc<Inbox>>,
+    headers: HeaderMap,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(&inbox)?;
+    let next = local_path(form.get("next"));
+    let key = passkeys.authenticate(&inbox.logins, &Purpose::SignIn, None, answer(&form)).await;
+    let (key, _) = key.map_err(|error| Problem {
+        next: ("Sign in", login_again_path(next)),
+        ..problem("You are not signed in", error)
+    })?;
+    inbox.begin_session(identity(key.principal), Some(key.id), next, false, &headers).await
+}
+
+pub(crate) async fn confirmation_challenge(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    Path(path): Path<String>,
+    PostedForm(form): PostedForm,
+) -> Result<Response, Problem> {
+    prompt(&inbox, &user, &confirmation(&user, &format!("/{path}"), &form)).await
+}
+
+/// The prompt that signs the decisions of one form.
+pub(super) async fn decision_challenge(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    statements: &[Statement],
+) -> Result<Response, Problem> {
+    prompt(inbox, user, &Purpose::Decide { session: user.session_hash, statements }).await
+}
+
+async fn prompt(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    purpose: &Purpose<'_>,
+) -> Result<Response, Problem> {
+    let passkeys = enabled(inbox)?;
+    let person = Some(user.caller.principal());
+    let prompt = passkeys.start_authentication(&inbox.logins, purpose, person).await;
+    prompt.and_then(json).map_err(|error| problem("Nothing was changed", error))
+}
+
+/// Gives a caller a fresh login for this one form, if the form has the signature of their passkey.
+/// Without a signature the caller is unchanged, and the call refuses if it needs a confirmation.
+/// The error is a notice for the person.
+pub(super) async fn confirm(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    caller: Caller,
+    path: &str,
+    form: &FormFields,
+) -> Result<Caller, String> {
+    let purpose = confirmation(user, path, form);
+    check_answer(inbox, caller, &purpose, form).await.map(|(caller, _)| caller)
+}
+
+/// Like [`confirm`], for decisions. Also returns the signature of each statement, or none at all.
+pub(super) async fn sign(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    caller: Caller,
+    statements: &[Statement],
+    form: &FormFields,
+) -> Result<(Caller, Vec<Signature>), String> {
+    let purpose = Purpose::Decide { session: user.session_hash, statements };
+    check_answer(inbox, caller, &purpose, form).await
+}
+
+async fn check_answer(
+    inbox: &Inbox,
+    caller: Caller,
+    purpose: &Purpose<'_>,
+    form: &FormFields,
+) -> Result<(Caller, Vec<Signature>), String> {
+    let answer = answer(form);
+    let Some(passkeys) = inbox.passkeys().filter(|_| !answer.credential.is_empty()) else {
+        return Ok((caller, Vec::new()));
+    };
+    let checked =
+        passkeys.authenticate(&inbox.logins, purpose, Some(caller.principal()), answer).await;
+    match checked {
+        Ok((key, signatures)) => {
+            Ok((inbox.sign_in.confirmed(caller, key.id, Timestamp::now()), signatures))
+        }
+        Err(error) => {
+            if let PasskeyError::Database(failure) = &error {
+                failure.log("cannot check a passkey");
+            }
+            Err(format!("Nothing was changed. {error}"))
+        }
+    }
+}
+
+fn confirmation<'a>(user: &CurrentUser, path: &'a str, form: &'a FormFields) -> Purpose<'a> {
+    let fields = CONFIRMED_FIELDS.iter().map(|name| form.all(name).collect()).collect();
+    Purpose::Confirm { session: user.session_hash, path, fields }
+}
+
+fn answer(form: &FormFields) -> Answer<'_> {
+    Answer { challenge: form.get("challenge"), credential: form.get("credential") }
+}
+
+/// It has no login time, because signing in confirms no decision.
+fn identity(principal: Principal) -> Identity {
+    Identity::new(principal, Some(Timestamp::now() + LIFETIME))
+}
+
+fn enabled(inbox: &Inbox) -> Result<&Passkeys, Problem> {
+    let text = "This server does not use passkeys.";
+    inbox.passkeys().ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "Page not found", text))
+}
+
+fn json(prompt: Prompt) -> Result<Response, PasskeyError> {
+    let body = serde_json::to_vec(&prompt).map_err(PasskeyError::internal)?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+fn not_registered(error: PasskeyError) -> Problem {
+    problem("Cannot create a passkey", error)
+}
+
+fn problem(title: &str, error: PasskeyError) -> Problem {
+    match error {
+        PasskeyError::Database(failure) => database_problem(failure),
+        refusal => Problem::new(StatusCode::FORBIDDEN, title, refusal.to_string()),
+    }
+}

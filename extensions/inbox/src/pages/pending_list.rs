@@ -1,0 +1,136 @@
+//! The list of pending requests. Those that the person can decide come first. It changes only when
+//! the user asks, because a row that moves just before a tap could cause the wrong decision.
+
+use std::sync::Arc;
+
+use approval_core::{
+    approval::{Approval, State as ApprovalState},
+    error::Error,
+};
+use approval_service::proto::links::{ON_BEHALF_OF, REQUESTER, link};
+use askama::Template;
+use axum::{extract::State, http::StatusCode, response::Response};
+
+use super::{
+    group,
+    history::{self, Filters},
+};
+use crate::{
+    Inbox,
+    auth::session::CurrentUser,
+    form::FormFields,
+    search,
+    view::{
+        layout::{Layout, Problem, redirect, render},
+        queue::{self, ListRow},
+    },
+};
+
+/// The fields of a query that the links of this page keep.
+const FILTER_FIELDS: [&str; 8] =
+    ["words", "action", "workspace", "person", "since", "until", REQUESTER, ON_BEHALF_OF];
+
+#[derive(Template)]
+#[template(path = "waiting.html")]
+struct PendingListPage {
+    layout: Layout,
+    /// The search terms.
+    words: String,
+    filters: Filters,
+    /// Whether any search or filter is active, so the list may be incomplete.
+    is_filtered: bool,
+    /// Whether there are filters other than search terms.
+    has_filters: bool,
+    /// The URL of this page.
+    current_url: String,
+    mine: Vec<ListRow>,
+    others: Vec<ListRow>,
+    /// Whether there is more than one request to select.
+    can_select: bool,
+    /// How many large requests are not listed.
+    omitted: usize,
+    /// The link to older requests, if there are more.
+    older: Option<String>,
+    /// Other namespaces in which something is pending, with their lists.
+    other_namespaces: Vec<(String, String)>,
+    /// The URL of the stream of changes since this list was read.
+    changes: String,
+}
+
+pub(crate) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    query: FormFields,
+) -> Result<Response, Problem> {
+    let problem = |error| user.problem(&error);
+    let namespace = &user.namespace;
+    let policy = user.caller.policy();
+    let (filter, before) =
+        history::search(&query, vec![ApprovalState::Pending]).map_err(problem)?;
+    let other_namespaces = inbox.other_namespaces(&user).await.map_err(problem)?;
+    let matches = |one: &Approval| {
+        is_of_requester(one, &query) && search::matches(one, policy, query.get("words"))
+    };
+    let found = match inbox.find_pending(&user, filter, before, matches).await {
+        Ok(found) => found,
+        Err(Error::RoleMissing) if !other_namespaces.is_empty() => {
+            return Ok(redirect(&other_namespaces[0].1));
+        }
+        Err(error) => return Err(problem(error)),
+    };
+    let changes = link("/changes", namespace, &[("after", &found.cursor)]);
+    let cards = inbox.pending_cards(&user, found.approvals).await.map_err(problem)?;
+    let (mine, others): (Vec<_>, Vec<_>) =
+        cards.into_iter().partition(|card| card.buttons.is_mine());
+    let is_set = |field: &&str| !query.get(field).is_empty();
+    let is_filtered = FILTER_FIELDS.iter().any(is_set);
+    let title = match (mine.len(), found.rest.is_some() || found.omitted > 0) {
+        (0, false) if is_filtered && others.is_empty() => "No matching requests".to_owned(),
+        (0, false) => "No requests to review".to_owned(),
+        (1, false) => "1 request to review".to_owned(),
+        (count, false) => format!("{count} requests to review"),
+        (count, true) => format!("{count}+ requests to review"),
+    };
+    let fields = FILTER_FIELDS.map(|field| (field, query.get(field)));
+    let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
+    let fields: Vec<(&str, &str)> = fields.collect();
+    let current_url = link("/", namespace, &fields);
+    let older = found.rest.map(|last| {
+        let last = last.to_string();
+        link("/", namespace, &[&fields[..], &[("before", &last)]].concat())
+    });
+    let can_select = mine.len() > 1;
+    if ["action", REQUESTER].iter().all(is_set) && mine.len() + others.len() > 0 {
+        let links = group::Links { current_url, older, changes };
+        return Ok(group::render_page(&user, &query, mine, others, found.omitted, links));
+    }
+    let page = PendingListPage {
+        layout: user.layout(title, "/"),
+        words: query.get("words").to_owned(),
+        filters: Filters::new(&query, policy),
+        is_filtered,
+        has_filters: FILTER_FIELDS[1..].iter().any(is_set),
+        current_url,
+        mine: queue::rows(mine),
+        others: queue::rows(others),
+        can_select,
+        omitted: found.omitted,
+        older,
+        other_namespaces,
+        changes,
+    };
+    Ok(render(StatusCode::OK, &page))
+}
+
+/// Whether a request matches the query's requester filter, if there is one.
+fn is_of_requester(approval: &Approval, query: &FormFields) -> bool {
+    let operation = &approval.request.operation;
+    let on_behalf_of = operation.on_behalf_of.as_ref().map_or("", |name| name.as_str());
+    match query.get(REQUESTER) {
+        "" => true,
+        requester => {
+            operation.requested_by.as_str() == requester
+                && on_behalf_of.trim() == query.get(ON_BEHALF_OF)
+        }
+    }
+}

@@ -1,0 +1,275 @@
+//! The pages that stop and resume operations. The first asks for the target, the workspace and the
+//! reason. The second repeats them, lists the approvals that will be closed, and has the only
+//! button that stops.
+
+use std::sync::Arc;
+
+use approval_api::{escape::quoted, proto};
+use approval_core::error::Error;
+use approval_display as display;
+use approval_service::{
+    proto::{fields::FieldParser, grpc_status, links::link},
+    rpc::stop::NewStop,
+};
+use askama::Template;
+use axum::{extract::State, http::StatusCode, response::Response};
+use jiff::Timestamp;
+
+use super::passkeys;
+use crate::{
+    Inbox,
+    auth::session::{CurrentUser, login_again_path},
+    form::{FormFields, PostedForm},
+    view::{
+        layout::{Layout, Problem, redirect, render, stop_target},
+        queue::{self, ListRow},
+        text,
+    },
+};
+
+/// The field with the id of the stop that was just created.
+const STOPPED_FIELD: &str = "stopped";
+
+/// The form that resumes a stop names at most this many others, or else counts them.
+const MAX_NAMED_STOPS: usize = 10;
+
+/// The path of the second page.
+pub(crate) const CONFIRM_PATH: &str = "/stop/check";
+
+#[derive(Template)]
+#[template(path = "stop.html")]
+struct StopPage {
+    layout: Layout,
+    workspace: String,
+    requester: String,
+    reason: String,
+    /// The active stops.
+    stops: Vec<ResumeForm>,
+    is_being_restored: bool,
+    /// Why nothing was changed. Empty if no change was attempted.
+    notice: String,
+    /// The effect of the stop that was just created, if any.
+    impact: String,
+    /// The link that logs the person in again. Empty if they can resume without it.
+    login: String,
+    /// Whether resuming opens the passkey prompt.
+    needs_passkey: bool,
+}
+
+/// The form that resumes a stop.
+struct ResumeForm {
+    id: String,
+    target: String,
+    /// What remains stopped afterwards.
+    remains: String,
+    reason: String,
+}
+
+#[derive(Template)]
+#[template(path = "stop_check.html")]
+struct ConfirmStopPage {
+    layout: Layout,
+    workspace: String,
+    requester: String,
+    reason: String,
+    /// What the button stops.
+    target: String,
+    /// Whether it is stopped already.
+    is_stopped: bool,
+    /// The side effects of the stop, or why the person cannot press the button.
+    effect: Result<String, String>,
+    /// The unused approvals and the requests that it closes.
+    ending: Vec<ListRow>,
+    notice: String,
+}
+
+/// The first page, and the active stops.
+pub(crate) async fn page(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    query: FormFields,
+) -> Response {
+    render_form(&inbox, &user, &query, String::new()).await
+}
+
+/// The second page.
+pub(crate) async fn check(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
+) -> Result<Response, Problem> {
+    let user = user.in_namespace_of(&inbox, &fields).await?;
+    render_confirmation(&inbox, &user, &fields, String::new()).await
+}
+
+/// The second page, from the link on a request.
+pub(crate) async fn check_link(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    query: FormFields,
+) -> Result<Response, Problem> {
+    render_confirmation(&inbox, &user, &query, String::new()).await
+}
+
+pub(crate) async fn stop(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
+) -> Result<Response, Problem> {
+    let user = user.in_namespace_of(&inbox, &fields).await?;
+    let stopped = async {
+        let (stop, reason) = FieldParser::run(|parser| {
+            let stop = requested_stop(parser, &user, &fields);
+            stop.zip(parser.reason(fields.get("reason")))
+        })?;
+        inbox.service.create_stop(&user.caller, stop, reason).await
+    };
+    match stopped.await {
+        Ok(stop) => {
+            let id = stop.id.to_string();
+            Ok(redirect(&link("/stop", &user.namespace, &[(STOPPED_FIELD, &id)])))
+        }
+        Err(error) => render_confirmation(&inbox, &user, &fields, refusal(&error)).await,
+    }
+}
+
+pub(crate) async fn resume(
+    State(inbox): State<Arc<Inbox>>,
+    user: CurrentUser,
+    PostedForm(fields): PostedForm,
+) -> Result<Response, Problem> {
+    let user = user.in_namespace_of(&inbox, &fields).await?;
+    let caller = user.resuming_stops();
+    let caller = match passkeys::confirm(&inbox, &user, caller, "/resume", &fields).await {
+        Ok(caller) => caller,
+        Err(notice) => return Ok(render_form(&inbox, &user, &fields, notice).await),
+    };
+    let resumed = async {
+        let (id, reason) = FieldParser::run(|parser| {
+            let id = parser.stop_id(fields.get("stop"));
+            id.zip(parser.reason(fields.get("reason")))
+        })?;
+        inbox.service.resume_stop(&caller, &user.namespace, id, reason).await
+    };
+    match resumed.await {
+        Ok(()) => Ok(redirect(&link("/stop", &user.namespace, &[]))),
+        Err(error) => Ok(render_form(&inbox, &user, &fields, refusal(&error)).await),
+    }
+}
+
+fn requested_stop(
+    parser: &mut FieldParser,
+    user: &CurrentUser,
+    fields: &FormFields,
+) -> Option<NewStop> {
+    let namespace = Some(user.namespace.clone());
+    NewStop::parse(parser, namespace, fields.get("workspace"), fields.get("requester"))
+}
+
+fn refusal(error: &Error) -> String {
+    match error {
+        Error::OutcomeUnknown => {
+            "The database did not confirm it. Check the banner at the top of the page.".to_owned()
+        }
+        error => format!("Nothing was changed: {}.", grpc_status::message(error)),
+    }
+}
+
+async fn render_form(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    fields: &FormFields,
+    notice: String,
+) -> Response {
+    let layout = user.layout("Stop", "/stop");
+    let impact = inbox
+        .service
+        .active_stop_impact(&user.caller, &user.namespace, fields.get(STOPPED_FIELD))
+        .await;
+    let impact = impact.map(|reach| display::reached(reach.cancelled, reach.warning));
+    let resume_form = |at: usize| {
+        let stop = &layout.stops[at];
+        let others = layout.stops.iter().enumerate().filter(|(other, _)| *other != at);
+        let others: Vec<&str> = others.map(|(_, other)| other.target.as_str()).collect();
+        let is_about = stop.stop.id == fields.get("stop");
+        ResumeForm {
+            id: stop.stop.id.clone(),
+            target: stop.target.clone(),
+            remains: match &others[..] {
+                [] => "No other stops are active.".to_owned(),
+                others if others.len() > MAX_NAMED_STOPS => {
+                    format!("{} other stops are active.", others.len())
+                }
+                others => format!("Other active stops: {}.", others.join("; ")),
+            },
+            reason: if is_about { fields.get("reason").to_owned() } else { String::new() },
+        }
+    };
+    let must_confirm = user.resuming_stops().confirm_all(Timestamp::now()).is_err();
+    let page = StopPage {
+        stops: (0..layout.stops.len()).map(resume_form).collect(),
+        is_being_restored: inbox.service.is_being_restored(&user.namespace).await,
+        layout,
+        workspace: fields.get("workspace").to_owned(),
+        requester: fields.get("requester").to_owned(),
+        reason: match fields.get("stop") {
+            "" => fields.get("reason").to_owned(),
+            _ => String::new(),
+        },
+        notice,
+        impact: impact.unwrap_or_default(),
+        login: if must_confirm && !user.has_passkey() {
+            login_again_path(&link("/stop", &user.namespace, &[]))
+        } else {
+            String::new()
+        },
+        needs_passkey: must_confirm && user.has_passkey(),
+    };
+    render(status(&page.notice), &page)
+}
+
+async fn render_confirmation(
+    inbox: &Inbox,
+    user: &CurrentUser,
+    fields: &FormFields,
+    notice: String,
+) -> Result<Response, Problem> {
+    let mut ending = Vec::new();
+    let impact = async {
+        let stop = FieldParser::run(|parser| requested_stop(parser, user, fields))?;
+        let impact = inbox.service.preview_impact(&user.caller, stop).await?;
+        ending = inbox.cards(user, &impact.open).await?;
+        Ok::<_, Error>(impact)
+    };
+    let effect = match impact.await {
+        Ok(impact) => {
+            // Approved requests come first, because closing them is more surprising.
+            ending.sort_by_key(|card| card.is_pending);
+            Ok(display::reached(impact.cancelled, impact.warning))
+        }
+        Err(Error::NotAnApprover) => Err("Your role does not allow you to stop this.".to_owned()),
+        Err(error) => Err(format!("{}.", grpc_status::message(&error))),
+    };
+    let [workspace, requester] = ["workspace", "requester"].map(|name| fields.get(name).to_owned());
+    let target = stop_target(&workspace, &requester, text::name);
+    let title = format!("Stop {}?", stop_target(&workspace, &requester, quoted));
+    let layout = user.layout(title, "/stop");
+    let is_same =
+        |stop: &proto::Stop| stop.workspace_id == workspace && stop.requester == requester;
+    let page = ConfirmStopPage {
+        is_stopped: layout.stops.iter().any(|active| is_same(&active.stop)),
+        ending: queue::rows(ending),
+        layout,
+        workspace,
+        requester,
+        reason: fields.get("reason").to_owned(),
+        target,
+        effect,
+        notice,
+    };
+    Ok(render(status(&page.notice), &page))
+}
+
+fn status(notice: &str) -> StatusCode {
+    if notice.is_empty() { StatusCode::OK } else { StatusCode::CONFLICT }
+}

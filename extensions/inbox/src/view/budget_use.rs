@@ -1,0 +1,51 @@
+//! A budget use in the history. It has no page of its own, so its row shows everything.
+
+use approval_api::{escape::Sentence, names::Namespace};
+use approval_core::{approval::budget::BudgetUseEvent, error::Error};
+use approval_display::{ERASED, Line, record};
+use approval_policy::Policy;
+use approval_service::proto::{convert, links::link};
+
+use super::text::{self, Html};
+
+pub(crate) struct BudgetUseRow {
+    pub(crate) id: String,
+    pub(crate) heading: Html,
+    pub(crate) requester: Html,
+    /// Which budget allowed it and when, and the requester's reason.
+    pub(crate) line: Line,
+    /// JSON with its invisible characters escaped.
+    pub(crate) context: String,
+    /// `None` without `[evidence]`.
+    pub(crate) receipt_link: Option<String>,
+}
+
+impl BudgetUseRow {
+    pub(crate) fn new(
+        event: &BudgetUseEvent,
+        namespace: &Namespace,
+        policy: &Policy,
+        has_receipt: bool,
+    ) -> Result<Self, Error> {
+        let used = convert::budget_use(event, policy)?;
+        let receipt_path = format!("/approvals/{}/receipt", used.id);
+        Ok(Self {
+            heading: text::title(&policy.describe(&event.operation()), ""),
+            requester: text::sentence(&text::requester(&used.requested_by, &used.on_behalf_of)),
+            context: if record::is_erased(&used) {
+                ERASED.to_owned()
+            } else {
+                Sentence(event.used.context.as_str()).to_string()
+            },
+            receipt_link: has_receipt.then(|| link(&receipt_path, namespace, &[])),
+            line: Line {
+                word: "allowed",
+                by: String::new(),
+                time: used.use_time,
+                note: record::budget_share(&used, text::name),
+                reason: used.reason,
+            },
+            id: used.id,
+        })
+    }
+}

@@ -1,0 +1,437 @@
+//! One approval as a page shows it.
+
+use approval_api::{
+    digest::Context,
+    escape::{exact, prose},
+    proto::{self, ApprovalState, BudgetExcessCause},
+};
+use approval_core::approval::{Approval, ApprovalView};
+use approval_display as display;
+use approval_display::{
+    Line,
+    comparison::Comparison,
+    notices::{Notice, already_ran, has_raw_values, may_have_run, no_longer_gated, notices},
+    parameters::Parameters,
+};
+use approval_policy::{
+    Policy, Rule,
+    severity::Severity,
+    title::{Title, words},
+    unshown::Unshown,
+};
+use approval_service::{
+    proto::{
+        convert,
+        links::{group_page, page_of},
+        policy::presentation,
+    },
+    rpc::reader::Reader,
+};
+use askama::filters::HtmlSafeOutput;
+use jiff::{SignedDuration, Timestamp};
+use prost_types::Timestamp as ProtoTimestamp;
+
+use super::{
+    buttons::Buttons,
+    http_request::{self, HttpRequest, RowSection},
+    parameters, quorum,
+    text::{self, Html, sentence},
+};
+
+/// A request's remaining time is highlighted when it is below this.
+const EXPIRY_WARNING_THRESHOLD: SignedDuration = SignedDuration::from_mins(30);
+
+/// One approval for a page. All strings are safe to display as they are, except the reasons in its
+/// lines.
+pub(crate) struct Card {
+    pub(crate) id: String,
+    pub(crate) hash: String,
+    /// The link to its page.
+    pub(crate) link: String,
+    /// The plain title, for window titles and labels.
+    pub(crate) title: String,
+    /// Whether the title names values of the context, such as a command.
+    pub(crate) title_has_values: bool,
+    pub(crate) title_has_workspace: bool,
+    pub(crate) heading: Html,
+    /// How many lines of its commands match a rule.
+    pub(crate) dangerous_lines: usize,
+    /// The messages of those rules. Empty if none matches.
+    pub(crate) command_warnings: String,
+    /// The shell fields that a placeholder shows in full.
+    pub(crate) whole_commands: Vec<String>,
+    /// The first parameter that differs among the requests of a list with this title, or empty.
+    pub(crate) difference: Html,
+    /// What the action does, from the policy.
+    pub(crate) effect: String,
+    pub(crate) requester: Html,
+    /// The first reason. Empty if there is none.
+    pub(crate) reason: String,
+    pub(crate) reasons: Vec<String>,
+    pub(crate) request_time: ProtoTimestamp,
+    pub(crate) denials: String,
+    /// The requester's previous request, if it was denied without a cooldown.
+    pub(crate) previous_denial: Option<proto::Approval>,
+    pub(crate) notices: Vec<Notice>,
+    pub(crate) is_stale: bool,
+    /// The id of the run that the notices show. Empty if there is none.
+    pub(crate) last_run_id: String,
+    pub(crate) identifiers: Vec<(&'static str, String)>,
+    pub(crate) approvals: Vec<Line>,
+    pub(crate) state: Line,
+    pub(crate) follow_up: Option<Line>,
+    /// The time that is left, while it is pending.
+    pub(crate) time_left: String,
+    /// The remaining time if it is short, otherwise empty.
+    pub(crate) expiry_warning: String,
+    /// `5 min ago`.
+    pub(crate) age: String,
+    /// See [`quorum::progress`].
+    pub(crate) progress: Html,
+    pub(crate) is_severe: bool,
+    /// Why a pending request deserves a closer look, apart from its severity.
+    pub(crate) flags: Vec<String>,
+    /// The list of its requester's pending requests for this action.
+    pub(crate) group_link: String,
+    pub(crate) summary: proto::Approval,
+    pub(crate) context: Context,
+    /// How long the approval can be used.
+    pub(crate) usable: String,
+    /// Why nobody can approve it. Empty if it can be approved, or if that is unknown.
+    pub(crate) blocked_reason: String,
+    pub(crate) is_pending: bool,
+    /// The state's class in the stylesheet.
+    pub(crate) colour: &'static str,
+    pub(crate) buttons: Buttons,
+}
+
+impl Card {
+    /// The approval as a person sees it.
+    pub(crate) fn new(approval: &ApprovalView, reader: &Reader<'_>) -> Self {
+        let policy = reader.caller().policy();
+        let now = reader.now();
+        let request = &approval.request;
+        let expire_time = approval.status.expire_time;
+        let description = policy.describe(&request.operation);
+        let summary = as_of(now, reader.described(approval, &description), approval);
+        let buttons = Buttons::of(reader, approval, &summary);
+        let rule = policy.actions().get(&request.operation.action);
+        let is_pending = summary.state() == ApprovalState::Pending;
+        let expires_soon = is_pending && expire_time.duration_since(now) < EXPIRY_WARNING_THRESHOLD;
+        let time_left = display::time_left(&summary, now);
+        let mut identifiers = display::identifiers(&summary);
+        let requester = if summary.erase_time.is_some() {
+            display::ERASED_REQUESTER.to_owned()
+        } else {
+            identifiers.insert(0, ("requester", exact(&summary.requested_by)));
+            text::requester(&summary.requested_by, &summary.on_behalf_of)
+        };
+        let reasons = Vec::from_iter(http_request::given_reasons(&summary).into_iter().map(prose));
+        let title_has_request = rule.is_some_and(has_request_in_title);
+        Self {
+            link: page_of(&request.namespace, &[request.id]),
+            effect: rule.map(|rule| rule.description.clone()).unwrap_or_default(),
+            requester: sentence(&requester),
+            title_has_values: rule
+                .and_then(|rule| rule.title.as_ref())
+                .is_some_and(Title::has_values),
+            title_has_workspace: rule
+                .and_then(|rule| rule.title.as_ref())
+                .is_none_or(|title| title.as_str().contains("{workspace}")),
+            heading: text::title(&description, reader.workspace_name(approval)),
+            dangerous_lines: description.dangerous_lines(),
+            command_warnings: command_warnings(&summary),
+            whole_commands: description.whole_commands().cloned().collect(),
+            difference: sentence(""),
+            reason: if title_has_request {
+                reasons.first().cloned().unwrap_or_default()
+            } else {
+                prose(&summary.reason)
+            },
+            reasons,
+            request_time: summary.create_time.unwrap_or_default(),
+            denials: display::denials(&summary),
+            previous_denial: None,
+            notices: notices(&summary),
+            is_stale: summary.stale_time().is_some(),
+            last_run_id: summary.last_run().map(|run| run.id.clone()).unwrap_or_default(),
+            identifiers,
+            approvals: display::approvals(&summary).collect(),
+            state: display::state(&summary, now),
+            follow_up: display::follow_up(&summary),
+            blocked_reason: (summary.state() == ApprovalState::Pending)
+                .then(|| policy.blocked_reason(approval, reader.path(approval)))
+                .flatten()
+                .unwrap_or_default(),
+            expiry_warning: if expires_soon { time_left.clone() } else { String::new() },
+            time_left,
+            age: match now.duration_since(request.create_time).as_secs() {
+                ..60 => "just now".to_owned(),
+                seconds => format!("{} ago", display::length(seconds)),
+            },
+            progress: sentence(&quorum::progress(approval, policy)),
+            is_severe: policy.severity(request) == Severity::High,
+            flags: if is_pending {
+                flags(&summary, &request.operation.context)
+            } else {
+                Vec::new()
+            },
+            group_link: group_page(&summary, &request.namespace),
+            context: request.operation.context.clone(),
+            usable: match request.approved_ttl.as_secs() {
+                3_600 => "an hour".to_owned(),
+                seconds => display::length(seconds),
+            },
+            is_pending,
+            colour: match summary.state() {
+                ApprovalState::Pending if expires_soon => "soon",
+                ApprovalState::Approved | ApprovalState::Consumed => "yes",
+                ApprovalState::Denied | ApprovalState::Revoked => "no",
+                ApprovalState::Pending
+                | ApprovalState::Expired
+                | ApprovalState::Withdrawn
+                | ApprovalState::Cancelled
+                | ApprovalState::Unspecified => "",
+            },
+            id: summary.id.clone(),
+            hash: summary.request_hash.clone(),
+            title: summary.title.clone(),
+            summary,
+            buttons,
+        }
+    }
+
+    /// The requester for a row of a list, without a user whom the title has just named.
+    pub(crate) fn short_requester(&self) -> Html {
+        if display::title_names_user(&self.summary) {
+            sentence(&text::requester(&self.summary.requested_by, ""))
+        } else {
+            HtmlSafeOutput(self.requester.0.clone())
+        }
+    }
+
+    pub(crate) fn has_workspace_name(&self) -> bool {
+        self.summary.reader_view.iter().any(|view| !view.workspace_display_name.is_empty())
+    }
+
+    /// Whether the operation still needs its approval.
+    pub(crate) fn is_gated(&self) -> bool {
+        no_longer_gated(&self.summary).is_none()
+    }
+
+    /// Whether the operation ran and was reported as failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.summary.result() == proto::OperationResult::Failed
+    }
+
+    /// Whether "Select all" skips it.
+    pub(crate) fn is_flagged(&self) -> bool {
+        self.is_severe || !self.flags.is_empty()
+    }
+}
+
+/// The warnings of a request's own page, for lists. Merely exceeding a budget is routine.
+fn flags(summary: &proto::Approval, context: &Context) -> Vec<String> {
+    let cause = summary.budget_excess.as_ref().map(proto::BudgetExcess::cause);
+    let is_repeated = already_ran(summary).is_some_and(|notice| notice.is_warning);
+    let flags = [
+        summary.stale_time().map(|_| "Stale".to_owned()),
+        is_repeated.then(|| "Already ran".to_owned()),
+        may_have_run(summary).map(|_| "May have run".to_owned()),
+        no_longer_gated(summary).map(|_| "Policy changed".to_owned()),
+        has_raw_values(summary).then(|| "Raw values".to_owned()),
+        summary.restore_time().map(|_| "Backup restored".to_owned()),
+        (display::highlight_count(summary) > 0)
+            .then(|| format!("{} highlighted", display::highlight_count(summary))),
+        (summary.recent_denials > 0).then(|| "Recently denied".to_owned()),
+        (cause == Some(BudgetExcessCause::Blocked)).then(|| "Refused before".to_owned()),
+        Unshown::of(context).and_then(|unshown| unshown.flag()).map(str::to_owned),
+    ];
+    flags.into_iter().flatten().collect()
+}
+
+/// An approval's summary as it stands at a time.
+pub(crate) fn as_of(
+    now: Timestamp,
+    mut summary: proto::Approval,
+    approval: &Approval,
+) -> proto::Approval {
+    if approval.has_expired(now) {
+        // The server records the expiry slightly later.
+        summary.set_state(ApprovalState::Expired);
+        summary.close_time = summary.expire_time;
+    }
+    summary
+}
+
+/// The maximum number of requests on a summary page. The approver has to read them all.
+pub(crate) const MAX_REVIEW_REQUESTS: usize = 20;
+
+/// The operation in full: where it is, and its parameters.
+pub(crate) struct OperationDetails {
+    /// The names of the workspace and its ancestors, from the root.
+    pub(crate) breadcrumbs: Vec<String>,
+    pub(crate) parameters: Parameters,
+    pub(crate) unshown: Option<Unshown>,
+    pub(crate) http_request: Option<HttpRequest>,
+    /// The action's name, and the heading that replaces a title which would only repeat the shell
+    /// command or the request line.
+    pub(crate) introduction: Option<(String, String)>,
+    /// If the parameters mark their differences from the last approved command: its old words.
+    pub(crate) replaced_words: Option<Vec<String>>,
+    /// The warning about highlighted lines. Empty if there are none.
+    pub(crate) highlights: String,
+    pub(crate) comparison: Option<Comparison>,
+    /// The hosts whose addresses are links.
+    pub(crate) link_hosts: Vec<String>,
+    /// Whether there are receipts, and the person may see all workspaces that this approval's
+    /// receipt names.
+    pub(crate) has_receipt: bool,
+    /// The requesters that the person can stop from here, each with the link to its stop page.
+    pub(crate) stops: Vec<(Html, String)>,
+    /// See [`quorum::other_approvers`].
+    pub(crate) other_approvers: String,
+    /// Whether its buttons open the passkey prompt.
+    pub(crate) needs_passkey: bool,
+}
+
+impl OperationDetails {
+    /// What is folded: `52 lines of sql`.
+    pub(crate) fn folded(&self) -> Html {
+        parameters::folded(&self.parameters)
+    }
+
+    pub(crate) fn sections(&self) -> Vec<RowSection> {
+        http_request::sections(&self.parameters.rows, self.http_request.is_some())
+    }
+
+    /// Compares an approval with an earlier one.
+    pub(crate) fn new(
+        approval: &Approval,
+        summary: &proto::Approval,
+        earlier: Option<&ApprovalView>,
+        breadcrumbs: Vec<String>,
+        has_receipt: bool,
+        policy: &Policy,
+    ) -> Self {
+        let operation = &approval.request.operation;
+        let rule = presentation(&policy.display_rule(operation));
+        let parameters = Parameters::new(&operation.context, &rule);
+        let is_command =
+            parameters.blocks().any(|(_, block)| block.lines().any(|it| it.is_command));
+        let mut marked = None;
+        let mut comparison = None;
+        let earlier = earlier.map(|one| (one, &one.request.operation.context));
+        if is_command && rule.diff.is_empty() && approval.request.series.is_none() {
+            marked = earlier.filter(|(_, context)| **context != operation.context).and_then(
+                |(_, context)| parameters.with_changes_marked(Parameters::new(context, &rule)),
+            );
+        } else {
+            // Both titles must be without the workspace's display name.
+            let summary = proto::Approval { title: policy.title(operation), ..summary.clone() };
+            let earlier = earlier.map(|(one, context)| (convert::summary(one, policy), context));
+            let earlier = earlier.as_ref().map(|(summary, context)| (summary, *context));
+            comparison = Comparison::new((&summary, &operation.context), earlier, &rule);
+        }
+        let (marked, replaced_words) = marked.unzip();
+        let mut parameters = marked.unwrap_or(parameters);
+        let http_request = HttpRequest::take(operation, &mut parameters);
+        let rule = policy.display_rule(operation);
+        let heading = match &http_request {
+            _ if is_command => (!title_has_wording(&rule, &[])).then(|| command_heading(summary)),
+            Some(HttpRequest { backend, .. }) if has_request_in_title(&rule) => {
+                let has_wording = title_has_wording(&rule, &["{request}", backend.as_str()]);
+                (!has_wording).then(|| format!("Sends a request to {backend}."))
+            }
+            Some(_) | None => None,
+        };
+        Self {
+            breadcrumbs: breadcrumbs.iter().map(|name| exact(name)).collect(),
+            replaced_words,
+            parameters,
+            http_request,
+            introduction: heading.map(|heading| (words(&operation.action), heading)),
+            unshown: Unshown::of(&operation.context),
+            highlights: display::highlights(summary),
+            comparison,
+            link_hosts: policy.link_hosts().to_vec(),
+            has_receipt,
+            stops: Vec::new(),
+            other_approvers: String::new(),
+            needs_passkey: false,
+        }
+    }
+}
+
+/// Whether a title says more than `Run {command} in {workspace}`, so that approvers must read it.
+/// `shown` are further words that the page has anyway.
+fn title_has_wording(rule: &Rule, shown: &[&str]) -> bool {
+    let title = rule.title.as_ref().map_or("", Title::as_str);
+    title.split([' ', ',', ':']).any(|word| {
+        let field =
+            word.strip_prefix('{').and_then(|word| rule.fields.get(word.strip_suffix('}')?));
+        field.is_none_or(|kind| kind.as_str() != "shell")
+            && !["", "Run", "for", "in", "on", "{workspace}"].contains(&word)
+            && !shown.contains(&word)
+    })
+}
+
+fn has_request_in_title(rule: &Rule) -> bool {
+    rule.title.as_ref().is_some_and(|title| title.as_str().contains("{request}"))
+}
+
+fn command_heading(summary: &proto::Approval) -> String {
+    let warnings = command_warnings(summary);
+    if warnings.is_empty() { "Runs a shell command.".to_owned() } else { warnings }
+}
+
+/// The message of every rule that matches.
+fn command_warnings(summary: &proto::Approval) -> String {
+    let warnings = summary.display.iter().flat_map(|hints| &hints.shell_warnings);
+    let messages: Vec<String> = warnings.map(|warning| format!("{}.", warning.message)).collect();
+    messages.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn earlier_refusal_is_flagged_but_an_exceeded_budget_is_not() {
+        for (cause, expected) in [
+            (BudgetExcessCause::Blocked, "Refused before"),
+            (BudgetExcessCause::Sum, ""),
+            (BudgetExcessCause::Calls, ""),
+        ] {
+            let excess = proto::BudgetExcess { cause: cause.into(), ..Default::default() };
+            let summary = proto::Approval { budget_excess: Some(excess), ..Default::default() };
+            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
+        }
+    }
+
+    #[test]
+    fn warnings_about_the_last_run_are_flagged() {
+        for (same_operation, restore_time, expected) in [
+            (false, None, ""),
+            (true, None, "Already ran"),
+            (false, Some(Default::default()), "Backup restored"),
+        ] {
+            let last_run = Some(proto::Run { same_operation, ..Default::default() });
+            let series = proto::SeriesStatus { last_run, restore_time, ..Default::default() };
+            let summary = proto::Approval { series: Some(series), ..Default::default() };
+            assert_eq!(flags(&summary, &Context::from_canonical("{}")).concat(), expected);
+        }
+    }
+
+    #[test]
+    fn request_with_only_the_hash_of_its_body_is_flagged() {
+        for (context, expected) in [
+            (r#"{"request":{"body_sha256":"ab"}}"#, "Body not shown"),
+            (r#"{"request":{"not_in_descriptors":["field 7 of A"]}}"#, "Unknown fields"),
+            (r#"{"image_sha256":"ab","request":{"body":"body_sha256"}}"#, ""),
+        ] {
+            let context = Context::from_canonical(context);
+            assert_eq!(flags(&proto::Approval::default(), &context).concat(), expected);
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! The controls that approve or deny, for one request, a review and a group.
+
+use askama::Template;
+
+/// Belongs in a form that posts to `/decide`, after everything that it decides.
+#[derive(Default, Template)]
+#[template(path = "decision.html")]
+pub(crate) struct DecisionControls {
+    /// How many requests the form lists. `None` on a request's own page.
+    pub(crate) total: Option<usize>,
+    /// Whether checkboxes choose among them.
+    pub(crate) has_selection: bool,
+    pub(crate) can_only_deny: bool,
+    /// How long the approval of a single, gated request can be used.
+    pub(crate) usable: Option<String>,
+    /// What the person typed before a decision that was not recorded.
+    pub(crate) typed: String,
+}

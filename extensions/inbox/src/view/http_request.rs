@@ -1,0 +1,83 @@
+//! A proxied request as engineers read it: the request line, the headers and the body.
+
+use approval_api::{escape::exact, proto};
+use approval_core::approval::Operation;
+use approval_display::parameters::{Parameters, Row};
+use approval_routes::GIVEN_REASON_LABEL;
+use serde_json::Value;
+
+/// The rows that the request line replaces.
+const LINE_ROWS: [&str; 3] = ["request.method", "request.path", "request.query"];
+
+const HEADERS: &str = "Headers";
+const BODY: &str = "Body";
+
+/// Both strings are escaped.
+pub(crate) struct HttpRequest {
+    /// `DELETE /jobs/web?purge=true`, never shortened.
+    pub(crate) line: String,
+    pub(super) backend: String,
+}
+
+/// Rows under one heading, which is empty for the first section.
+pub(crate) struct RowSection {
+    pub(crate) heading: &'static str,
+    pub(crate) rows: Vec<Row>,
+}
+
+impl HttpRequest {
+    /// Moves the request line out of the rows. `None` unless a proxy built the context, and for
+    /// tools and GraphQL, whose request line says nothing about the operation.
+    pub(super) fn take(operation: &Operation, parameters: &mut Parameters) -> Option<Self> {
+        operation.own_denial_hash()?;
+        let context: Value = serde_json::from_str(operation.context.as_str()).ok()?;
+        let text = |name: &str| context["request"][name].as_str();
+        if text("tool").is_some() || text("field").is_some() {
+            return None;
+        }
+        let query = text("query").map(|query| format!("?{query}")).unwrap_or_default();
+        let line = exact(&format!("{} {}{query}", text("method")?, text("path")?));
+        let backend = exact(text("backend")?);
+        parameters.rows.retain(|row| row.line.is_highlighted || !LINE_ROWS.contains(&&*row.name));
+        Some(Self { line, backend })
+    }
+}
+
+/// Each row is in exactly one section, and no section is empty.
+pub(super) fn sections(rows: &[Row], is_http: bool) -> Vec<RowSection> {
+    let section = |heading: &'static str| {
+        let rows = rows.iter().filter_map(|row| {
+            let (own_heading, name) = if is_http { place(&row.name) } else { ("", &*row.name) };
+            (own_heading == heading).then(|| Row { name: name.to_owned(), ..row.clone() })
+        });
+        RowSection { heading, rows: rows.collect() }
+    };
+    ["", HEADERS, BODY].into_iter().map(section).filter(|one| !one.rows.is_empty()).collect()
+}
+
+/// A row's heading, and its name there. A field's name with parentheses would be in quotes, so it
+/// cannot pass for one of these labels.
+fn place(path: &str) -> (&'static str, &str) {
+    let Some(name) = path.strip_prefix("request.") else { return ("", path) };
+    match (name, name.split_once('.')) {
+        ("host" | "content-type", _) => (HEADERS, name),
+        (_, Some(("headers", header))) => (HEADERS, header),
+        ("body", _) => (BODY, "(text)"),
+        ("body_sha256", _) => (BODY, "(SHA-256)"),
+        (_, Some(("body", field))) => (BODY, field),
+        _ => ("", name),
+    }
+}
+
+/// The reasons without the request line, which the gate prepends for a proxied request.
+pub(super) fn given_reasons(approval: &proto::Approval) -> Vec<&str> {
+    let reasons = approval_display::reasons(approval);
+    if !approval.display.as_ref().is_some_and(|hints| hints.proxied) {
+        return reasons.collect();
+    }
+    let separator = format!(". {GIVEN_REASON_LABEL}");
+    let line = approval.reason.split(separator.as_str()).next().unwrap_or_default();
+    let prefix = format!("{line}. ");
+    let given = reasons.filter(|reason| *reason != line);
+    given.map(|reason| reason.strip_prefix(prefix.as_str()).unwrap_or(reason)).collect()
+}

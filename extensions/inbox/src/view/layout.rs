@@ -1,0 +1,181 @@
+//! The common parts of the pages: the header with its links, and the page that explains a problem.
+
+use std::sync::Arc;
+
+use approval_api::{escape::quoted, names::Namespace, proto};
+use approval_display as display;
+use approval_service::proto::links::link;
+use askama::{Template, filters::HtmlSafeOutput};
+use axum::{
+    http::{StatusCode, header},
+    response::{Html, IntoResponse, Redirect, Response},
+};
+use jiff::Timestamp;
+use prost_types::Timestamp as ProtoTimestamp;
+
+use super::text;
+
+/// The header of a page.
+#[derive(Default)]
+pub(crate) struct Layout {
+    /// For the window's title.
+    pub(crate) title: String,
+    /// The person. Empty if nobody is signed in.
+    pub(crate) who: String,
+    /// The navigation links, and which of them is the current page.
+    pub(crate) waiting: String,
+    pub(crate) history: String,
+    pub(crate) insights: String,
+    pub(crate) current_path: &'static str,
+    /// The page that stops everything. Empty if the person cannot.
+    pub(crate) stop: String,
+    /// Whether the person signed in with a passkey, and so has a list of them.
+    pub(crate) has_passkeys: bool,
+    /// What is stopped.
+    pub(crate) stops: Vec<ActiveStop>,
+    /// The backends whose requests pass without an approval.
+    pub(crate) observed_backends: Vec<String>,
+    /// The namespace, if it is not the default.
+    pub(crate) namespace: String,
+}
+
+pub(crate) struct ActiveStop {
+    pub(crate) stop: proto::Stop,
+    /// See [`stop_target`].
+    pub(crate) target: String,
+    pub(crate) line: display::Line,
+}
+
+impl ActiveStop {
+    pub(crate) fn new(stop: &proto::Stop) -> Self {
+        let line = display::Line {
+            word: "stopped",
+            by: quoted(&stop.stopped_by),
+            time: stop.stop_time,
+            note: String::new(),
+            reason: stop.reason.clone(),
+        };
+        let target = stop_target(&stop.workspace_id, &stop.requester, text::name);
+        Self { stop: stop.clone(), target, line }
+    }
+}
+
+/// The object of "Stop" and "Resume": `agent-7 in payments`. An empty name stands for all.
+pub(crate) fn stop_target(workspace: &str, requester: &str, name: fn(&str) -> String) -> String {
+    let who = match requester {
+        "" => "everything".to_owned(),
+        // A requester named "everything" must not look like a stop of everything.
+        _ if requester.eq_ignore_ascii_case("everything") => {
+            format!("the requester {}", name(requester))
+        }
+        _ => name(requester),
+    };
+    if workspace.is_empty() { who } else { format!("{who} in {}", name(workspace)) }
+}
+
+impl Layout {
+    /// The header for a signed-in user. `current_path` is a path of the header, or empty.
+    pub(crate) fn new(
+        title: String,
+        current_path: &'static str,
+        who: &str,
+        namespace: &Namespace,
+    ) -> Self {
+        let is_default = *namespace == Namespace::default_namespace();
+        Self {
+            title,
+            who: who.to_owned(),
+            waiting: link("/", namespace, &[]),
+            history: link("/history", namespace, &[]),
+            insights: link("/insights", namespace, &[]),
+            current_path,
+            stop: String::new(),
+            has_passkeys: false,
+            stops: Vec::new(),
+            observed_backends: Vec::new(),
+            namespace: if is_default { String::new() } else { namespace.to_string() },
+        }
+    }
+
+    /// The header for a signed-in user who may not see any list.
+    pub(crate) fn without_links(title: String, who: &str) -> Self {
+        Self { title, who: who.to_owned(), ..Self::default() }
+    }
+
+    /// The header for a signed-out visitor.
+    pub(crate) fn signed_out(title: impl Into<String>) -> Self {
+        Self { title: title.into(), ..Self::default() }
+    }
+}
+
+/// A time in a page. Without scripts it is in UTC, and with them in the reader's time zone.
+pub(crate) fn time_element(time: &ProtoTimestamp) -> HtmlSafeOutput<String> {
+    let time = Timestamp::from_second(time.seconds).unwrap_or_default();
+    let iso = time.strftime("%FT%TZ");
+    let text = time.strftime("%-d %b %Y, %H:%M UTC");
+    HtmlSafeOutput(format!("<time datetime=\"{iso}\">{text}</time>"))
+}
+
+pub(crate) fn render(status: StatusCode, page: &impl Template) -> Response {
+    match page.render() {
+        Ok(html) => (status, Html(html)).into_response(),
+        Err(error) => {
+            tracing::error!(%error, "cannot make a page");
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
+    }
+}
+
+/// An error page that explains why the requested page cannot be shown.
+#[derive(Template)]
+#[template(path = "problem.html")]
+pub(crate) struct Problem {
+    pub(crate) layout: Box<Layout>,
+    pub(crate) status: StatusCode,
+    pub(crate) text: String,
+    /// The next step: a label and a link.
+    pub(crate) next: (&'static str, String),
+}
+
+impl Problem {
+    /// An error page for a signed-out visitor.
+    pub(crate) fn new(status: StatusCode, title: &str, text: impl Into<String>) -> Self {
+        let next = ("Sign in", "/login".to_owned());
+        Self { layout: Box::new(Layout::signed_out(title)), status, text: text.into(), next }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut response = render(self.status, &self);
+        if [StatusCode::SERVICE_UNAVAILABLE, StatusCode::UNAUTHORIZED].contains(&self.status) {
+            response.extensions_mut().insert(Retry(Arc::new(self)));
+        }
+        response
+    }
+}
+
+/// Marks a response after which the same form may be resubmitted.
+/// [`resubmit`](crate::pages::resubmit) shows the form.
+#[derive(Clone)]
+pub(crate) struct Retry(pub(crate) Arc<Problem>);
+
+/// Redirects the browser to another page after a form. The browser fetches it with GET.
+pub(crate) fn redirect(path: &str) -> Response {
+    Redirect::to(path).into_response()
+}
+
+/// Like `redirect`, but also sets cookies.
+pub(crate) fn redirect_with_cookies(path: &str, cookies: &[String]) -> Response {
+    let mut response = redirect(path);
+    add_cookies(&mut response, cookies);
+    response
+}
+
+pub(crate) fn add_cookies(response: &mut Response, cookies: &[String]) {
+    // Our cookies are plain ASCII.
+    let cookies = cookies.iter().filter_map(|cookie| cookie.parse().ok());
+    for cookie in cookies {
+        response.headers_mut().append(header::SET_COOKIE, cookie);
+    }
+}

@@ -1,0 +1,151 @@
+//! Untrusted text within a page. Each piece is bidi-isolated, so it cannot reorder the words around
+//! it. Two different names never look the same, because the stylesheet marks right-to-left ones.
+
+use approval_api::escape::{exact_line, is_mark, quoted};
+use approval_display::subject;
+use approval_policy::title::{Description, Style};
+use askama::filters::HtmlSafeOutput;
+
+/// HTML that was escaped here.
+pub(crate) type Html = HtmlSafeOutput<String>;
+
+/// Unicode isolates that surround a name in a sentence. A name cannot contain them, because
+/// [`quoted`] escapes them.
+const ISOLATE_START: char = '\u{2068}';
+const ISOLATE_END: char = '\u{2069}';
+
+/// These surround a command until its title is HTML. Escaped text has no control characters.
+const CODE_START: char = '\u{3}';
+const CODE_END: char = '\u{4}';
+
+/// The maximum length of an option that stays on one line. A longer one might not fit on a phone.
+const MAX_OPTION_BYTES: usize = 16;
+
+/// A longer command's lines are joined, so that it cannot push other requests off the screen.
+const MAX_TITLE_LINES: usize = 5;
+
+/// A name for a [`sentence`].
+pub(crate) fn name(name: &str) -> String {
+    isolated(&quoted(name))
+}
+
+/// Isolates an already escaped string for a [`sentence`].
+pub(super) fn isolated(text: &str) -> String {
+    match text {
+        "" => String::new(),
+        text => format!("{ISOLATE_START}{text}{ISOLATE_END}"),
+    }
+}
+
+/// Renders one of our sentences that contains untrusted names.
+pub(crate) fn sentence(text: &str) -> Html {
+    let mut html = String::with_capacity(text.len());
+    let mut is_isolated = false;
+    for c in text.chars() {
+        match c {
+            ISOLATE_START => html.push_str("<bdi>"),
+            ISOLATE_END => html.push_str("</bdi>"),
+            '&' => html.push_str("&amp;"),
+            '<' => html.push_str("&lt;"),
+            '>' => html.push_str("&gt;"),
+            '"' => html.push_str("&quot;"),
+            '\'' => html.push_str("&#39;"),
+            c if is_isolated && is_mark(c) => {
+                html.extend(["<i>", c.encode_utf8(&mut [0; 4]), "</i>"])
+            }
+            c => html.push(c),
+        }
+        is_isolated = c == ISOLATE_START || is_isolated && c != ISOLATE_END;
+    }
+    HtmlSafeOutput(html)
+}
+
+/// A [`sentence`] that may quote a command. Browsers would break `--force` after a hyphen.
+pub(crate) fn with_options(text: &str) -> Html {
+    let is_in_option = |byte: &u8| byte.is_ascii_lowercase() || *byte == b'-';
+    let word = |word: &str| {
+        let length = word.bytes().take(MAX_OPTION_BYTES).take_while(is_in_option).count();
+        match word.split_at(length) {
+            (option, rest) if length > 1 && option.starts_with('-') => {
+                format!("<span class=\"option\">{option}</span>{rest}")
+            }
+            _ => word.to_owned(),
+        }
+    };
+    HtmlSafeOutput(sentence(text).0.split(' ').map(word).collect::<Vec<_>>().join(" "))
+}
+
+/// An operation's title. A command is set as code, so it needs no quotes.
+pub(crate) fn title(description: &Description<'_>, workspace_name: &str) -> Html {
+    let code = |source: &str| format!("{CODE_START}{}{CODE_END}", command_lines(source));
+    let title = description.title(workspace_name, Style { name, command: Some(code) });
+    let html = with_options(&title).0;
+    HtmlSafeOutput(
+        html.replace(CODE_START, "<code class=\"command\">").replace(CODE_END, "</code>"),
+    )
+}
+
+/// Marks each line break, so that it differs from the wrapping of a long line.
+fn command_lines(source: &str) -> String {
+    let escape = |line: &str| isolated(&exact_line(line));
+    let lines: Vec<String> = source.split('\n').map(escape).collect();
+    lines.join(if lines.len() <= MAX_TITLE_LINES { "↵\n" } else { "↵ " })
+}
+
+/// Renders a name outside a sentence.
+pub(crate) fn isolated_html(text: &str) -> Html {
+    sentence(&isolated(text))
+}
+
+/// A [`quoted`] principal without its authenticator, which the tooltip has.
+pub(crate) fn person(principal: &str) -> Html {
+    let quote = if principal.starts_with('"') { "\"" } else { "" };
+    let name = isolated_html(&format!("{quote}{}", subject(principal)));
+    HtmlSafeOutput(format!("<span title=\"{}\">{}</span>", sentence(principal).0, name.0))
+}
+
+/// `backend for agent-7`, for a [`sentence`]. The principal is shown without its authenticator.
+pub(super) fn requester(principal: &str, on_behalf_of: &str) -> String {
+    match on_behalf_of {
+        "" => name(subject(principal)),
+        person => format!("{} for {}", name(subject(principal)), name(person)),
+    }
+}
+
+/// The letter in an avatar.
+pub(crate) fn initial(name: &str) -> String {
+    name.chars().find(|c| c.is_alphanumeric()).unwrap_or('?').to_uppercase().collect()
+}
+
+/// A value, which can have several lines. Each has its own direction.
+pub(crate) fn value(text: &str) -> Html {
+    let lines = text.split('\n');
+    // ASCII lines need no markup, and are the most common.
+    let lines = lines.map(|line| if line.is_ascii() { line.to_owned() } else { isolated(line) });
+    sentence(&lines.collect::<Vec<_>>().join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_cannot_imitate_the_mark_of_a_line_break() {
+        assert_eq!(sentence(&command_lines("a\nb↵")).0, "<bdi>a</bdi>↵\n<bdi>b\\u{21b5}</bdi>");
+    }
+
+    #[test]
+    fn options_are_marked_and_still_escaped() {
+        let expected = "rm <span class=\"option\">--force</span>=&lt;é a-b - c";
+        assert_eq!(with_options("rm --force=<é a-b - c").0, expected);
+    }
+
+    #[test]
+    fn names_are_escaped_and_bidi_isolated() {
+        let html = |text: &str| sentence(&format!("Delete {} · now", name(text))).0;
+        assert_eq!(html("w1"), "Delete <bdi>w1</bdi> · now");
+        assert_eq!(html("<b>&"), "Delete <bdi>&lt;b&gt;&amp;</bdi> · now");
+        assert_eq!(html("a\u{2069}b "), "Delete <bdi>a\\u{2069}b<i>·</i></bdi> · now");
+        assert_eq!(value("a\nא").0, "a\n<bdi>א</bdi>");
+    }
+}

@@ -1,0 +1,229 @@
+//! Sends HTTP requests to endpoints, and computes retry delays.
+
+use std::{fmt, time::Duration};
+
+use anyhow::{Context, Result, bail};
+use approval_service::{
+    extension::{deliveries::MAX_RETRY_WAIT, http_client},
+    urls::is_secure_url,
+};
+use backon::{BackoffBuilder, ExponentialBuilder};
+use jiff::Timestamp;
+use reqwest::{Client, RequestBuilder, StatusCode, Url, header};
+
+pub(super) const SEND_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The longest delay, so that an endpoint gets its messages soon after it recovers.
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(5);
+
+/// After this many failures, with 15 to 31 s of backoff, an error may not be temporary after all.
+const FAILURES_UNTIL_FALLBACK: usize = 5;
+
+/// Why a receiver did not accept a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SendError {
+    /// It wants no more messages (410).
+    Gone,
+    /// It rejects this message (400, 403, 413, 422). Holds the reason, without secrets.
+    Refused(String),
+    /// It may accept the message later, but not before the delay that it asked for.
+    Retryable {
+        /// The reason, without secrets.
+        why: String,
+        delay: Option<Duration>,
+    },
+}
+
+impl SendError {
+    pub(super) fn retryable(why: impl fmt::Display) -> Self {
+        Self::Retryable { why: why.to_string(), delay: None }
+    }
+
+    /// Whether the receiver might accept a different message now. `elapsed` is the duration of the
+    /// attempt. A timeout does not count, because the receiver may have recovered during it.
+    pub(super) fn may_be_due_to_content(&self, earlier_failures: usize, elapsed: Duration) -> bool {
+        match self {
+            Self::Refused(_) => true,
+            Self::Retryable { delay: None, .. } => {
+                earlier_failures >= FAILURES_UNTIL_FALLBACK && elapsed < SEND_TIMEOUT
+            }
+            Self::Retryable { delay: Some(_), .. } | Self::Gone => false,
+        }
+    }
+}
+
+impl fmt::Display for SendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Gone => f.write_str("the receiver has unsubscribed (410 Gone)"),
+            Self::Refused(why) | Self::Retryable { why, .. } => f.write_str(why),
+        }
+    }
+}
+
+/// The URL of a receiver. It is a secret: anyone who knows it can post to it.
+pub(super) struct ReceiverUrl {
+    client: Client,
+    pub(super) url: Url,
+}
+
+impl ReceiverUrl {
+    /// Reads a URL: `https`, or `http` on this machine.
+    pub(super) fn parse(text: &str) -> Result<Self> {
+        // The errors do not include the URL.
+        let url = Url::parse(text).context("does not contain a URL")?;
+        if !is_secure_url(&url) {
+            bail!("must contain an https URL, or the messages could be read in transit");
+        }
+        Ok(Self { client: http_client::new(&url).context("cannot set up TLS")?, url })
+    }
+
+    /// Builds a request with a JSON body.
+    pub(super) fn post(&self, json: Vec<u8>) -> RequestBuilder {
+        self.client
+            .post(self.url.clone())
+            .timeout(SEND_TIMEOUT)
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(json)
+    }
+
+    /// Builds a request without a body. `suffix` is appended to the URL's path.
+    pub(super) fn put(&self, suffix: &str) -> RequestBuilder {
+        let mut url = self.url.clone();
+        url.set_path(&format!("{}{suffix}", self.url.path()));
+        self.client.put(url).timeout(SEND_TIMEOUT)
+    }
+}
+
+impl fmt::Debug for ReceiverUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Address")
+    }
+}
+
+/// Sends a request. Any status other than 2xx is a failure. That includes redirects, because only
+/// the configured URL may be contacted.
+pub(super) async fn send(request: RequestBuilder) -> Result<(), SendError> {
+    let response = request.send().await;
+    let response = response.map_err(|error| SendError::retryable(describe(error.without_url())))?;
+    let status = response.status();
+    // The body is omitted, because it can contain the URL.
+    let why = format!("the receiver returned {status}");
+    match status {
+        _ if status.is_success() => return Ok(()),
+        StatusCode::GONE => return Err(SendError::Gone),
+        StatusCode::BAD_REQUEST | StatusCode::PAYLOAD_TOO_LARGE => {
+            return Err(SendError::Refused(why));
+        }
+        // A firewall or a filter may object to one requester's text.
+        StatusCode::FORBIDDEN | StatusCode::UNPROCESSABLE_ENTITY
+            if !response.headers().contains_key(header::RETRY_AFTER) =>
+        {
+            return Err(SendError::Refused(why));
+        }
+        _ => {}
+    }
+    let delay = response.headers().get(header::RETRY_AFTER).and_then(|value| value.to_str().ok());
+    let delay = delay.and_then(|value| retry_after(value, Timestamp::now()));
+    Err(SendError::Retryable { why, delay })
+}
+
+/// An error with its causes, which say more than "error sending request".
+fn describe(error: reqwest::Error) -> String {
+    format!("{:#}", anyhow::Error::from(error))
+}
+
+/// `Retry-After`: seconds, or a date (RFC 9110, section 10.2.3).
+fn retry_after(value: &str, now: Timestamp) -> Option<Duration> {
+    if let Ok(seconds) = value.trim().parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let then = jiff::fmt::rfc2822::parse(value).ok()?.timestamp();
+    then.duration_since(now).try_into().ok()
+}
+
+/// The backoff across consecutive failures.
+#[derive(Debug, Default)]
+pub(super) struct Backoff {
+    pub(super) failures: usize,
+}
+
+impl Backoff {
+    /// The delay after another failure. It has jitter, so that endpoints that fail together do not
+    /// retry together.
+    pub(super) fn next_delay(&mut self, failure: &SendError, first_retry: Duration) -> Duration {
+        // The limits are halved because jitter adds up to 100% after they are applied.
+        let delays = ExponentialBuilder::new()
+            .with_min_delay(first_retry / 2)
+            .with_max_delay(MAX_RETRY_DELAY / 2)
+            .with_jitter()
+            .without_max_times();
+        let usual = delays.build().nth(self.failures).unwrap_or(MAX_RETRY_DELAY);
+        self.failures += 1;
+        let asked = match failure {
+            // Pause until another server takes over or an operator requests a replay.
+            SendError::Gone => return Duration::MAX,
+            SendError::Refused(_) => Duration::ZERO,
+            SendError::Retryable { delay, .. } => delay.unwrap_or_default().min(MAX_RETRY_WAIT),
+        };
+        usual.max(asked)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn receiver_url_must_be_secure_and_is_never_printed() {
+        for good in ["https://hooks.example.com/s3cret", "http://127.0.0.1:80/s3cret"] {
+            let address = ReceiverUrl::parse(good).expect(good);
+            assert!(!format!("{address:?}").contains("s3cret"));
+        }
+        for bad in ["http://hooks.example.com/s3cret", "ftp://127.0.0.1/s3cret", "s3cret", ""] {
+            let why = format!("{:#}", ReceiverUrl::parse(bad).expect_err(bad));
+            assert!(!why.contains("s3cret"), "{why}");
+        }
+    }
+
+    #[test]
+    fn temporary_error_is_blamed_on_the_content_only_if_it_persists() {
+        let mut backoff = Backoff::default();
+        let failure = SendError::retryable("500");
+        for _ in 0..FAILURES_UNTIL_FALLBACK {
+            assert!(!failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
+            backoff.next_delay(&failure, MIN_RETRY_DELAY);
+        }
+        assert!(failure.may_be_due_to_content(backoff.failures, Duration::ZERO));
+        assert!(!failure.may_be_due_to_content(backoff.failures, SEND_TIMEOUT));
+        let limited = SendError::Retryable { why: "429".to_owned(), delay: Some(MIN_RETRY_DELAY) };
+        assert!(!limited.may_be_due_to_content(backoff.failures, Duration::ZERO));
+    }
+
+    #[test]
+    fn backoff_grows_and_respects_retry_after() {
+        let mut backoff = Backoff::default();
+        let retryable = SendError::retryable("no");
+        let delays: Vec<Duration> =
+            (0..40).map(|_| backoff.next_delay(&retryable, MIN_RETRY_DELAY)).collect();
+        assert!(delays[0] <= MIN_RETRY_DELAY && delays[0] >= MIN_RETRY_DELAY / 2);
+        assert!(delays[5] >= 16 * MIN_RETRY_DELAY && delays[5] <= 32 * MIN_RETRY_DELAY);
+        assert!(delays[39] >= MAX_RETRY_DELAY / 2 && delays[39] <= MAX_RETRY_DELAY);
+
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().expect("a time");
+        let asked = |value| retry_after(value, now).map(|delay| delay.as_secs());
+        assert_eq!(asked("120"), Some(120));
+        assert_eq!(asked("Thu, 01 Jan 2026 00:01:00 GMT"), Some(60));
+        assert_eq!(asked("Wed, 31 Dec 2025 00:00:00 GMT"), None, "it is over");
+        assert_eq!(asked("soon"), None);
+        let asks = SendError::Retryable {
+            why: String::new(),
+            delay: asked("120").map(Duration::from_secs),
+        };
+        assert_eq!(Backoff::default().next_delay(&asks, MIN_RETRY_DELAY), Duration::from_secs(120));
+        let for_ever = SendError::Retryable { why: String::new(), delay: Some(Duration::MAX) };
+        assert_eq!(Backoff::default().next_delay(&for_ever, MIN_RETRY_DELAY), MAX_RETRY_WAIT);
+    }
+}

@@ -1,0 +1,438 @@
+//! Keeps notifications for people infrequent: a burst becomes one message, and requests that are
+//! already decided are omitted.
+
+use std::{
+    collections::{BTreeMap, HashMap, HashSet, VecDeque},
+    mem,
+    time::Duration,
+};
+
+use approval_api::names::Namespace;
+use approval_core::{
+    approval::{CancelCause, Entry, Event, EventKind, State},
+    error::Error,
+};
+use approval_service::extension::{
+    deliveries::{EndpointLease, LoggedEvent, Position},
+    log_retry,
+};
+use jiff::Timestamp;
+use tokio::{sync::mpsc, time::Instant};
+use uuid::Uuid;
+
+use super::{
+    Delays,
+    announced::Announced,
+    delivery::Backoff,
+    endpoint::Channel,
+    message::{Message, Notice},
+    source::{Source, reread_erased},
+    stop_queue::StopQueue,
+    worker::{EndpointWorker, MAX_READ_SIZE},
+};
+
+/// The maximum number of approvals in one message. The others are in the next one.
+const MAX_NOTICES_PER_MESSAGE: usize = 1_000;
+
+/// Corrects an earlier message.
+enum FollowUp {
+    /// Tells a chat what became of a request.
+    Decision(Box<Notice>, Source),
+    /// Clears the ntfy notification with this sequence id.
+    Clear(Uuid),
+}
+
+/// The events since the last message.
+#[derive(Default)]
+struct Digest {
+    /// How far each log was read.
+    positions: HashMap<Namespace, Position>,
+    /// One notice for each approval. The ids are in the order of the requests.
+    notices: BTreeMap<Uuid, Notice>,
+    sources: HashMap<Uuid, Source>,
+    /// Stops and resumes are sent without waiting for more events.
+    stops: StopQueue,
+    /// The time of the first event in it.
+    since: Option<(Timestamp, Instant)>,
+    announced: Announced,
+    /// The requests of the previous message that are neither approved nor denied. A withdrawn
+    /// request stays, or a requester could make the phone ring every few seconds.
+    undecided: HashSet<Uuid>,
+}
+
+impl Digest {
+    /// Whether a request must not wait for the message interval: it has high severity, or the
+    /// approvers have dealt with the previous message.
+    fn skips_interval(&self) -> bool {
+        let mut requests = self.notices.values().filter(|notice| notice.is_pending());
+        requests.any(|request| request.is_severe || self.undecided.is_empty())
+    }
+
+    fn is_due(&self, last_message: Option<Instant>, delays: Delays) -> bool {
+        let interval_start = last_message.filter(|_| !self.skips_interval());
+        // A full digest must not wait: further events would not be read, and one may be a stop.
+        self.notices.len() >= MAX_NOTICES_PER_MESSAGE
+            || self
+                .since
+                .is_some_and(|(_, since)| Instant::now() >= due(since, interval_start, delays))
+    }
+
+    /// Removes the positions of the logs that have no unsent stop or resume.
+    fn take_positions(&mut self) -> Vec<(Namespace, Position)> {
+        let unsent = self.stops.namespaces();
+        self.positions.extract_if(|log, _| !unsent.contains(log)).collect()
+    }
+}
+
+impl EndpointWorker {
+    /// Sends digests for all logs. Returns when the lease is lost, or the server shuts down.
+    pub(super) async fn send_digests(
+        &self,
+        lease: &EndpointLease,
+        channel: &Channel,
+    ) -> Result<(), Error> {
+        let (decided, decisions) = mpsc::channel(MAX_NOTICES_PER_MESSAGE);
+        // Run concurrently, so that no request waits for the message about a decision.
+        tokio::select! {
+            done = self.run_digest_loop(lease, channel, &decided) => done,
+            () = self.send_follow_ups(channel, decisions) => Ok(()),
+        }
+    }
+
+    /// Each follow-up gets one attempt.
+    async fn send_follow_ups(&self, channel: &Channel, mut queue: mpsc::Receiver<FollowUp>) {
+        let mut follow_ups = Vec::new();
+        while queue.recv_many(&mut follow_ups, MAX_NOTICES_PER_MESSAGE).await > 0 {
+            let mut decisions = Vec::new();
+            for follow_up in mem::take(&mut follow_ups) {
+                match follow_up {
+                    FollowUp::Decision(notice, source) => decisions.push((*notice, source)),
+                    FollowUp::Clear(sequence_id) => {
+                        // An older server cannot clear, which is not an outage.
+                        if let Channel::Ntfy(topic) = channel
+                            && let Err(error) = topic.clear(sequence_id).await
+                        {
+                            tracing::debug!(%error, "cannot clear a notification");
+                        }
+                    }
+                }
+            }
+            let notices = self.refresh_decisions(decisions).await.unwrap_or_else(|error| {
+                log_retry(&error, "cannot check follow-ups for erasures, so they are dropped");
+                Vec::new()
+            });
+            if notices.is_empty() {
+                continue;
+            }
+            let message = Message::about(notices, None);
+            let _ = self.send_message(&mut Backoff::default(), channel, &message).await;
+            // More messages would use up the chat's rate limit, and requests need it.
+            self.sleep_unless_draining(self.delays.message_interval).await;
+        }
+    }
+
+    /// Like [`Self::refresh_erased`], for queued follow-ups.
+    async fn refresh_decisions(
+        &self,
+        decisions: Vec<(Notice, Source)>,
+    ) -> Result<Vec<Notice>, Error> {
+        let (mut notices, mut sources): (Vec<Notice>, Vec<Source>) = decisions.into_iter().unzip();
+        let events = reread_erased(&self.store, sources.iter_mut().collect()).await?;
+        let policy = self.policy.get();
+        for (notice, logged) in notices.iter_mut().zip(events) {
+            let Some(logged) = logged else { continue };
+            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+            *notice = Notice::of_decision(event, &logged.annotations, &policy);
+        }
+        Ok(notices)
+    }
+
+    async fn run_digest_loop(
+        &self,
+        lease: &EndpointLease,
+        channel: &Channel,
+        decided: &mpsc::Sender<FollowUp>,
+    ) -> Result<(), Error> {
+        let mut digest = Digest::default();
+        let mut backoff = Backoff::default();
+        let mut last_message: Option<Instant> = None;
+        let mut skips_stop = false;
+        while !self.draining.is_cancelled() {
+            self.read_new_events(lease, &mut digest, decided).await?;
+            // Only one in each pass, so that many stops do not delay the requests.
+            let sends_stop = !mem::take(&mut skips_stop) && !digest.stops.is_empty();
+            let mut sent = Ok(());
+            if sends_stop {
+                sent = self.send_stop(&mut backoff, channel, &mut digest.stops).await?;
+            }
+            if sent.is_ok() && digest.is_due(last_message, self.delays) {
+                self.refresh_erased(&mut digest).await?;
+                sent = self.send_notices(&mut backoff, channel, &mut digest).await;
+                if sent.is_ok() {
+                    last_message = Some(Instant::now());
+                }
+                // A receiver with a rate limit may accept only one message after each delay.
+                skips_stop = sends_stop && sent.is_err();
+            }
+            if let Err(delay) = sent {
+                // Requests that are decided meanwhile are omitted from the next attempt.
+                self.sleep_unless_draining(delay).await;
+                continue;
+            }
+            if digest.notices.is_empty() {
+                let positions = digest.take_positions();
+                if !positions.is_empty() && !self.store.move_cursors(lease, &positions).await? {
+                    return Ok(());
+                }
+                digest.since = None;
+            }
+            self.report_oldest_event(&digest);
+            if digest.stops.is_empty() {
+                self.sleep_unless_draining(self.delays.poll_interval).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the next stop or resume, if there is one. The inner error is the delay before the next
+    /// attempt.
+    async fn send_stop(
+        &self,
+        backoff: &mut Backoff,
+        channel: &Channel,
+        stops: &mut StopQueue,
+    ) -> Result<Result<(), Duration>, Error> {
+        let Some((source, namespaces)) = stops.next() else { return Ok(Ok(())) };
+        // It is read for each attempt, because its names and reason may have been erased.
+        let logged = source.read(&self.store).await?;
+        let Entry::Stop(event) = &logged.entry else {
+            return Err(Error::HistoryChanged);
+        };
+        let event = self.endpoint.visible_stop(event);
+        let message = Message::of_stop(&event, &namespaces, self.public_url.as_ref());
+        let sent = self.send_message(backoff, channel, &message).await;
+        if sent.is_ok() {
+            stops.remove_sent(&namespaces);
+        }
+        stops.end_turn(&namespaces);
+        Ok(sent)
+    }
+
+    async fn send_notices(
+        &self,
+        backoff: &mut Backoff,
+        channel: &Channel,
+        digest: &mut Digest,
+    ) -> Result<(), Duration> {
+        if digest.notices.is_empty() {
+            return Ok(());
+        }
+        let notices = digest.notices.values().cloned().collect();
+        let message = Message::about(notices, self.public_url.as_ref());
+        self.send_message(backoff, channel, &message).await?;
+        let waiting = digest.notices.iter().filter(|(_, notice)| notice.is_pending());
+        digest.undecided = waiting.map(|(id, _)| *id).collect();
+        if channel.is_chat() {
+            digest.announced.add_to_chat(&digest.undecided);
+        } else if let (Channel::Ntfy(_), Some(id)) = (channel, message.sequence_id) {
+            digest.announced.add_notification(id, &digest.undecided);
+        }
+        digest.notices.clear();
+        digest.sources.clear();
+        Ok(())
+    }
+
+    /// Reads the events of notices again if anything in their logs was erased meanwhile.
+    async fn refresh_erased(&self, digest: &mut Digest) -> Result<(), Error> {
+        let events = reread_erased(&self.store, digest.sources.values_mut().collect()).await?;
+        for logged in events.into_iter().flatten() {
+            let event = logged.approval_event().ok_or(Error::HistoryChanged)?;
+            digest.notices.insert(event.approval.id(), self.notice(event, &logged).await?);
+        }
+        Ok(())
+    }
+
+    /// Makes one attempt to send a message. If its content may be why that fails, people get one of
+    /// its [fallbacks](Message::fallbacks), so that later messages are not blocked.
+    async fn send_message(
+        &self,
+        backoff: &mut Backoff,
+        channel: &Channel,
+        message: &Message,
+    ) -> Result<(), Duration> {
+        let earlier_failures = backoff.failures;
+        let sending = async {
+            let start = Instant::now();
+            let Err(mut failure) = channel.send(message).await else { return Ok(()) };
+            let why = failure.to_string();
+            for fallback in message.fallbacks() {
+                if !failure.may_be_due_to_content(earlier_failures, start.elapsed()) {
+                    break;
+                }
+                match channel.send(&fallback).await {
+                    Ok(()) => {
+                        tracing::warn!(
+                            why,
+                            endpoint = self.endpoint.name,
+                            "a message was rejected, so it was resent without user-supplied text"
+                        );
+                        return Ok(());
+                    }
+                    Err(next) => failure = next,
+                }
+            }
+            Err(failure)
+        };
+        self.attempt(backoff, sending).await
+    }
+
+    /// Reads the logs to their ends, or until the message is full. They take turns, so that one
+    /// namespace cannot keep the others out of a message.
+    async fn read_new_events(
+        &self,
+        lease: &EndpointLease,
+        digest: &mut Digest,
+        decided: &mpsc::Sender<FollowUp>,
+    ) -> Result<(), Error> {
+        let mut unread = VecDeque::from(self.undelivered_logs(lease).await?);
+        for (namespace, cursor) in &mut unread {
+            *cursor = digest.positions.get(&*namespace).copied().unwrap_or(*cursor);
+        }
+        while !unread.is_empty()
+            && digest.notices.len() < MAX_NOTICES_PER_MESSAGE
+            && !self.draining.is_cancelled()
+        {
+            let count = unread.len().min(usize::from(MAX_READ_SIZE));
+            let batch: Vec<(Namespace, Position)> = unread.drain(..count).collect();
+            let logs: Vec<_> = batch.iter().map(|(log, after)| (log, Some(*after))).collect();
+            let tails = self.store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+            for ((namespace, after), tail) in batch.into_iter().zip(tails) {
+                let erasures = tail.log.erasures;
+                let page = match self.page(&namespace, after, tail) {
+                    Ok(page) => page,
+                    // The next sweep retries it.
+                    Err(error) => {
+                        log_retry(&error, &format!("cannot read the event log of {namespace}"));
+                        continue;
+                    }
+                };
+                for logged in &page.events {
+                    self.add_event(digest, &namespace, erasures, logged, decided).await?;
+                }
+                let end = page.events.last().map_or(page.start, LoggedEvent::position);
+                digest.positions.insert(namespace.clone(), end);
+                unread.extend(page.has_more.then_some((namespace, end)));
+            }
+        }
+        unread.iter().for_each(|(log, _)| self.changed.insert(log));
+        if digest.notices.is_empty() {
+            digest.since = None;
+        }
+        self.report_oldest_event(digest);
+        Ok(())
+    }
+
+    fn report_oldest_event(&self, digest: &Digest) {
+        let stops = digest.stops.oldest_event_time().into_iter();
+        let oldest = stops.chain(digest.since.map(|(time, _)| time)).min();
+        self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
+    }
+
+    async fn add_event(
+        &self,
+        digest: &mut Digest,
+        namespace: &Namespace,
+        erasures: i64,
+        logged: &LoggedEvent,
+        decided: &mpsc::Sender<FollowUp>,
+    ) -> Result<(), Error> {
+        let source = Source { namespace: namespace.clone(), after: logged.previous(), erasures };
+        let event = match &logged.entry {
+            Entry::Approval(event) => event,
+            Entry::Stop(event) => {
+                if self.endpoint.subscribes_to_stop(logged) {
+                    digest.stops.push(source, event);
+                }
+                return Ok(());
+            }
+            Entry::Workspace(_) | Entry::BudgetUsed(_) => return Ok(()),
+        };
+        let approval = &event.approval;
+        if approval.state() != State::Pending {
+            let notice = digest.notices.get(&approval.id());
+            if notice.is_some_and(Notice::is_pending) {
+                digest.notices.remove(&approval.id());
+                digest.sources.remove(&approval.id());
+            }
+        }
+        let is_denied_duplicate = matches!(approval.cancellation(), Some(CancelCause::Denial(_)));
+        if is_denied_duplicate || matches!(event.kind, EventKind::Approved | EventKind::Denied) {
+            digest.undecided.remove(&approval.id());
+        }
+        let needs_follow_up = digest.announced.update_chat(approval.id(), approval.state());
+        for sequence_id in digest.announced.update_notifications(approval.id(), approval.state()) {
+            let _ = decided.try_send(FollowUp::Clear(sequence_id));
+        }
+        let policy = self.policy.get();
+        // An unsent message must have the warning.
+        let is_outdated =
+            event.kind == EventKind::MarkedStale && digest.notices.contains_key(&approval.id());
+        let recipient = self.endpoint.recipient.as_ref();
+        let is_wanted = self.endpoint.subscribes_to(event, logged)
+            && recipient.is_none_or(|person| {
+                person.gets(event, &logged.origin, &self.team.borrow(), &policy)
+            });
+        if !is_wanted && !is_outdated {
+            if needs_follow_up {
+                let notice = Notice::of_decision(event, &logged.annotations, &policy);
+                // If the queue is full, the chat is not notified of this decision.
+                let _ = decided.try_send(FollowUp::Decision(Box::new(notice), source));
+            }
+            return Ok(());
+        }
+        digest.notices.insert(approval.id(), self.notice(event, logged).await?);
+        digest.sources.insert(approval.id(), source);
+        digest.since.get_or_insert((event.time, Instant::now()));
+        Ok(())
+    }
+
+    async fn notice(&self, event: &Event, logged: &LoggedEvent) -> Result<Notice, Error> {
+        let approval = &event.approval;
+        let mut breadcrumbs =
+            self.store.display_names(&approval.request.namespace, &logged.origin).await?;
+        breadcrumbs.reverse();
+        let hash = approval.request.operation.request_hash;
+        let runs = self.store.earlier_runs(&approval.request.namespace, &[hash]).await?;
+        let policy = self.policy.get();
+        Ok(Notice::new(
+            event,
+            &logged.annotations,
+            runs.get(&hash),
+            &logged.origin,
+            &breadcrumbs,
+            &policy,
+            self.public_url.as_ref(),
+        ))
+    }
+}
+
+/// When to send the events that have accumulated since `since`.
+fn due(since: Instant, last_message: Option<Instant>, delays: Delays) -> Instant {
+    let gathered = since + delays.batch_window;
+    last_message.map_or(gathered, |last| gathered.max(last + delays.message_interval))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn message_is_due_after_both_the_window_and_the_interval() {
+        let start = Instant::now();
+        let at = |seconds| start + Duration::from_secs(seconds);
+        let due = |since, last_message| due(since, last_message, Delays::default());
+        assert_eq!(due(at(1), None), at(3));
+        assert_eq!(due(at(1), Some(start)), at(30));
+        assert_eq!(due(at(29), Some(start)), at(31));
+    }
+}

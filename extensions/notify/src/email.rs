@@ -1,0 +1,171 @@
+//! E-mail, through an SMTP server.
+
+use std::{fmt, time::Duration};
+
+use anyhow::{Result, bail};
+use approval_service::urls::is_loopback;
+use jiff::Timestamp;
+use lettre::{
+    AsyncSmtpTransport, AsyncTransport, Tokio1Executor,
+    address::Envelope,
+    message::{
+        Mailbox,
+        header::{ContentType, HeaderName, HeaderValue, MIME_VERSION_1_0},
+    },
+    transport::smtp::{self, extension::ClientId},
+};
+use reqwest::Url;
+use tokio::time::timeout;
+
+use super::{
+    delivery::{SEND_TIMEOUT, SendError},
+    escape::escape_and_truncate,
+    message::{Message, Style},
+};
+
+/// How long a server may take for a message (RFC 5321 section 4.5.3.2.6). If we gave up earlier, a
+/// slow server would get the message repeatedly.
+const SMTP_TIMEOUT: Duration = Duration::from_mins(10);
+
+const STYLE: Style = Style {
+    escape: |text, max_bytes| escape_and_truncate(text, max_bytes, |_| None),
+    link: |url| Some(url.to_owned()),
+    is_within_limit: |text| text.len() <= 20_000,
+};
+
+/// The recipients and their SMTP server.
+pub(super) struct Mailer {
+    server: AsyncSmtpTransport<Tokio1Executor>,
+    from: Mailbox,
+    to: Vec<Mailbox>,
+    timeout: Duration,
+}
+
+impl Mailer {
+    /// Reads the server's URL: `smtps://USER:PASSWORD@HOST`, or `smtp://...?tls=required` for
+    /// STARTTLS. Plaintext only on this machine, or if it is allowed.
+    pub(super) fn new(
+        url: &str,
+        from: Mailbox,
+        to: Vec<Mailbox>,
+        allow_plaintext: bool,
+    ) -> Result<Self> {
+        // The errors do not include the URL, which contains a password.
+        let Ok(parsed) = Url::parse(url) else { bail!("does not contain a URL") };
+        let has_tls = parsed.scheme() == "smtps" || parsed.query() == Some("tls=required");
+        if !has_tls && !is_loopback(&parsed) && !allow_plaintext {
+            bail!(
+                "must contain a URL with TLS, smtps://HOST or smtp://HOST?tls=required; or set \
+                 allow_plaintext = true if the network is private"
+            );
+        }
+        let Ok(server) = AsyncSmtpTransport::<Tokio1Executor>::from_url(url) else {
+            bail!("must contain a URL such as smtps://USER:PASSWORD@HOST");
+        };
+        // Strict servers refuse an unqualified host name.
+        let name = ClientId::Domain(from.email.domain().to_owned());
+        let server = server.hello_name(name).timeout(Some(SEND_TIMEOUT)).build();
+        Ok(Self { server, from, to, timeout: SMTP_TIMEOUT })
+    }
+
+    /// Sends a message to all addresses. If the server permanently rejects one, the others still
+    /// get it.
+    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
+        let mail = self.mail(message, Timestamp::now()).map_err(SendError::retryable)?;
+        let refused = match self.deliver(mail.envelope(), &mail).await {
+            Err(Some(error)) if error.is_permanent() && self.to.len() > 1 => error,
+            delivered => return delivered.map_err(failure),
+        };
+        let mut result = Err(failure(Some(refused)));
+        for to in &self.to {
+            let envelope = Envelope::new(Some(self.from.email.clone()), vec![to.email.clone()]);
+            match self.deliver(&envelope.map_err(SendError::retryable)?, &mail).await {
+                Ok(()) => result = Ok(()),
+                Err(Some(error)) if error.is_permanent() => {
+                    tracing::warn!(to = %to.email, %error, "the mail server rejected a recipient");
+                }
+                // The retry goes to all recipients, because a duplicate is better than a lost
+                // message.
+                Err(error) => return Err(failure(error)),
+            }
+        }
+        result
+    }
+
+    /// `Err(None)`: the server has not answered in time. The library limits only the time for
+    /// connecting.
+    async fn deliver(
+        &self,
+        envelope: &Envelope,
+        mail: &lettre::Message,
+    ) -> Result<(), Option<smtp::Error>> {
+        let text = mail.formatted();
+        let sent = timeout(self.timeout, self.server.send_raw(envelope, &text)).await;
+        sent.map_err(|_| None)?.map(drop).map_err(Some)
+    }
+
+    fn mail(
+        &self,
+        message: &Message,
+        now: Timestamp,
+    ) -> Result<lettre::Message, lettre::error::Error> {
+        // Suppresses out-of-office replies (RFC 3834).
+        let automatic = HeaderName::new_from_ascii_str("Auto-Submitted");
+        let automatic = HeaderValue::new(automatic, "auto-generated".to_owned());
+        let mut mail = lettre::Message::builder()
+            .from(self.from.clone())
+            .subject(STYLE.line(&message.subject))
+            .message_id(None)
+            .raw_header(automatic)
+            .header(MIME_VERSION_1_0)
+            .header(ContentType::TEXT_PLAIN);
+        if message.is_severe {
+            // Some mail clients read the first header (RFC 2156), and some the second.
+            for (name, value) in [("Importance", "high"), ("X-Priority", "1")] {
+                let name = HeaderName::new_from_ascii_str(name);
+                mail = mail.raw_header(HeaderValue::new(name, value.to_owned()));
+            }
+        }
+        for recipient in &self.to {
+            mail = mail.to(recipient.clone());
+        }
+        mail.body(format!("{}\n", message.text(now, &STYLE)))
+    }
+}
+
+fn failure(error: Option<smtp::Error>) -> SendError {
+    match error {
+        None => SendError::retryable("the mail server did not respond"),
+        Some(error) if error.is_permanent() => SendError::Refused(error.to_string()),
+        Some(error) => SendError::retryable(error),
+    }
+}
+
+impl fmt::Debug for Mailer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Mailer").field("to", &self.to).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plaintext_has_to_be_allowed() {
+        let person: Mailbox = "alice@example.com".parse().expect("an address");
+        let relay = |allow| Mailer::new("smtp://relay", person.clone(), Vec::new(), allow).is_ok();
+        assert_eq!([relay(false), relay(true)], [false, true]);
+    }
+
+    #[tokio::test]
+    async fn unresponsive_mail_server_times_out() {
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("smtp://{}", silent.local_addr().expect("bound"));
+        let person: Mailbox = "alice@example.com".parse().expect("an address");
+        let mailer = Mailer::new(&url, person.clone(), vec![person], false).expect("a mailer");
+        let mailer = Mailer { timeout: Duration::from_millis(50), ..mailer };
+        let failure = mailer.send(&Message::test("mail")).await.expect_err("no answer");
+        assert_eq!(failure.to_string(), "the mail server did not respond");
+    }
+}

@@ -1,0 +1,266 @@
+//! An endpoint of the configuration: which events it subscribes to, and its receiver.
+
+use std::path::Path;
+
+use anyhow::{Context, Result, anyhow};
+use approval_api::{
+    names::{Namespace, WorkspaceId},
+    selector::Selector,
+};
+use approval_core::approval::{
+    Entry, EntryKind, Event, EventKind,
+    deadlines::is_reminder,
+    stop::{StopEvent, is_everywhere},
+};
+use approval_service::{extension::deliveries::LoggedEvent, proto};
+use reqwest::header::HeaderMap;
+
+use super::{
+    delivery::{ReceiverUrl, SendError},
+    email::Mailer,
+    message::Message,
+    ntfy::Topic,
+    recipient::Recipient,
+    slack, teams,
+    webhook::{Webhook, parse_headers},
+};
+use crate::config::{EndpointKind, NotifyConfig};
+
+/// An endpoint with its secrets.
+#[derive(Debug)]
+pub struct Endpoint {
+    /// The name in the configuration.
+    pub name: String,
+    /// The namespaces that it subscribes to.
+    pub(super) namespaces: Selector<Namespace>,
+    events: Selector<EntryKind>,
+    workspaces: Selector<WorkspaceId>,
+    pub(super) receiver: Receiver,
+    /// Set for a personal topic.
+    pub(super) recipient: Option<Recipient>,
+}
+
+/// Who receives the messages.
+#[derive(Debug)]
+pub(super) enum Receiver {
+    /// Gets every event.
+    Webhook(Webhook),
+    /// People, who get digests.
+    People(Channel),
+}
+
+/// A notification channel for people.
+#[derive(Debug)]
+pub(super) enum Channel {
+    Slack(ReceiverUrl),
+    Teams(ReceiverUrl),
+    Ntfy(Topic),
+    Email(Mailer),
+}
+
+impl Endpoint {
+    /// Reads the files that an endpoint names.
+    pub(super) fn new(config: &NotifyConfig) -> Result<Self> {
+        let receiver = receiver(config).with_context(|| format!("notify: {}", config.name))?;
+        Ok(Self::with_receiver(config, config.name.clone(), receiver, None))
+    }
+
+    pub(super) fn with_receiver(
+        config: &NotifyConfig,
+        name: String,
+        receiver: Receiver,
+        recipient: Option<Recipient>,
+    ) -> Self {
+        Self {
+            name,
+            namespaces: config.namespaces.clone(),
+            events: config.selected_events(),
+            workspaces: config.workspaces.clone(),
+            receiver,
+            recipient,
+        }
+    }
+
+    /// Whether the endpoint gets an event. An escalation reaches people through the endpoints that
+    /// name its exact workspace. A timed one also reminds the endpoints that were already notified.
+    pub(super) fn subscribes_to(&self, event: &Event, logged: &LoggedEvent) -> bool {
+        if !event.kind.is_notifiable() && matches!(self.receiver, Receiver::People(_)) {
+            return false;
+        }
+        let is_addressed = match (&self.workspaces, &self.receiver) {
+            (Selector::All, _) => true,
+            (Selector::Some(named), Receiver::People(_)) if event.kind == EventKind::Escalated => {
+                named.contains(&event.workspace_id) && self.covers(&logged.origin)
+                    || is_reminder(event) && self.was_notified(event, &logged.origin)
+            }
+            // After a move, an escalation can name a workspace that is no longer an ancestor.
+            (Selector::Some(_), _) => {
+                self.covers(&logged.origin)
+                    && (logged.origin.contains(&event.workspace_id) || self.covers(&logged.path))
+            }
+        };
+        is_addressed && self.events.selects(&EntryKind::Approval(event.kind))
+    }
+
+    /// Whether the endpoint got the request itself, or one of its escalations before this one.
+    fn was_notified(&self, escalation: &Event, origin: &[WorkspaceId]) -> bool {
+        if self.events.selects(&EntryKind::Approval(EventKind::Requested)) {
+            return self.covers(origin);
+        }
+        let level = origin.iter().position(|id| *id == escalation.workspace_id);
+        level.and_then(|level| origin.get(1..level)).is_some_and(|passed| self.covers(passed))
+    }
+
+    /// Whether a webhook gets an entry of the log.
+    pub(super) fn subscribes_to_entry(&self, logged: &LoggedEvent) -> bool {
+        let is_addressed = match &logged.entry {
+            Entry::Approval(event) => return self.subscribes_to(event, logged),
+            Entry::Stop(_) => self.subscribes_to_stop(logged),
+            Entry::BudgetUsed(_) | Entry::Workspace(_) => {
+                logged.paths().any(|path| self.covers(path))
+            }
+        };
+        is_addressed && self.events.selects(&logged.entry.kind())
+    }
+
+    /// Whether a workspace, given with its ancestors, is among the endpoint's.
+    pub(super) fn covers(&self, path: &[WorkspaceId]) -> bool {
+        path.iter().any(|workspace| self.workspaces.selects(workspace))
+    }
+
+    /// A stop event as the endpoint may see it.
+    pub(super) fn visible_stop(&self, event: &StopEvent) -> StopEvent {
+        match self.workspaces {
+            Selector::All => event.clone(),
+            Selector::Some(_) => event.redacted(),
+        }
+    }
+
+    /// Whether a stop is in the endpoint's workspaces.
+    pub(super) fn subscribes_to_stop(&self, logged: &LoggedEvent) -> bool {
+        match &self.workspaces {
+            Selector::All => true,
+            Selector::Some(named) => {
+                is_everywhere(logged.entry.workspace_id())
+                    || logged.path.iter().any(|workspace| named.contains(workspace))
+            }
+        }
+    }
+
+    /// Sends a test message.
+    pub async fn test(&self) -> Result<(), SendError> {
+        match &self.receiver {
+            Receiver::Webhook(webhook) => {
+                // It has no type, so that no receiver acts on it.
+                let note = "a test of this endpoint".to_owned();
+                let event = approval_api::proto::Event { note, ..Default::default() };
+                let json = proto::line(&event).map_err(SendError::retryable)?;
+                webhook.send(&format!("test-{}", uuid::Uuid::new_v4()), &json).await
+            }
+            Receiver::People(channel) => channel.send(&Message::test(&self.name)).await,
+        }
+    }
+}
+
+impl Channel {
+    /// Whether it is a shared chat, which should also be notified when a request is decided.
+    pub(super) fn is_chat(&self) -> bool {
+        matches!(self, Self::Slack(_) | Self::Teams(_))
+    }
+
+    pub(super) async fn send(&self, message: &Message) -> Result<(), SendError> {
+        match self {
+            Self::Slack(channel) => slack::send(channel, message).await,
+            Self::Teams(channel) => teams::send(channel, message).await,
+            Self::Ntfy(topic) => topic.send(message).await,
+            Self::Email(mailer) => mailer.send(message).await,
+        }
+    }
+}
+
+fn receiver(config: &NotifyConfig) -> Result<Receiver> {
+    let url = read(&config.url_file, "url_file")?;
+    let address = || ReceiverUrl::parse(url.trim());
+    let receiver = match config.kind {
+        EndpointKind::Webhook => {
+            let keys = config.keys_file.as_deref().context("needs keys_file")?;
+            let keys = read(keys, "keys_file")?;
+            let address = address().context("url_file")?;
+            let headers = match &config.headers_file {
+                Some(file) => {
+                    parse_headers(&read(file, "headers_file")?).context("headers_file")?
+                }
+                None => HeaderMap::new(),
+            };
+            let webhook = Webhook::new(address, &keys, headers).context("keys_file")?;
+            return Ok(Receiver::Webhook(webhook));
+        }
+        EndpointKind::Slack => address().map(Channel::Slack),
+        EndpointKind::Teams => address().map(Channel::Teams),
+        EndpointKind::Ntfy => address().and_then(Topic::new).map(Channel::Ntfy),
+        EndpointKind::Email => {
+            let from = config.from.clone().context("needs from")?;
+            let url = url.trim();
+            let to = config.to.clone();
+            Mailer::new(url, from, to, config.allow_plaintext).map(Channel::Email)
+        }
+    };
+    receiver.map(Receiver::People).context("url_file")
+}
+
+pub(super) fn read(file: &Path, key: &str) -> Result<String> {
+    std::fs::read_to_string(file).map_err(|error| anyhow!("{key} cannot be read: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use approval_core::approval::{Approval, deadlines};
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    fn chat(workspace: &str, events: &str) -> Endpoint {
+        let text = format!(
+            "name = 'chat'\nkind = 'slack'\nurl_file = 'url'\nworkspaces = ['{workspace}']\n{events}"
+        );
+        let config: NotifyConfig = toml::from_str(&text).unwrap();
+        let channel = Channel::Slack(ReceiverUrl::parse("http://127.0.0.1:1").unwrap());
+        Endpoint::with_receiver(&config, config.name.clone(), Receiver::People(channel), None)
+    }
+
+    #[test]
+    fn timed_step_reminds_the_endpoints_that_know_of_the_request() {
+        let path = ["ws-1", "team", "unit", "org"].map(|id| WorkspaceId::parse(id).unwrap());
+        let mut approval = Approval::example();
+        approval.status.escalated_to = Some(path[1].clone());
+        let created = approval.request.create_time;
+        let timed =
+            deadlines::apply(&approval, &path, created + SignedDuration::from_hours(1)).remove(0);
+        let logged = LoggedEvent {
+            revision: 3,
+            tag: 0,
+            follows: 0,
+            entry: Entry::Approval(timed.clone()),
+            annotations: Default::default(),
+            path: path[2..].into(),
+            origin: path[..].into(),
+        };
+        let escalations = "events = ['ESCALATED']";
+        for (workspace, events, expected) in [
+            ("ws-1", "", true),
+            ("team", "", true),
+            ("org", "", true),
+            ("other", "", false),
+            ("team", "events = ['REQUESTED']", false),
+            ("ws-1", escalations, false),
+            ("team", escalations, true),
+            ("unit", escalations, true),
+            ("org", escalations, false),
+        ] {
+            let is_sent = chat(workspace, events).subscribes_to(&timed, &logged);
+            assert_eq!(is_sent, expected, "{workspace} {events}");
+        }
+        let immediate = Event { time: created, ..timed };
+        assert!(!chat("ws-1", "").subscribes_to(&immediate, &logged));
+    }
+}

@@ -1,0 +1,159 @@
+//! Notifications: reports events to people and webhooks.
+//!
+//! Each endpoint has a cursor in the database for each log. One server at a time holds an
+//! endpoint's lease and delivers to it. It sends a log's next event only after the receiver has
+//! accepted the previous one. So nothing is lost, and each log's order is kept. After a crash,
+//! another server repeats at most what was sent since the cursor was saved.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`config`] | `[[notify]]` in the configuration file |
+//! | `endpoint` | the events that an endpoint subscribes to, and its receiver |
+//! | `topics`, `recipient` | each person's ntfy topic, and who is notified of a request |
+//! | `worker` | the lease of an endpoint, attempts and delays |
+//! | `webhook_worker`, `schedule` | send every event to a webhook; namespaces take turns |
+//! | `digest` | batches events into digests for people |
+//! | `stop_queue` | the order in which people are notified of stops |
+//! | `new_passkeys` | announces each new passkey |
+//! | `message`, `escape` | message content and escaping |
+//! | `webhook`, `slack`, `teams`, `ntfy`, `email` | the kinds of receivers |
+//! | `delivery`, `delays` | HTTP requests, retry backoff and intervals |
+
+use std::{collections::HashMap, mem};
+
+use approval_api::names::OnBehalfOf;
+use approval_runtime::{restart::restart_on_panic, telemetry::outage::Outage};
+use approval_service::{
+    extension::{auth::CurrentPolicy, deliveries::Deliveries},
+    urls::PublicUrl,
+};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
+use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+mod announced;
+pub mod config;
+mod delays;
+mod delivery;
+mod digest;
+mod email;
+mod endpoint;
+mod escape;
+mod message;
+mod new_passkeys;
+mod ntfy;
+mod recipient;
+mod schedule;
+mod slack;
+mod source;
+mod stop_queue;
+mod teams;
+mod topics;
+mod webhook;
+mod webhook_worker;
+mod worker;
+
+pub use delays::Delays;
+pub use delivery::SendError;
+pub use endpoint::Endpoint;
+pub use topics::EndpointGroup;
+use worker::{EndpointMetrics, EndpointWorker};
+
+/// Delivers to all endpoints.
+pub struct Notifier {
+    groups: Vec<EndpointGroup>,
+    delays: Delays,
+    store: Deliveries,
+    policy: CurrentPolicy,
+    public_url: Option<PublicUrl>,
+    has_passkeys: bool,
+    draining: CancellationToken,
+    /// Taken before the server accepts calls.
+    start: Instant,
+}
+
+impl Notifier {
+    /// `policy` has the titles of approvals, and `public_url` the page that messages link to.
+    pub fn new(
+        groups: Vec<EndpointGroup>,
+        delays: Delays,
+        store: Deliveries,
+        policy: CurrentPolicy,
+        public_url: Option<PublicUrl>,
+        has_passkeys: bool,
+        draining: CancellationToken,
+    ) -> Self {
+        Self {
+            groups,
+            delays,
+            store,
+            policy,
+            public_url,
+            has_passkeys,
+            draining,
+            start: Instant::now(),
+        }
+    }
+
+    /// Delivers until the server shuts down. Then it finishes the messages in progress.
+    pub async fn run(mut self) {
+        let groups = mem::take(&mut self.groups);
+        join_all(groups.into_iter().map(|group| self.run_group(group))).await;
+    }
+
+    /// Starts and stops workers whenever a reload changes the group's topics. The others keep
+    /// running, because only they know which notifications they have to clear.
+    async fn run_group(&self, mut group: EndpointGroup) {
+        let mut reloads = self.policy.clone();
+        let team = watch::Sender::default();
+        let mut running: HashMap<String, DropGuard> = HashMap::new();
+        let mut workers = FuturesUnordered::new();
+        let mut start = self.start;
+        loop {
+            let names = group.names();
+            team.send_replace(group.team());
+            running.retain(|name, _| names.contains(name));
+            for endpoint in mem::take(&mut group.endpoints) {
+                running.entry(endpoint.name.clone()).or_insert_with(|| {
+                    let stop = self.draining.child_token();
+                    let worker = self.worker(endpoint, team.subscribe(), start, stop.clone());
+                    workers
+                        .push(async move { restart_on_panic("notifying", || worker.run()).await });
+                    stop.drop_guard()
+                });
+            }
+            let delivering = async {
+                while workers.next().await.is_some() {}
+                self.draining.cancelled().await;
+            };
+            group = tokio::select! {
+                next = group.changed(&names, &mut reloads) => next,
+                () = delivering => return,
+            };
+            start = Instant::now();
+        }
+    }
+
+    fn worker(
+        &self,
+        endpoint: Endpoint,
+        team: watch::Receiver<Vec<OnBehalfOf>>,
+        start: Instant,
+        draining: CancellationToken,
+    ) -> EndpointWorker {
+        EndpointWorker {
+            metrics: EndpointMetrics::new(&endpoint.name),
+            outage: Outage::of("notify_endpoint", format!("the endpoint {}", endpoint.name).into()),
+            endpoint,
+            team,
+            start,
+            delays: self.delays,
+            store: self.store.clone(),
+            changed: self.store.changed_logs(),
+            policy: self.policy.clone(),
+            public_url: self.public_url.clone(),
+            has_passkeys: self.has_passkeys,
+            draining,
+        }
+    }
+}

@@ -1,0 +1,449 @@
+//! The content of notifications: who wants what, where and why, how much time is left, and where to
+//! decide. Neither a message nor opening its link decides anything.
+
+use approval_api::{
+    digest::Context,
+    escape::quoted,
+    names::{Namespace, Principal, Text, WorkspaceId},
+    proto::{Approval, ApprovalState},
+};
+use approval_core::approval::{self, Annotations, Event, EventKind, stop::StopEvent};
+use approval_display as display;
+use approval_display::groups;
+use approval_policy::Policy;
+use approval_service::{
+    extension::{deliveries::EarlierRuns, logins::PasskeyRecord},
+    proto::{
+        convert,
+        links::{group_page, link, page_of},
+    },
+    urls::PublicUrl,
+};
+use jiff::{SignedDuration, Timestamp, tz::TimeZone};
+use uuid::Uuid;
+
+use super::escape::{escape, escape_lines};
+
+/// A request that escalates later than this was not decided by its first approvers.
+const STILL_WAITING_THRESHOLD: SignedDuration = SignedDuration::from_mins(1);
+
+/// How many titles or namespaces one list in a message has.
+const MAX_LIST_ITEMS: usize = 3;
+
+const WARNING_LABEL: &str = "Warning";
+
+/// One message to a channel of people.
+#[derive(Clone, Debug)]
+pub struct Message {
+    /// The first line.
+    pub(super) subject: String,
+    /// The subject without requester input.
+    fixed_subject: String,
+    /// Details that do not belong to an approval.
+    details: LabeledFields,
+    /// One for each approval or group, the oldest first.
+    pub(super) notices: Vec<Notice>,
+    /// The page with all of them. `None` if there is no inbox page.
+    pub(super) link: Option<String>,
+    /// Whether it is about a request of high severity, and should ring loudest.
+    pub(super) is_severe: bool,
+    /// Identifies it, so that it can be cleared later. Set if it only asks for decisions.
+    pub(super) sequence_id: Option<Uuid>,
+}
+
+/// The notice about one approval. Its strings have passed [`escape`], but not the receiver's own
+/// escaping.
+#[derive(Clone, Debug)]
+pub(super) struct Notice {
+    /// Such as "Approval wanted: Delete workspace w1".
+    heading: String,
+    details: LabeledFields,
+    /// Whether the request has high severity and is still undecided.
+    pub(super) is_severe: bool,
+    /// Without its context.
+    approval: Approval,
+    context: Context,
+    /// How many requests it stands for.
+    size: usize,
+    /// Its page.
+    link: Option<String>,
+    namespace: Namespace,
+}
+
+type LabeledFields = Vec<(&'static str, String)>;
+
+/// How text is formatted for one kind of receiver.
+pub(super) struct Style {
+    /// Escapes requester input, and truncates it to the given number of bytes.
+    pub(super) escape: fn(&str, usize) -> String,
+    /// Formats a link. Returns `None` if the message body has no links.
+    pub(super) link: fn(&str) -> Option<String>,
+    /// Whether the receiver accepts a message of this length.
+    pub(super) is_within_limit: fn(&str) -> bool,
+}
+
+/// Byte limits for each value in a message. If the message is too long for its receiver, the next
+/// smaller limit applies. The page shows the complete values.
+const TRUNCATION_LIMITS: [usize; 4] = [400, 200, 100, 50];
+
+impl Style {
+    /// A line by itself, such as the subject.
+    pub(super) fn line(&self, text: &str) -> String {
+        (self.escape)(text, TRUNCATION_LIMITS[0])
+    }
+}
+
+/// An approval as a message may show it.
+fn summary(approval: &approval::Approval, annotations: &Annotations, policy: &Policy) -> Approval {
+    let description = policy.describe(&approval.request.operation);
+    let mut summary = convert::described(approval, annotations, policy, &description);
+    summary.title = description.message_title();
+    // A command can contain a secret that the hook did not recognise.
+    let shown = summary.display.iter_mut().flat_map(|hints| &mut hints.shell_warnings);
+    for (shown, warning) in shown.zip(description.shell_warnings()) {
+        shown.command.clone_from(&warning.words);
+    }
+    summary
+}
+
+impl Notice {
+    /// The notice for an event. `path` is the workspace and its ancestors, and `breadcrumbs` has
+    /// their names, from the root.
+    pub(super) fn new(
+        event: &Event,
+        annotations: &Annotations,
+        earlier_runs: Option<&EarlierRuns>,
+        path: &[WorkspaceId],
+        breadcrumbs: &[String],
+        policy: &Policy,
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let request = &event.approval.request;
+        let mut approval = summary(&event.approval, annotations, policy);
+        approval.reader_view.get_or_insert_default().repetition =
+            earlier_runs.map(convert::repetition);
+        let link = public_url.map(|url| url.join(&page_of(&request.namespace, &[request.id])));
+        // Until it is decided, the requester's reason matters.
+        let (by, why) = match approval.state() {
+            ApprovalState::Pending => (None, Some(&request.reason)),
+            _ => (event.actor.as_ref(), event.reason()),
+        };
+        let more = match link {
+            Some(_) => String::new(),
+            None => format!("approvalctl show {}", request.id),
+        };
+        let blocked_reason = match approval.state() {
+            ApprovalState::Pending => {
+                policy.blocked_reason(&event.approval, path).unwrap_or_default()
+            }
+            _ => String::new(),
+        };
+        let highlights = match approval.state() {
+            ApprovalState::Pending => display::highlights(&approval),
+            _ => String::new(),
+        };
+        let notices = display::notices::notices(&approval);
+        let notices = |is_warning| {
+            let kind = notices.iter().filter(|notice| notice.is_warning == is_warning);
+            // One on each line, because a command has no final period.
+            kind.map(|notice| escape(&notice.text(TimeZone::UTC))).collect::<Vec<_>>().join("\n")
+        };
+        let details = [
+            (WARNING_LABEL, notices(true)),
+            (WARNING_LABEL, escape(&highlights)),
+            ("Note", notices(false)),
+            ("Requested by", escape(&display::requester(&approval))),
+            ("Where", escape(&breadcrumbs.join(" / "))),
+            ("Namespace", escape(display::namespace(&approval))),
+            ("By", escape(by.map_or("", Principal::as_str))),
+            ("Why", escape_lines(why.map_or("", Text::as_str))),
+            ("Cannot be approved", escape(&blocked_reason)),
+            ("More", more),
+        ];
+        let is_severe = approval.state() == ApprovalState::Pending && approval.has_high_severity();
+        let severity = if is_severe { " (high severity)" } else { "" };
+        let heading = heading(event);
+        Self {
+            heading: format!("{heading}{severity}: {}", escape(&approval.title)),
+            details: details.into(),
+            is_severe,
+            approval,
+            context: request.operation.context.clone(),
+            size: 1,
+            link,
+            namespace: request.namespace.clone(),
+        }
+    }
+
+    /// A short notice for the approvers that a request was decided or closed.
+    pub(super) fn of_decision(event: &Event, annotations: &Annotations, policy: &Policy) -> Self {
+        let approval = summary(&event.approval, annotations, policy);
+        let by = event.actor.as_ref().map_or("", Principal::as_str);
+        Self {
+            heading: format!("{}: {}", heading(event), escape(&approval.title)),
+            details: vec![("By", escape(by)), ("Request", display::short_id(&approval.id).into())],
+            is_severe: false,
+            approval,
+            context: event.approval.request.operation.context.clone(),
+            size: 1,
+            link: None,
+            namespace: event.approval.request.namespace.clone(),
+        }
+    }
+
+    /// One notice for a [group](groups::group), which names the requests that are unlike the rest.
+    /// Requests with a warning keep their own notices, which follow it.
+    fn of_group(notices: Vec<Self>, public_url: Option<&PublicUrl>) -> Vec<Self> {
+        let [first, _, ..] = &notices[..] else { return notices };
+        let unusual =
+            groups::unusual(notices.iter().map(|one| (&*one.approval.workspace_id, &one.context)));
+        let titles = |wanted: bool| {
+            let chosen =
+                notices.iter().zip(&unusual).filter(|(_, is_unusual)| **is_unusual == wanted);
+            abridged(chosen.map(|(one, _)| escape(&one.approval.title)).collect())
+        };
+        let is_common = |detail: &&(&'static str, String)| {
+            notices.iter().all(|one| one.details.contains(detail))
+        };
+        let mut details = vec![(groups::UNUSUAL, titles(true)), ("Requests", titles(false))];
+        details.extend(first.details.iter().filter(is_common).cloned());
+        if public_url.is_none() {
+            details
+                .push(("More", format!("approvalctl pending --action {}", first.approval.action)));
+        }
+        let has_own_warning = |one: &&Self| {
+            let mut own = one.details.iter().filter(|detail| !is_common(detail));
+            own.any(|(label, text)| *label == WARNING_LABEL && !text.is_empty())
+        };
+        let warned: Vec<Self> = notices.iter().filter(has_own_warning).cloned().collect();
+        let group = Self {
+            heading: escape(&groups::heading(&first.approval, notices.len(), quoted)),
+            details,
+            size: notices.len() - warned.len(),
+            link: public_url.map(|url| url.join(&group_page(&first.approval, &first.namespace))),
+            ..first.clone()
+        };
+        [vec![group], warned].concat()
+    }
+
+    /// Whether it asks for a decision.
+    pub(super) fn is_pending(&self) -> bool {
+        self.approval.state() == ApprovalState::Pending
+    }
+
+    fn text(&self, with_heading: bool, now: Timestamp, style: &Style, max_bytes: usize) -> String {
+        let mut lines = Vec::new();
+        if with_heading {
+            lines.push((style.escape)(&self.heading, max_bytes));
+        }
+        lines.extend(detail_lines(&self.details, style, max_bytes));
+        let state = capitalised(&display::state(&self.approval, now).note);
+        lines.extend(Some(state).filter(|state| !state.is_empty()));
+        lines.extend(self.link.as_deref().and_then(style.link));
+        lines.join("\n")
+    }
+}
+
+/// The first items, one on each line, and the number of the others.
+fn abridged(mut items: Vec<String>) -> String {
+    if items.len() > MAX_LIST_ITEMS {
+        let others = items.split_off(MAX_LIST_ITEMS).len();
+        items.push(format!("and {others} more"));
+    }
+    items.join("\n")
+}
+
+fn detail_lines(details: &LabeledFields, style: &Style, max_bytes: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (label, text) in details.iter().filter(|(_, text)| !text.is_empty()) {
+        if !text.contains('\n') {
+            lines.push(format!("{label}: {}", (style.escape)(text, max_bytes)));
+            continue;
+        }
+        // Each line gets a quote mark, so that none can be mistaken for ours.
+        lines.push(format!("{label}:"));
+        lines.extend(text.lines().map(|line| format!("> {}", (style.escape)(line, max_bytes))));
+    }
+    lines
+}
+
+/// The heading that describes an event to its recipients.
+fn heading(event: &Event) -> &'static str {
+    let age = event.time.duration_since(event.approval.request.create_time);
+    match event.kind {
+        EventKind::Escalated if age > STILL_WAITING_THRESHOLD => "Still waiting for approval",
+        kind => kind.heading(),
+    }
+}
+
+fn capitalised(text: &str) -> String {
+    let mut text = text.to_owned();
+    if let Some(first) = text.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    text
+}
+
+impl Message {
+    /// A message about some approvals, at least one. Those of high severity come first.
+    pub(super) fn about(mut notices: Vec<Notice>, public_url: Option<&PublicUrl>) -> Self {
+        notices.sort_by_key(|notice| !notice.is_severe);
+        let waiting = notices.iter().filter(|notice| notice.is_pending()).count();
+        let fixed_subject = match (waiting, notices.len()) {
+            (0, 1) => "1 approval has changed".to_owned(),
+            (0, all) => format!("{all} approvals have changed"),
+            (1, _) => "1 request is waiting for a decision".to_owned(),
+            (waiting, _) => format!("{waiting} requests are waiting for a decision"),
+        };
+        let subject = match &notices[..] {
+            [one] => one.heading.clone(),
+            _ => fixed_subject.clone(),
+        };
+        let link = match &notices[..] {
+            [one] => one.link.clone(),
+            [first, ..] => public_url.map(|url| url.join(&link("/", &first.namespace, &[]))),
+            [] => None,
+        };
+        let severe = notices.iter().filter(|notice| notice.is_severe).count();
+        let subject = match notices.len() {
+            2.. if severe > 0 => format!("{subject}, {severe} of high severity"),
+            _ => subject,
+        };
+        let sequence_id = (waiting == notices.len()).then(Uuid::new_v4);
+        let groups = groups::group(notices, |notice| &notice.approval).into_iter();
+        let notices = groups.flat_map(|group| Notice::of_group(group, public_url)).collect();
+        Self {
+            subject,
+            fixed_subject,
+            details: Vec::new(),
+            notices,
+            link,
+            is_severe: severe > 0,
+            sequence_id,
+        }
+    }
+
+    /// Shorter versions for a receiver that rejects it: first without requester input, and then
+    /// also without the link, which contains a namespace's name.
+    pub(super) fn fallbacks(&self) -> Vec<Self> {
+        let fixed = Self {
+            subject: self.fixed_subject.clone(),
+            details: Vec::new(),
+            notices: Vec::new(),
+            ..self.clone()
+        };
+        match self.link {
+            Some(_) => vec![fixed.clone(), Self { link: None, ..fixed }],
+            None => vec![fixed],
+        }
+    }
+
+    /// A test message.
+    pub(super) fn test(endpoint: &str) -> Self {
+        let subject = format!("Test: approvals will be announced here ({endpoint})");
+        let fixed_subject = subject.clone();
+        Self {
+            subject,
+            fixed_subject,
+            details: Vec::new(),
+            notices: Vec::new(),
+            link: None,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// Announces that an invitation was used.
+    pub(super) fn of_passkey(key: &PasskeyRecord) -> Self {
+        let time = key.register_time.unwrap_or_default().strftime("%-d %b %Y, %H:%M UTC");
+        let details = vec![
+            ("Registered", time.to_string()),
+            ("If this is unexpected", format!("approval-authority passkeys remove {}", key.id)),
+        ];
+        Self {
+            subject: format!("New passkey for {}", escape(key.principal.subject())),
+            fixed_subject: "New passkey".to_owned(),
+            details,
+            notices: Vec::new(),
+            link: None,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// Announces a stop or a resume that is the same in each of the namespaces.
+    pub(super) fn of_stop(
+        event: &StopEvent,
+        namespaces: &[Namespace],
+        public_url: Option<&PublicUrl>,
+    ) -> Self {
+        let stop = convert::stop_of_event(&Namespace::default_namespace(), event);
+        let what = display::stopped(&stop.workspace_id, &stop.requester);
+        let (word, fixed_subject) = if event.resumes {
+            ("Resumed", "Operations resumed")
+        } else {
+            ("Stopped", "Operations are stopped")
+        };
+        let (scope, names, link) = match namespaces {
+            [namespace] => {
+                let is_default = *namespace == Namespace::default_namespace();
+                let name = if is_default { String::new() } else { escape(namespace.as_str()) };
+                let link = public_url.map(|url| url.join(&link("/stop", namespace, &[])));
+                (String::new(), ("Namespace", name), link)
+            }
+            many => {
+                let names = many.iter().map(|namespace| escape(namespace.as_str())).collect();
+                (format!(" in {} namespaces", many.len()), ("Namespaces", abridged(names)), None)
+            }
+        };
+        let details = vec![
+            names,
+            ("By", escape(event.actor.as_str())),
+            ("Why", escape_lines(event.reason.as_str())),
+        ];
+        let subject = format!("{word}{scope}: {}", escape(&what));
+        let fixed_subject = format!("{fixed_subject}{scope}");
+        Self {
+            subject,
+            fixed_subject,
+            details,
+            notices: Vec::new(),
+            link,
+            is_severe: false,
+            sequence_id: None,
+        }
+    }
+
+    /// The text below the subject. It has as many approvals as fit, then the number of the others
+    /// and a link to all.
+    pub(super) fn text(&self, now: Timestamp, style: &Style) -> String {
+        let mut texts =
+            TRUNCATION_LIMITS.iter().map(|max_bytes| self.truncated_text(now, style, *max_bytes));
+        texts.find(|text| (style.is_within_limit)(text)).unwrap_or_default()
+    }
+
+    fn truncated_text(&self, now: Timestamp, style: &Style, max_bytes: usize) -> String {
+        let size = |notices: &[Notice]| notices.iter().map(|notice| notice.size).sum::<usize>();
+        let several = size(&self.notices) > 1;
+        let link = self.link.as_deref().and_then(style.link);
+        let mut lines = detail_lines(&self.details, style, max_bytes);
+        lines.extend(link.clone().filter(|_| self.notices.is_empty()));
+        let mut text = lines.join("\n");
+        for (shown, notice) in self.notices.iter().enumerate() {
+            let next = notice.text(several, now, style, max_bytes);
+            if shown > 0 {
+                text.push_str("\n\n");
+                let mut rest = format!("and {} more", size(&self.notices[shown..]));
+                if let Some(link) = &link {
+                    rest = rest + "\n" + link;
+                }
+                if !(style.is_within_limit)(&format!("{text}{next}\n\n{rest}")) {
+                    text.push_str(&rest);
+                    break;
+                }
+            }
+            text.push_str(&next);
+        }
+        text
+    }
+}

@@ -1,0 +1,229 @@
+//! Sends every event to a webhook: each namespace's in order, and several namespaces' at once. They
+//! share the statements that read events and save cursors.
+
+use std::{collections::HashMap, mem, time::Duration};
+
+use approval_api::names::Namespace;
+use approval_core::{approval::Entry, error::Error};
+use approval_policy::Policy;
+use approval_service::{
+    extension::deliveries::{
+        Backlog, Deliveries, EndpointLease, LoggedEvent, Position, Retry, TailPage,
+    },
+    proto::{self, convert},
+};
+use futures_util::{StreamExt, stream::FuturesUnordered};
+use jiff::Timestamp;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::{
+    delivery::SendError,
+    endpoint::Endpoint,
+    schedule::{PROBE_INTERVAL, Schedule, Turn, TurnEnd},
+    webhook::Webhook,
+    worker::{EndpointWorker, MAX_READ_SIZE},
+};
+
+/// A turn starts no further request after this long, so that other namespaces get theirs.
+const MAX_TURN_DURATION: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+struct Progress {
+    schedule: Schedule,
+    /// The events for the next turns. Each poll drops them, because they may have been erased.
+    read_ahead: HashMap<Namespace, TailPage>,
+    /// Each poll saves these. After a crash, their events are sent again, with the same ids.
+    unsaved_cursors: HashMap<Namespace, (Position, Option<Retry>)>,
+    /// Whether the polls have to look for retries.
+    may_have_stuck_logs: bool,
+}
+
+impl Progress {
+    /// The events for a turn. If it has to read them, it also reads those for the next turns.
+    async fn take_events(
+        &mut self,
+        store: &Deliveries,
+        backlog: &Backlog,
+    ) -> Result<TailPage, Error> {
+        if !self.read_ahead.contains_key(&backlog.namespace) {
+            let mut logs = self.schedule.upcoming(usize::from(MAX_READ_SIZE) - 1);
+            logs.push((&backlog.namespace, Some(backlog.cursor)));
+            let tails = store.read_tails(&logs, MAX_READ_SIZE.into()).await?;
+            self.read_ahead = logs.into_iter().map(|(log, _)| log.clone()).zip(tails).collect();
+        }
+        let tail = self.read_ahead.remove(&backlog.namespace);
+        tail.ok_or_else(|| Error::internal("a log was not read"))
+    }
+
+    /// Returns false if the lease is lost.
+    async fn save_cursors(
+        &mut self,
+        store: &Deliveries,
+        lease: &EndpointLease,
+    ) -> Result<bool, Error> {
+        let unsaved = mem::take(&mut self.unsaved_cursors);
+        let cursors: Vec<_> =
+            unsaved.iter().map(|(log, (cursor, retry))| (log.as_str(), *cursor, *retry)).collect();
+        Ok(cursors.is_empty() || store.set_cursors(lease, &cursors).await?)
+    }
+}
+
+impl EndpointWorker {
+    /// Sends the events of all logs. Returns when the lease is lost, or the server shuts down.
+    pub(super) async fn send_events(
+        &self,
+        lease: &EndpointLease,
+        webhook: &Webhook,
+    ) -> Result<(), Error> {
+        let mut progress = Progress { may_have_stuck_logs: true, ..Default::default() };
+        let mut turns = FuturesUnordered::new();
+        let mut next_poll = Instant::now();
+        while !self.draining.is_cancelled() {
+            if Instant::now() >= next_poll {
+                // First, because a namespace that has caught up resumes from its saved cursor.
+                if !progress.save_cursors(&self.store, lease).await? {
+                    return Ok(());
+                }
+                self.poll_logs(lease, &mut progress).await?;
+                next_poll = Instant::now() + self.delays.poll_interval;
+            }
+            while let Some(backlog) = progress.schedule.start_turn(Instant::now()) {
+                let tail = progress.take_events(&self.store, &backlog).await?;
+                turns.push(self.run_turn(webhook, backlog, tail));
+            }
+            tokio::select! {
+                Some(turn) = turns.next() => self.finish_turn(&mut progress, turn),
+                () = sleep_until(next_poll) => {}
+                () = sleep(PROBE_INTERVAL), if progress.schedule.is_receiver_down() => {}
+                () = self.draining.cancelled() => {}
+            }
+        }
+        // A request that hangs may outlast the shutdown, so the other cursors don't wait for it.
+        while progress.save_cursors(&self.store, lease).await?
+            && let Some(turn) = turns.next().await
+        {
+            self.finish_turn(&mut progress, turn);
+        }
+        Ok(())
+    }
+
+    /// Queues the namespaces that have new events, and those whose backoff is over.
+    async fn poll_logs(&self, lease: &EndpointLease, progress: &mut Progress) -> Result<(), Error> {
+        progress.read_ahead.clear();
+        let schedule = &mut progress.schedule;
+        for (namespace, cursor) in self.undelivered_logs(lease).await? {
+            schedule.insert(Backlog { namespace, cursor, failures: 0 });
+        }
+        let mut oldest = schedule.oldest_event_time();
+        if progress.may_have_stuck_logs {
+            match self.store.stuck_logs(lease, &self.endpoint.namespaces).await? {
+                Some(stuck) => {
+                    stuck.due.into_iter().for_each(|backlog| schedule.insert(backlog));
+                    oldest = oldest.into_iter().chain(stuck.oldest_event_time).min();
+                }
+                None => {
+                    progress.may_have_stuck_logs = false;
+                    self.outage.record_success();
+                }
+            }
+        }
+        self.metrics.waiting_since.set(oldest.map_or(0, Timestamp::as_second));
+        Ok(())
+    }
+
+    async fn run_turn(&self, webhook: &Webhook, backlog: Backlog, tail: TailPage) -> Turn {
+        let mut turn =
+            Turn { backlog, has_delivered: false, event_time: None, end: TurnEnd::HasMore };
+        turn.end = self.send_page(webhook, &mut turn, tail).await.unwrap_or_else(TurnEnd::Failed);
+        turn
+    }
+
+    /// Makes one attempt for each event, and moves the turn's cursor past those that succeed.
+    async fn send_page(
+        &self,
+        webhook: &Webhook,
+        turn: &mut Turn,
+        tail: TailPage,
+    ) -> Result<TurnEnd, SendError> {
+        let deadline = Instant::now() + MAX_TURN_DURATION;
+        let namespace = &turn.backlog.namespace;
+        let page = self.page(namespace, turn.backlog.cursor, tail).map_err(SendError::retryable)?;
+        turn.backlog.cursor = page.start;
+        for logged in page.events {
+            if self.endpoint.subscribes_to_entry(&logged) {
+                if self.draining.is_cancelled() || Instant::now() >= deadline {
+                    return Ok(TurnEnd::HasMore);
+                }
+                turn.event_time = Some(logged.entry.time());
+                self.send_event(webhook, namespace, &logged).await?;
+                self.metrics.delivered.inc();
+                turn.has_delivered = true;
+            }
+            turn.backlog.cursor = logged.position();
+        }
+        Ok(if page.has_more { TurnEnd::HasMore } else { TurnEnd::CaughtUp })
+    }
+
+    async fn send_event(
+        &self,
+        webhook: &Webhook,
+        namespace: &Namespace,
+        logged: &LoggedEvent,
+    ) -> Result<(), SendError> {
+        // A restored database reuses revisions for other events, so the tag distinguishes them.
+        let id = format!("event-{namespace}-{}-{:016x}", logged.revision, logged.tag);
+        let policy = self.policy.get();
+        let json =
+            body(namespace, logged, &policy, &self.endpoint).map_err(SendError::retryable)?;
+        webhook.send(&id, &json).await
+    }
+
+    fn finish_turn(&self, progress: &mut Progress, turn: Turn) {
+        let namespace = &turn.backlog.namespace;
+        let retry = turn.retry(self.delays.first_retry, Instant::now());
+        progress.may_have_stuck_logs |= retry.is_some();
+        progress.unsaved_cursors.insert(namespace.clone(), (turn.backlog.cursor, retry));
+        match &turn.end {
+            // Polls ignored the events that were appended during the turn.
+            TurnEnd::CaughtUp => self.changed.insert(namespace),
+            TurnEnd::HasMore => {}
+            TurnEnd::Failed(failure) => self.report_failure(&turn, failure),
+        }
+        progress.schedule.finish_turn(turn);
+    }
+
+    fn report_failure(&self, turn: &Turn, failure: &SendError) {
+        self.metrics.failed.inc();
+        if self.metrics.waiting_since.get() == 0 {
+            self.metrics.waiting_since.set(turn.event_time.map_or(0, Timestamp::as_second));
+        }
+        let namespace = &turn.backlog.namespace;
+        let revision = turn.backlog.cursor.revision + 1;
+        let why = format!("namespace {namespace} is stuck at revision {revision}: {failure}");
+        // An ongoing outage logs only once a minute, but each stuck event must be named.
+        if self.outage.is_ongoing() && (turn.has_delivered || turn.backlog.failures == 0) {
+            tracing::warn!(endpoint = self.endpoint.name, "{why}");
+        }
+        self.record_outage(failure, &why);
+    }
+}
+
+/// The event as protobuf JSON.
+fn body(
+    namespace: &Namespace,
+    logged: &LoggedEvent,
+    policy: &Policy,
+    endpoint: &Endpoint,
+) -> Result<String, Error> {
+    let convert = |entry: &Entry| {
+        convert::event(namespace, logged.revision, entry, &logged.annotations, policy)
+    };
+    let event = match &logged.entry {
+        Entry::Stop(event) => convert(&Entry::Stop(endpoint.visible_stop(event))),
+        Entry::Workspace(event) => {
+            convert(&Entry::Workspace(event.redacted(|path| endpoint.covers(path))))
+        }
+        Entry::Approval(_) | Entry::BudgetUsed(_) => convert(&logged.entry),
+    };
+    proto::line(&event?).map_err(Error::internal)
+}

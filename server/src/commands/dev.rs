@@ -1,0 +1,368 @@
+//! `dev`: `init` and `serve` in one step, with sample data, to try the service on this machine.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, IsTerminal},
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    path::{Path, PathBuf},
+    pin::pin,
+    time::Duration,
+};
+
+use anyhow::{Context, Error, Result, anyhow, bail};
+use approval_api::names::Principal;
+use approval_command::{Program, files::write_private, shell};
+use approval_engine::auth::PASSKEYS;
+use approval_inbox as inbox;
+use approval_inbox::auth::login::{LoginMethod, OneTimeLink};
+use approval_runtime::process::stop_signal;
+use approval_service::urls::PublicUrl;
+use approval_store::postgres::IfMissing;
+use nix::unistd::geteuid;
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+};
+
+use super::{
+    init::{
+        names::{Approver, passkey_url},
+        templates::{
+            self, CHECKPOINT_FILE, CONFIG_FILE, DATA_DIR, DEV_CONFIG_FILE, NTFY_FILE, NewFile,
+            POLICY_FILE, Settings, TOKENS_FILE,
+        },
+    },
+    open_store::OwnerStore,
+    passkeys::print_invitation,
+    serve::{serve, start_database, with_database},
+};
+use crate::config::{self, Config, default_data_dir};
+
+const BACKEND: &str = "workspace-server";
+const AGENT: &str = "coding-agent";
+const FIRST_APPROVER: &str = "alice";
+/// The second approver, for actions that need two.
+const SECOND_APPROVER: &str = "bob";
+const DEFAULT_INBOX_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8080);
+/// How long the link to the inbox page works.
+const LOGIN_LINK_TTL: Duration = Duration::from_hours(1);
+const APPROVER_GROUP: &str = "approvers";
+/// Extra tokens beyond those of `init`, with their groups. Only `dev` gives approvers a token.
+const SAMPLE_TOKENS: &[(&str, &[&str])] = &[
+    (BACKEND, &[]),
+    (AGENT, &[]),
+    (FIRST_APPROVER, &[APPROVER_GROUP]),
+    (SECOND_APPROVER, &[APPROVER_GROUP]),
+];
+
+/// Arguments of `dev`.
+#[derive(clap::Args)]
+pub(super) struct DevArgs {
+    /// The directory for the database, tokens and policy [default: a per-user directory]
+    #[arg(long)]
+    data_dir: Option<PathBuf>,
+    /// The address to listen on; port 0 for any free port
+    #[arg(long, default_value = "127.0.0.1:50051")]
+    listen: SocketAddr,
+    /// The address of the inbox page [default: 127.0.0.1:8080, or another port if that is taken]
+    #[arg(long, value_name = "ADDRESS")]
+    inbox: Option<SocketAddr>,
+    /// The public URL of a tunnel to the inbox page. You then sign in with a passkey, which also
+    /// works on a phone.
+    #[arg(long, value_name = "URL", value_parser = passkey_url)]
+    public_url: Option<PublicUrl>,
+    /// Notify your phone through this ntfy topic, such as https://ntfy.sh/TOPIC
+    #[arg(long, value_name = "URL")]
+    ntfy: Option<String>,
+    /// Add the sections in this file to the configuration, such as an issuer of JWTs. Its paths are
+    /// relative to the data directory.
+    #[arg(long, value_name = "FILE")]
+    extra_config: Option<PathBuf>,
+}
+
+pub(super) async fn run(arguments: DevArgs) -> Result<()> {
+    for address in [Some(arguments.listen), arguments.inbox].into_iter().flatten() {
+        if !address.ip().is_loopback() {
+            bail!("dev only listens on loopback addresses, and {address} is not one");
+        }
+    }
+    let stop = stop_signal()?;
+    let terminal = closed_terminal()?;
+    let stop = async {
+        tokio::select! {
+            () = stop => {}
+            () = terminal => {}
+        }
+    };
+    let mut stop = pin!(stop);
+    let dir = std::path::absolute(arguments.data_dir.clone().unwrap_or_else(default_data_dir))?;
+    if dir.join(CONFIG_FILE).exists() {
+        bail!(
+            "{} contains an installation, whose database dev could delete; run `serve` there",
+            dir.display()
+        );
+    }
+    let _lock = lock(&dir)?;
+    // Fail before the database starts, whose shutdown would bury this error in warnings.
+    let listen = arguments.listen;
+    drop(TcpListener::bind(listen).await.with_context(|| {
+        format!("cannot listen on {listen}; stop the other server, or pass --listen")
+    })?);
+    // A tunnel forwards to a fixed port, so there is no fallback to another one.
+    let tunnel_target = arguments.inbox.unwrap_or(DEFAULT_INBOX_ADDRESS);
+    // For `reload`. The port stays reserved until the server needs it.
+    let admin = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    let settings = Settings {
+        listen: arguments.listen,
+        admin: admin.local_addr()?,
+        inbox: arguments.public_url.clone().map(|url| (tunnel_target, url)),
+        has_external_database: false,
+        has_ntfy: arguments.ntfy.is_some(),
+        has_personal_topics: false,
+    };
+    let config = write_installation(&dir, &settings, &arguments)?;
+
+    let data_dir = dir.join(DATA_DIR);
+    let mut database = tokio::select! {
+        database = start_database(&data_dir, IfMissing::Create) => database?,
+        () = &mut stop => return Ok(()),
+    };
+    if database.has_changed_schema().await? {
+        println!("The schema has changed, so dev is deleting its database and creating a new one.");
+        database.recreate().await?;
+    }
+    if database.is_new && dir.join(CHECKPOINT_FILE).exists() {
+        // With the checkpoints of an earlier database, the server would refuse this one.
+        fs::remove_file(dir.join(CHECKPOINT_FILE))?;
+    }
+
+    let (inbox, link) = match &arguments.public_url {
+        Some(_) => None,
+        None => {
+            let listener = bind_inbox(arguments.inbox).await?;
+            Some(inbox_with_link(listener, read_token(&dir, FIRST_APPROVER)?)?)
+        }
+    }
+    .unzip();
+    let on_listening = async |address: SocketAddr| {
+        let environment = environment(address, &dir)?;
+        println!("listening on {address}\ndata in {}", dir.display());
+        if let Some(link) = &link {
+            println!("inbox {link}\n");
+            println!("Open the link to decide as {FIRST_APPROVER}. It works once, within an hour.");
+        }
+        if let Some(url) = &arguments.public_url {
+            println!("inbox {}, through your tunnel to http://{tunnel_target}\n", url.join("/"));
+            let principal = Principal::new(PASSKEYS, FIRST_APPROVER).map_err(Error::msg)?;
+            print_invitation(&OwnerStore::new(&config, None)?.store, url, &principal).await?;
+        }
+        welcome(address, &dir, &environment);
+        Ok(())
+    };
+    let serving = async {
+        drop(admin);
+        serve(&config, inbox, on_listening, stop).await
+    };
+    with_database(&database, serving).await
+}
+
+/// Waits until the terminal is closed. Without a terminal, SIGHUP only reloads the policy and the
+/// tokens.
+fn closed_terminal() -> Result<impl Future<Output = ()>> {
+    let mut hangup = signal(SignalKind::hangup())?;
+    let has_terminal = io::stdout().is_terminal();
+    Ok(async move {
+        while hangup.recv().await.is_some() {
+            if has_terminal && !io::stdout().is_terminal() {
+                return;
+            }
+        }
+    })
+}
+
+/// Writes the files of `init`, with sample data. Keeps existing keys, tokens and policy.
+fn write_installation(dir: &Path, settings: &Settings, arguments: &DevArgs) -> Result<Config> {
+    let write = |name: &str, content: &str| write_private(&dir.join(name), content.trim_end());
+    let is_missing = |name: &str| !dir.join(name).exists();
+    let approvers = [FIRST_APPROVER, SECOND_APPROVER].map(Approver::parse);
+    let approvers = approvers.into_iter().collect::<Result<Vec<_>, _>>().map_err(Error::msg)?;
+    if is_missing(TOKENS_FILE) {
+        for NewFile { name, content } in templates::tokens(&approvers, SAMPLE_TOKENS)? {
+            write(&name, &content)?;
+        }
+    }
+    let redaction_key = templates::redaction_key();
+    if is_missing(&redaction_key.name) {
+        write(&redaction_key.name, &redaction_key.content)?;
+    }
+    let [private_key, public_key] = templates::evidence_keys("localhost")?;
+    if is_missing(&private_key.name) {
+        write(&public_key.name, &public_key.content)?;
+        write(&private_key.name, &private_key.content)?;
+    }
+    if is_missing(POLICY_FILE) {
+        write(POLICY_FILE, &(templates::policy(&approvers) + &sample_policy()))?;
+    }
+    if let Some(topic) = &arguments.ntfy {
+        write(NTFY_FILE, topic)?;
+    }
+    let mut config = templates::config(settings);
+    if let Some(file) = &arguments.extra_config {
+        config +=
+            &fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))?;
+    }
+    write(DEV_CONFIG_FILE, &config)?;
+    Config::load_without_environment(&dir.join(DEV_CONFIG_FILE)).map_err(Error::msg)
+}
+
+/// The sample actions, and the roles of the sample tokens.
+fn sample_policy() -> String {
+    let actions = include_str!("sample_actions.toml");
+    format!(
+        r#"
+# The rest is sample data. It lets tokens approve, which is only safe for trying things out.
+{actions}
+[[bindings]]
+role = "requester"
+principals = ["tokens:{BACKEND}", "tokens:{AGENT}"]
+namespaces = ["*"]
+workspaces = ["*"]
+
+[[bindings]]
+role = "approver"
+groups = ["tokens:{APPROVER_GROUP}"]
+namespaces = ["*"]
+workspaces = ["*"]
+actions = ["*"]
+
+[[bindings]]
+role = "admin"
+groups = ["tokens:{APPROVER_GROUP}"]
+namespaces = ["*"]
+workspaces = ["*"]
+"#
+    )
+}
+
+async fn bind_inbox(address: Option<SocketAddr>) -> Result<TcpListener> {
+    let listener = match address {
+        Some(address) => TcpListener::bind(address).await,
+        None => match TcpListener::bind(DEFAULT_INBOX_ADDRESS).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                TcpListener::bind("127.0.0.1:0").await
+            }
+            bound => bound,
+        },
+    };
+    listener.context("cannot listen for the inbox page")
+}
+
+/// Settings for a local inbox page, and a link that signs in the holder of a token.
+fn inbox_with_link(listener: TcpListener, token: String) -> Result<(inbox::Settings, String)> {
+    let public_url = format!("http://{}", listener.local_addr()?);
+    let public_url =
+        PublicUrl::try_from(public_url).map_err(|why| anyhow!("the page's URL {why}"))?;
+    let (link, path) = OneTimeLink::new(token, LOGIN_LINK_TTL);
+    let url = public_url.join(&path);
+    Ok((inbox::Settings { listener, public_url, login: LoginMethod::OneTimeLink(link) }, url))
+}
+
+/// Creates the directory and locks it, since two processes cannot share the database.
+fn lock(dir: &Path) -> Result<File> {
+    if !dir.exists() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    }
+    let metadata = fs::symlink_metadata(dir)?;
+    let ours = metadata.is_dir() && metadata.uid() == geteuid().as_raw();
+    if !ours || metadata.mode() & 0o022 != 0 {
+        bail!(
+            "{} must be a directory that you own and that nobody else can write to",
+            dir.display()
+        );
+    }
+    let mut options = OpenOptions::new();
+    let lock =
+        options.write(true).create(true).truncate(false).mode(0o600).open(dir.join("lock"))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(fs::TryLockError::WouldBlock) => {
+            bail!("another dev process is using {}", dir.display())
+        }
+        Err(fs::TryLockError::Error(error)) => Err(error.into()),
+    }
+}
+
+fn secret_file(dir: &Path, subject: &str) -> PathBuf {
+    dir.join(templates::token_file(subject))
+}
+
+fn read_token(dir: &Path, subject: &str) -> Result<String> {
+    let file = secret_file(dir, subject);
+    let token = fs::read_to_string(&file);
+    Ok(token.with_context(|| format!("cannot read {}", file.display()))?.trim().to_owned())
+}
+
+fn quoted(path: &Path) -> String {
+    shell::quote(&path.to_string_lossy())
+}
+
+/// Writes a shell environment file with the directory of both programs, the server's address and
+/// the credentials.
+fn environment(address: SocketAddr, dir: &Path) -> Result<PathBuf> {
+    let backend = read_token(dir, BACKEND)?;
+    let person = read_token(dir, FIRST_APPROVER)?;
+    let executable_path = config::executable_path();
+    let bin_dir = executable_path.parent().unwrap_or(Path::new("."));
+    let text = format!(
+        "export PATH={}:$PATH\nexport APPROVAL_AUTHORITY_SERVER={address}\n\
+         export APPROVAL_AUTHORITY_TOKEN_FILE={}\nexport BACKEND_TOKEN_FILE={}\n\
+         export APPROVAL_AUTHORITY_DEV_CONFIG={}\n\
+         export BACKEND={backend}\nexport PERSON={person}",
+        quoted(bin_dir),
+        quoted(&secret_file(dir, FIRST_APPROVER)),
+        quoted(&secret_file(dir, BACKEND)),
+        quoted(&dir.join(DEV_CONFIG_FILE)),
+    );
+    let file = dir.join("env");
+    write_private(&file, &text)?;
+    Ok(file)
+}
+
+/// Prints the next steps.
+fn welcome(address: SocketAddr, dir: &Path, environment: &Path) {
+    // The hook's commands also work in a terminal without the environment file.
+    let sibling = config::executable_path().with_file_name(Program::Ctl.name());
+    let ctl = if sibling.exists() {
+        quoted(&sibling)
+    } else {
+        println!("\nThe commands below need approvalctl. Install it if it is not on your PATH.");
+        Program::Ctl.to_string()
+    };
+    println!(
+        r#"
+To act as the backend, paste this line into another terminal:
+
+. {environment}
+
+The backend asks and is held. {FIRST_APPROVER} approves, on the page or here. The backend asks again and is allowed, once:
+
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+approvalctl approve w1
+approvalctl require --token-file $BACKEND_TOKEN_FILE w1 delete_workspace
+
+To hold Claude Code's dangerous commands, such as git reset --hard, run this. For other agents, see docs/guides/coding-agents.md.
+
+{ctl} hook install claude --server {address} --token-file {token} --workspace w1
+
+The hook applies to all your projects, and refuses those commands while this server is stopped. To remove it:
+
+{ctl} hook uninstall claude
+
+The policy is {dir}/policy.toml. Unless you have changed it, it gates every action, and org_token_mint needs two approvers, {FIRST_APPROVER} and {SECOND_APPROVER}.
+Ctrl-C stops the server; the data is kept."#,
+        dir = dir.display(),
+        environment = quoted(environment),
+        token = quoted(&secret_file(dir, AGENT)),
+    );
+}

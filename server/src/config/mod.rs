@@ -1,0 +1,497 @@
+//! Reads the configuration file and the environment. No other module reads the environment.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    ffi::{OsStr, OsString},
+    fs,
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
+
+use approval_inbox::config::InboxConfig;
+use approval_notify::config::NotifyConfig;
+use approval_policy::{
+    parse::{document, duration},
+    proxy_config::ProxyConfig,
+};
+use approval_runtime::{logs::LogFormat, tls::TlsConfig};
+use jiff::SignedDuration;
+use serde::{Deserialize, Deserializer, de::Error};
+use toml::{Table, Value};
+
+pub use self::jwt::{JwksSource, JwtConfig};
+
+mod database;
+mod evidence;
+mod jwt;
+mod tls;
+
+pub use database::DatabaseConfig;
+pub use evidence::EvidenceConfig;
+pub use tls::MtlsConfig;
+
+/// The prefix of our environment variables.
+const ENV_PREFIX: &str = "APPROVAL_AUTHORITY_";
+
+/// Recent denials and retries need the approvals of a day.
+const MIN_RETENTION: SignedDuration = SignedDuration::from_hours(24);
+
+/// Variables with the same prefix that are not configuration keys. The client commands read them.
+const CLIENT_ENV_VARS: [&str; 6] =
+    ["SERVER", "NAMESPACE", "TOKEN", "TOKEN_FILE", "CA", "DEV_CONFIG"];
+
+/// Why the configuration, or a file that it names, is unusable. The message names the file or the
+/// key, but no secret.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ConfigError(String);
+
+/// The configuration of a server. It needs a database, an authenticator and a policy; other keys
+/// have defaults.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// The gRPC listener.
+    #[serde(default)]
+    pub server: ServerConfig,
+    /// The listener for metrics and probes.
+    #[serde(default)]
+    pub admin: AdminConfig,
+    #[serde(default)]
+    pub log: LogConfig,
+    #[serde(default)]
+    pub telemetry: TelemetryConfig,
+    pub database: DatabaseConfig,
+    #[serde(default)]
+    pub auth: AuthConfig,
+    #[serde(default)]
+    pub policy: PolicyConfig,
+    /// Proxies that call `Check`.
+    #[serde(default)]
+    pub proxy: ProxyConfig,
+    /// The page on which people decide. `None` if there is no page.
+    pub inbox: Option<InboxConfig>,
+    /// Notification endpoints.
+    #[serde(default)]
+    pub notify: Vec<NotifyConfig>,
+    #[serde(default)]
+    pub limits: LimitsConfig,
+    /// The deletion of old data.
+    #[serde(default)]
+    pub retention: RetentionConfig,
+    #[serde(default)]
+    pub stop: StopConfig,
+    /// The proofs of events. `None` if there are none.
+    pub evidence: Option<EvidenceConfig>,
+}
+
+/// `[server]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct ServerConfig {
+    /// The address. Port 0: any free port.
+    pub listen: SocketAddr,
+    /// Allows plaintext on addresses other than loopback, for example if a mesh terminates TLS.
+    pub allow_plaintext: bool,
+    /// The certificate. `None`: plaintext.
+    pub tls: Option<TlsConfig>,
+    /// Whether the server offers gRPC reflection.
+    pub reflection: bool,
+    /// How long calls get to finish after a shutdown has begun.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub drain_grace: SignedDuration,
+}
+
+impl Default for ServerConfig {
+    fn default() -> Self {
+        Self {
+            listen: SocketAddr::from(([127, 0, 0, 1], 50051)),
+            allow_plaintext: false,
+            tls: None,
+            reflection: true,
+            drain_grace: SignedDuration::from_secs(10),
+        }
+    }
+}
+
+/// `[admin]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AdminConfig {
+    /// The address for `/metrics`, `/livez`, `/readyz` and `/reload`. An empty string in the file
+    /// means `None`, which disables the listener.
+    #[serde(deserialize_with = "address_or_none")]
+    pub listen: Option<SocketAddr>,
+}
+
+impl Default for AdminConfig {
+    fn default() -> Self {
+        Self { listen: Some(SocketAddr::from(([127, 0, 0, 1], 9464))) }
+    }
+}
+
+/// `[log]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct LogConfig {
+    pub format: LogFormat,
+}
+
+/// `[telemetry]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TelemetryConfig {
+    /// The collector for traces, over OTLP on gRPC. `None`: no traces.
+    pub otlp_endpoint: Option<String>,
+}
+
+impl TelemetryConfig {
+    fn check(&self) -> Result<(), String> {
+        match &self.otlp_endpoint {
+            Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {
+                Err("telemetry.otlp_endpoint must begin with http:// or https://".to_owned())
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+fn address_or_none<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
+    let text = String::deserialize(value)?;
+    match text.as_str() {
+        "" => Ok(None),
+        text => {
+            text.parse().map(Some).map_err(|_| Error::custom("admin.listen is not a valid address"))
+        }
+    }
+}
+
+/// `[auth]`: at least one authenticator.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct AuthConfig {
+    /// Random tokens, by hash.
+    pub tokens: Option<TokensConfig>,
+    /// Issuers of JWTs, by the name that prefixes their principals.
+    pub jwt: BTreeMap<String, JwtConfig>,
+    /// Client certificates.
+    pub mtls: Option<MtlsConfig>,
+}
+
+/// `[auth.tokens]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct TokensConfig {
+    /// `tokens.toml`
+    pub file: PathBuf,
+}
+
+/// `[policy]`
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct PolicyConfig {
+    /// `policy.toml`. [`Config::load`] fails if it is not set.
+    pub file: PathBuf,
+}
+
+impl PolicyConfig {
+    fn resolve_path(&self, dir: &Path) -> Result<PathBuf, String> {
+        if self.file.as_os_str().is_empty() {
+            return Err("no policy is configured: set policy.file".to_owned());
+        }
+        Ok(dir.join(&self.file))
+    }
+}
+
+/// `[stop]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct StopConfig {
+    /// How long ungated operations are allowed while the stops cannot be read from the database.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub max_staleness: SignedDuration,
+}
+
+impl Default for StopConfig {
+    fn default() -> Self {
+        Self { max_staleness: SignedDuration::from_secs(60) }
+    }
+}
+
+impl StopConfig {
+    const MIN_STALENESS: std::time::Duration = std::time::Duration::from_secs(2);
+
+    /// How long a server that cannot read the stops still allows operations that need no approval.
+    ///
+    /// # Errors
+    ///
+    /// Fails if it is below 2 s: it must be well above the 250 ms between two reads of the stops.
+    pub fn max_staleness(&self) -> anyhow::Result<std::time::Duration> {
+        let max_staleness = self.max_staleness.try_into().unwrap_or_default();
+        anyhow::ensure!(
+            max_staleness >= Self::MIN_STALENESS,
+            "stop.max_staleness must be at least 2s"
+        );
+        Ok(max_staleness)
+    }
+}
+
+/// `[limits]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct LimitsConfig {
+    /// The maximum number of concurrent connections.
+    pub connections: usize,
+    /// The maximum number of concurrent calls, including those that wait for a decision.
+    pub calls: usize,
+    /// The maximum number of concurrent calls per principal.
+    pub calls_per_principal: usize,
+    /// The maximum number of `WatchApprovals` streams.
+    pub streams: usize,
+    /// The maximum number of streams per principal.
+    pub streams_per_principal: usize,
+}
+
+impl Default for LimitsConfig {
+    fn default() -> Self {
+        Self {
+            connections: 30_000,
+            calls: 10_000,
+            calls_per_principal: 1_000,
+            streams: 30_000,
+            streams_per_principal: 10_000,
+        }
+    }
+}
+
+impl LimitsConfig {
+    fn check(&self) -> Result<(), String> {
+        let Self { connections, calls, calls_per_principal, streams, streams_per_principal } =
+            *self;
+        for (key, limit) in [
+            ("connections", connections),
+            ("calls", calls),
+            ("calls_per_principal", calls_per_principal),
+            ("streams", streams),
+            ("streams_per_principal", streams_per_principal),
+        ] {
+            if limit == 0 {
+                return Err(format!("limits.{key} must be at least 1"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `[retention]`
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct RetentionConfig {
+    /// For events, and for approvals whose events are all older.
+    #[serde(deserialize_with = "duration::deserialize")]
+    pub events: SignedDuration,
+}
+
+impl Default for RetentionConfig {
+    fn default() -> Self {
+        Self { events: SignedDuration::from_hours(90 * 24) }
+    }
+}
+
+impl Config {
+    /// Reads the file. Environment variables override its keys: `APPROVAL_AUTHORITY_DATABASE__URL`
+    /// sets `database.url`.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or a setting is unknown or invalid.
+    pub fn load(file: &Path) -> Result<Self, ConfigError> {
+        let mut overrides = Vec::new();
+        for (name, value) in env::vars_os() {
+            overrides.extend(override_of(&name, &value).map_err(ConfigError)?);
+        }
+        Self::read(file, overrides).map_err(ConfigError)
+    }
+
+    /// Reads only the file. A variable that is meant for a real server must not connect `dev` to
+    /// its database, or open it to the network.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or a setting is unknown or invalid.
+    pub fn load_without_environment(file: &Path) -> Result<Self, ConfigError> {
+        Self::read(file, Vec::new()).map_err(ConfigError)
+    }
+
+    fn read(file: &Path, overrides: Vec<(String, String)>) -> Result<Self, String> {
+        let with_path = |why: String| format!("{}: {why}", file.display());
+        let text = fs::read_to_string(file);
+        let text = text.map_err(|error| with_path(format!("cannot be read: {error}")))?;
+        let mut table = document::parse(&text).map_err(|error| with_path(error.to_string()))?;
+        database::remove_overridden(&mut table, &overrides);
+        for (key, value) in overrides {
+            set(&mut table, &key.to_lowercase(), value);
+        }
+        let mut read: Self =
+            document::convert(table).map_err(|error| with_path(error.to_string()))?;
+        let dir = file.parent().unwrap_or(Path::new("."));
+        if let Some(tokens) = &mut read.auth.tokens {
+            tokens.file = dir.join(&tokens.file);
+        }
+        for issuer in read.auth.jwt.values_mut() {
+            issuer.jwks.resolve_path(dir);
+        }
+        read.server.tls = read.server.tls.map(|tls| tls.resolve_paths(dir));
+        read.database = read.database.resolve_paths(dir).map_err(with_path)?;
+        read.inbox = read.inbox.map(|inbox| inbox.resolve_paths(dir));
+        read.notify = read.notify.into_iter().map(|endpoint| endpoint.resolve_paths(dir)).collect();
+        read.evidence = read.evidence.map(|evidence| evidence.resolve_paths(dir));
+        read.proxy.redaction_key_file = read.proxy.redaction_key_file.map(|key| dir.join(key));
+        read.policy.file = read.policy.resolve_path(dir).map_err(with_path)?;
+        read.check().map_err(with_path)?;
+        Ok(read)
+    }
+
+    /// The configured files that must exist: the policy, tokens, keys, certificates and URLs.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let mut files = self.database.files();
+        files.push(self.policy.file.clone());
+        files.extend(self.auth.tokens.as_ref().map(|tokens| tokens.file.clone()));
+        for issuer in self.auth.jwt.values() {
+            if let JwksSource::File(file) = &issuer.jwks {
+                files.push(file.clone());
+            }
+        }
+        if let Some(TlsConfig { cert, key, client_ca }) = self.server.tls.clone() {
+            files.extend([cert, key].into_iter().chain(client_ca));
+        }
+        files.extend(self.proxy.redaction_key_file.clone());
+        files.extend(self.inbox.as_ref().and_then(|inbox| inbox.client_secret_file.clone()));
+        for NotifyConfig { url_file, keys_file, headers_file, .. } in self.notify.iter().cloned() {
+            files.extend([url_file].into_iter().chain(keys_file).chain(headers_file));
+        }
+        files.extend(self.notify.iter().filter_map(|endpoint| endpoint.topics_file.clone()));
+        files.extend(self.evidence.as_ref().map(|evidence| evidence.key_file.clone()));
+        files
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let ServerConfig { listen, allow_plaintext, tls, drain_grace, .. } = &self.server;
+        if tls.is_none() && !listen.ip().is_loopback() && !allow_plaintext {
+            return Err(format!(
+                "server.listen = {listen} would accept tokens in plaintext from the network; \
+                 set server.tls, or server.allow_plaintext = true if a proxy or service mesh \
+                 terminates TLS"
+            ));
+        }
+        if self.auth.tokens.is_none() && self.auth.mtls.is_none() && self.auth.jwt.is_empty() {
+            return Err(
+                "no authenticator is configured: set auth.tokens, auth.mtls or auth.jwt.NAME"
+                    .to_owned(),
+            );
+        }
+        if self.auth.mtls.is_some() && tls.as_ref().is_none_or(|tls| tls.client_ca.is_none()) {
+            return Err(
+                "auth.mtls needs server.tls.client_ca, which verifies certificates".to_owned()
+            );
+        }
+        if drain_grace.is_negative() {
+            return Err("server.drain_grace must not be negative".to_owned());
+        }
+        if self.database.pool_size == 0 {
+            return Err("database.pool_size must be at least 1".to_owned());
+        }
+        jwt::check(&self.auth.jwt)?;
+        if let Some(inbox) = &self.inbox {
+            let issuer = self.auth.jwt.get(&inbox.login).map(|login| login.issuer.as_str());
+            inbox.check(issuer).map_err(|why| why.to_string())?;
+        }
+        approval_notify::config::check(&self.notify).map_err(|why| why.to_string())?;
+        if self.retention.events < MIN_RETENTION {
+            return Err("retention.events must be at least a day".to_owned());
+        }
+        self.telemetry.check()?;
+        self.limits.check()
+    }
+}
+
+/// Warns of the variables that have our prefix but no effect. They are not errors, because
+/// Kubernetes sets `APPROVAL_AUTHORITY_SERVICE_HOST` and others for a Service of our name.
+pub fn warn_of_ignored_variables() {
+    let is_ignored = |key: &str| !key.contains("__") && !CLIENT_ENV_VARS.contains(&key);
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    let ignored: Vec<String> =
+        names.filter(|name| name.strip_prefix(ENV_PREFIX).is_some_and(is_ignored)).collect();
+    if !ignored.is_empty() {
+        tracing::warn!(
+            "ignoring {}: to set a configuration key, separate its table and its name with \"__\"",
+            ignored.join(", ")
+        );
+    }
+}
+
+/// The key and value of an environment variable that overrides the file. A misspelt key is refused
+/// later, like one in the file.
+fn override_of(name: &OsStr, value: &OsStr) -> Result<Option<(String, String)>, String> {
+    let Some(key) = name.to_str().and_then(|name| name.strip_prefix(ENV_PREFIX)) else {
+        return Ok(None);
+    };
+    if !key.contains("__") {
+        return Ok(None);
+    }
+    match value.to_str() {
+        Some(value) => Ok(Some((key.to_owned(), value.to_owned()))),
+        None => Err(format!("{ENV_PREFIX}{key} is not UTF-8")),
+    }
+}
+
+/// Sets a key such as `database__url`.
+fn set(table: &mut Table, key: &str, text: String) {
+    match key.split_once("__") {
+        Some((section, key)) => {
+            let section = table.entry(section).or_insert_with(|| Table::new().into());
+            // If it is not a table, the file is invalid and will be refused.
+            if let Value::Table(section) = section {
+                set(section, key, text);
+            }
+        }
+        None => {
+            let value = match text.parse() {
+                Ok(value @ (Value::Boolean(_) | Value::Integer(_) | Value::String(_))) => value,
+                Ok(_) | Err(_) => Value::String(text),
+            };
+            table.insert(key.to_owned(), value);
+        }
+    }
+}
+
+/// The command line. The first word is the binary's name.
+pub fn command_line() -> Vec<OsString> {
+    env::args_os().collect()
+}
+
+/// The configuration of `dev`, if the shell has read its `env` file.
+pub fn dev_config_file() -> Option<PathBuf> {
+    env::var_os("APPROVAL_AUTHORITY_DEV_CONFIG").map(PathBuf::from)
+}
+
+/// The binary's path, for commands to paste.
+pub fn executable_path() -> PathBuf {
+    env::current_exe().unwrap_or_else(|_| PathBuf::from("approval-authority"))
+}
+
+/// The directory for temporary files: `TMPDIR`, or else `/tmp`.
+pub fn temp_dir() -> PathBuf {
+    env::temp_dir()
+}
+
+/// The default directory of `dev`.
+pub fn default_data_dir() -> PathBuf {
+    let home = || env::var_os("HOME").map(|home| PathBuf::from(home).join(".local/share"));
+    let data = env::var_os("XDG_DATA_HOME").map(PathBuf::from).or_else(home);
+    data.unwrap_or_else(|| PathBuf::from(".")).join("approval-authority-dev")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,49 @@
+//! The types of the engine and the store that an extension can import. A few others appear as the
+//! results of methods.
+//!
+//! No extension depends on those two crates, which `scripts/check-architecture` checks. So an
+//! extension cannot create a store, an executor, unchecked commit permissions, or credentials of
+//! its own. It has only the handles that `server/src/wiring.rs` gives it, and no handle leads back
+//! to what it was made from.
+//!
+//! Before you add a name here, check what its constructors and methods allow.
+
+pub use approval_engine::{
+    auth::http_client,
+    background::stops::{StopSubject, StopsByNamespace},
+    feed::cursor::Cursor,
+    retry::log_retry,
+};
+pub use approval_store::{
+    StoreError,
+    approvals::listing::{BudgetUses, Page},
+    views::TrafficCounts,
+};
+
+/// Callers and their roles.
+pub mod auth {
+    pub use approval_engine::auth::{
+        Caller, CurrentPolicy, Identity, PASSKEYS, Scope, SignIn,
+        jwt::{ExpectedLogin, Issuers},
+        permissions::Rpc,
+    };
+}
+
+/// The notifier's view of the database.
+pub mod deliveries {
+    pub use approval_store::{
+        approvals::runs::EarlierRuns,
+        endpoints::{Backlog, EndpointLease, LEASE, MAX_RETRY_WAIT, Retry},
+        log::{Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
+        views::Deliveries,
+    };
+}
+
+/// The inbox's view of the database.
+pub mod logins {
+    pub use approval_store::{
+        passkeys::{MAX_NAME_CHARS, PasskeyRecord, PasskeyState, PasskeyUse, UseOutcome},
+        sessions::{KeyHash, LIFETIME, Session},
+        views::Logins,
+    };
+}
