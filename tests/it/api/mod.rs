@@ -3,6 +3,7 @@
 pub mod abuse;
 pub mod credentials;
 pub mod evidence;
+mod extensions;
 pub mod permissions;
 pub mod plain_http;
 pub mod platform;

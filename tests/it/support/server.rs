@@ -10,7 +10,7 @@ use std::{
 
 use approval_authority::wiring::{self, Extensions};
 use approval_engine::auth::{
-    Access,
+    Access, SignIn,
     jwt::Issuers,
     tokens::{self, Tokens},
 };
@@ -20,7 +20,7 @@ use approval_notify::{Delays, EndpointGroup, config::NotifyConfig};
 use approval_policy::file;
 use approval_runtime::admin::Readiness;
 use approval_service::{
-    server::{Drained, Settings},
+    server::{Drained, Server, Settings},
     transport::limits::Limits,
     urls::PublicUrl,
 };
@@ -196,17 +196,8 @@ impl ServerBuilder {
         let inbox = if self.has_inbox { Some(closed_inbox().await) } else { None };
         let access = access(&self.policy, &self.tokens, self.issuers.unwrap_or_default());
         let (sender, receiver) = watch::channel(access);
-        let settings = Settings {
-            store: store(&self.url),
-            access: receiver,
-            tls: None,
-            limits: self.limits.unwrap_or(LIMITS),
-            retention: RETENTION,
-            stop_max_staleness: Duration::from_secs(60),
-            reflection: true,
-            readiness: Readiness::default(),
-            drain_grace: Duration::from_secs(10),
-        };
+        let limits = self.limits.unwrap_or(LIMITS);
+        let settings = Settings { limits, ..settings(&self.url, receiver) };
         let Self { notify, notify_delays, .. } = self;
         let extensions = Extensions { inbox, notify, notify_delays, ..Extensions::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -241,6 +232,26 @@ impl ServerBuilder {
         command.envs(variables);
         Process::run(dir, command).await
     }
+}
+
+fn settings(url: &str, access: watch::Receiver<Arc<Access>>) -> Settings {
+    Settings {
+        store: store(url),
+        access,
+        tls: None,
+        limits: LIMITS,
+        retention: RETENTION,
+        stop_max_staleness: Duration::from_secs(60),
+        reflection: true,
+        readiness: Readiness::default(),
+        drain_grace: Duration::from_secs(10),
+    }
+}
+
+/// The service without extensions, before it runs, for tests that act as an extension themselves.
+pub async fn bare_server(url: &str) -> (Server, SignIn) {
+    let (_, access) = watch::channel(access(&policy_text(), &tokens_text(), Issuers::default()));
+    (Server::start(settings(url, access.clone()), None).await, SignIn::new(access))
 }
 
 async fn closed_inbox() -> inbox::Settings {
