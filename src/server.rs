@@ -49,7 +49,7 @@ use crate::{
         connect::ConnectLayer,
         grpc_server,
         health::Health,
-        http_routes::{self, HttpHandler, HttpRoute},
+        http_checks::{self, CheckHandler},
         limits::{CallLimits, Limits},
         metrics::MetricsService,
         unauthenticated::{self, UnauthenticatedService},
@@ -89,7 +89,7 @@ pub struct Server {
     approvals: Arc<ApprovalService>,
     auth_layer: AuthLayer,
     services: RoutesBuilder,
-    http_routes: Vec<HttpRoute>,
+    check_handler: Option<CheckHandler>,
     shutdown_tasks: Vec<BoxFuture<'static, ()>>,
     /// Boxed, so that tokio's task code is compiled once for all of them.
     background: Vec<BoxFuture<'static, ()>>,
@@ -138,7 +138,7 @@ impl Server {
             settings,
             approvals: approvals.clone(),
             services: RoutesBuilder::default(),
-            http_routes: Vec::new(),
+            check_handler: None,
             shutdown_tasks: Vec::new(),
             background,
         };
@@ -156,11 +156,6 @@ impl Server {
         self.approvals.clone()
     }
 
-    /// The layer with which an [HTTP route](Self::add_http_route) authenticates its requests.
-    pub fn auth_layer(&self) -> AuthLayer {
-        self.auth_layer.clone()
-    }
-
     /// Serves a gRPC service behind authentication. Nobody may call a method that the permission
     /// table does not list.
     pub fn add_service<S>(&mut self, service: S)
@@ -172,9 +167,9 @@ impl Server {
         self.services.add_service(self.auth_layer.protect(service));
     }
 
-    /// Serves a path, and all paths below it, as plain HTTP.
-    pub fn add_http_route(&mut self, path: &'static str, handler: HttpHandler) {
-        self.http_routes.push(HttpRoute { path, handler });
+    /// Serves `/check`, behind authentication.
+    pub fn set_check_handler(&mut self, handler: CheckHandler) {
+        self.check_handler = Some(handler);
     }
 
     /// Adds a task that runs after the last call of a shutdown, and after those added before it.
@@ -203,7 +198,8 @@ impl Server {
         let (health, health_service) = Health::serving(readiness).await;
         let service = with_open_services(services, call_limits, health_service, reflection);
         let service = ConnectLayer { service, call_limits: call_limits.clone() };
-        let service = http_routes::serve_beside(service, self.http_routes);
+        let service =
+            http_checks::serve_beside(service, self.auth_layer.clone(), self.check_handler);
 
         // These stop first. Once `draining` is cancelled, they finish the work in progress.
         let listener = Listener::new(listener, tls, limits.connections, limits.write_timeout);

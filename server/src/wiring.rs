@@ -2,7 +2,7 @@
 //!
 //! | extension | gets |
 //! |---|---|
-//! | ext-authz | the service, the traffic counts, and the auth layer for `/check` |
+//! | ext-authz | the service and the traffic counts |
 //! | notify | the deliveries and the current policy |
 //! | inbox | the service, the logins, and [`SignIn`] |
 
@@ -91,7 +91,7 @@ fn add_proxy_checks(server: &mut Server, counts: TrafficCounts, proxy: Proxy) {
     server.add_service(
         AuthorizationServer::from_arc(checks.clone()).max_decoding_message_size(MAX_REQUEST_BYTES),
     );
-    server.add_http_route(forward_auth::PATH, forward_auth::handler(server.auth_layer(), checks));
+    server.set_check_handler(forward_auth::handler(checks));
     server.add_background_task(traffic.clone().run());
     server.add_shutdown_task(async move {
         // The counts are not worth a slow shutdown if the database is unavailable.

@@ -39,14 +39,26 @@ use super::{
 };
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
-/// The policy and credentials, and the limits.
+/// The policy and credentials, and the limits. It believes what a request says about its
+/// connection, so it must stay private to this crate.
 #[derive(Clone, Debug)]
-pub struct AuthLayer {
+pub(crate) struct AuthLayer {
     /// Reread for each call.
     pub(crate) access: watch::Receiver<Arc<Access>>,
     pub(crate) call_limits: CallLimits,
 }
 
+/// A call that has passed authentication. An extension receives these:
+///
+/// ```
+/// use approval_service::transport::auth_layer::AuthenticatedCall;
+/// ```
+///
+/// It cannot reach the layer that makes them:
+///
+/// ```compile_fail,E0603
+/// use approval_service::transport::auth_layer::AuthLayer;
+/// ```
 #[derive(Clone, Debug)]
 pub struct AuthenticatedCall {
     pub caller: Caller,
@@ -61,7 +73,7 @@ impl AuthLayer {
     }
 
     /// Authenticates and serves a non-gRPC request. `refuse` builds the response for an error.
-    pub async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
+    pub(super) async fn serve_http<F: Future<Output = Result<http::Response<Body>, Error>>>(
         &self,
         request: http::Request<Body>,
         respond: impl FnOnce(AuthenticatedCall, http::HeaderMap, Bytes) -> F,
@@ -260,7 +272,7 @@ impl<S: NamedService> NamedService for AuthService<S> {
     const NAME: &'static str = S::NAME;
 }
 
-/// The authenticated call of a request. Fails if the request did not pass [`AuthLayer`].
+/// The authenticated call of a request. Fails if the request did not pass the auth layer.
 pub fn authenticated<T: Namespaced>(request: &mut Request<T>) -> Result<AuthenticatedCall, Error> {
     let authenticated =
         request.extensions_mut().remove::<AuthenticatedCall>().ok_or(Error::Unauthenticated)?;

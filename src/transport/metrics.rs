@@ -98,14 +98,14 @@ fn kind(method: &MethodDescriptorProto) -> &'static str {
 
 /// A service whose calls are counted.
 #[derive(Clone)]
-pub struct MetricsService<S> {
+pub(crate) struct MetricsService<S> {
     service: S,
     methods: Arc<MethodRegistry>,
 }
 
 impl<S> MetricsService<S> {
     /// The descriptors define the methods that label the metrics.
-    pub fn new(service: S, descriptors: &[&[u8]]) -> Self {
+    pub(crate) fn new(service: S, descriptors: &[&[u8]]) -> Self {
         Self { service, methods: Arc::new(MethodRegistry::new(descriptors)) }
     }
 }

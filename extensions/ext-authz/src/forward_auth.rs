@@ -4,28 +4,25 @@
 //! The request becomes a `ProxyCheck`, and the response becomes 200 or 403. These proxies treat
 //! every 2xx as allowed, and nginx turns most other statuses into 500.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use approval_api::ext_authz::ErrorFormat;
 use approval_core::error::Error;
 use approval_policy::proxy_config::PendingStatus;
 use approval_routes::{BodySent, backend::extensions::Extensions};
-use approval_runtime::listener::Peer;
 use approval_service::{
-    extension::auth::Rpc,
     proto::{
-        DESCRIPTORS,
         envoy::{self, AttributeContext, CheckResponse, check_response::HttpResponse},
         grpc_status::to_status,
     },
-    transport::{auth_layer::AuthLayer, http_routes::HttpHandler, metrics::MetricsService},
+    transport::http_checks::{CheckHandler, HttpCheck},
 };
-use http::{HeaderMap, HeaderName, Request, Response, StatusCode, Uri, header};
+use futures_util::FutureExt;
+use http::{HeaderMap, HeaderName, Response, StatusCode, header};
 use tonic::{Code, body::Body, codegen::Bytes, metadata::MetadataMap};
-use tower::{Service, service_fn};
 
 use super::{
-    AuthorizationService, IDEMPOTENCY_KEY_HEADER, ProxyCheck,
+    AuthorizationService, ProxyCheck,
     response::{Rejection, ResponseFormat},
     text,
 };
@@ -36,48 +33,20 @@ const NO_BODY_HEADER: &str = "x-no-body";
 /// A copy of a refusal's body. nginx reads only the headers.
 const BODY_HEADER: &str = "x-approval-body";
 
-/// The rest of the path after `/check/`.
-#[derive(Clone)]
-struct NamedBackend(String);
-
-/// The path of a check. The name of a backend may follow, after a slash.
-pub const PATH: &str = "/check";
-
-/// The handler of [`PATH`]. The gRPC layers must not see a check: its `grpc-timeout`, `Origin` and
-/// `Content-Type` are the client's.
-pub fn handler(auth: AuthLayer, service: Arc<AuthorizationService>) -> HttpHandler {
-    let auth = Arc::new(auth);
-    let checks = service_fn(move |request| serve(auth.clone(), service.clone(), request));
-    let checks = MetricsService::new(checks, &[DESCRIPTORS]);
-    Box::new(move |mut request: Request<Body>| {
-        let name = request.uri().path().strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'));
-        if let Some(name) = name.map(str::to_owned) {
-            request.extensions_mut().insert(NamedBackend(name));
-        }
-        // This also drops the client's query, which Caddy adds.
-        *request.uri_mut() = Uri::from_static(Rpc::Check.path());
-        checks.clone().call(request)
-    })
+/// Answers the checks that the service has authenticated.
+pub fn handler(service: Arc<AuthorizationService>) -> CheckHandler {
+    let respond = Box::new(move |check| respond(service.clone(), check).boxed());
+    CheckHandler { respond, refuse: failure }
 }
 
-async fn serve(
-    auth: Arc<AuthLayer>,
+async fn respond(
     service: Arc<AuthorizationService>,
-    mut request: Request<Body>,
-) -> Result<Response<Body>, Infallible> {
-    // Traefik presents a certificate, and forwards the client's credential.
-    if request.extensions().get::<Peer>().is_some_and(|peer| peer.certificate.is_some()) {
-        request.headers_mut().remove(header::AUTHORIZATION);
-    }
-    let backend = request.extensions_mut().remove::<NamedBackend>();
-    let decide = |authenticated, headers, body| async move {
-        let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
-        check.extensions.backend = backend.map(|NamedBackend(name)| name);
-        let decided = service.decide(authenticated, check).await?;
-        Ok(write(decided.into_check_response()))
-    };
-    let has_key = request.headers().contains_key(IDEMPOTENCY_KEY_HEADER);
-    Ok(auth.serve_http(request, decide, |error| failure(error, has_key)).await)
+    HttpCheck { authenticated, backend, headers, body }: HttpCheck,
+) -> Result<Response<Body>, Error> {
+    let mut check = read(headers, body, service.proxy.request_id.as_deref())?;
+    check.extensions.backend = backend;
+    let decided = service.decide(authenticated, check).await?;
+    Ok(write(decided.into_check_response()))
 }
 
 /// The client's request. `request_id` is the header with the proxy's id for it.

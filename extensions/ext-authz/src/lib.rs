@@ -33,6 +33,7 @@ use approval_service::{
     rpc::{ApprovalService, require::ParsedRequire},
     transport::{
         auth_layer::{self, AuthenticatedCall},
+        http_checks::IDEMPOTENCY_KEY_HEADER,
         timeout_header,
     },
 };
@@ -63,9 +64,6 @@ mod tool_calls;
 mod traffic;
 mod user;
 mod wait;
-
-/// The header with which clients mark retries of a request.
-const IDEMPOTENCY_KEY_HEADER: &str = "idempotency-key";
 
 /// Serves `Check`, `CheckToolCall` and `/check`.
 pub struct AuthorizationService {
