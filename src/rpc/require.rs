@@ -100,7 +100,8 @@ async fn parse_and_answer(
     Ok(response)
 }
 
-/// A parsed call to the gate. The requester of its operation must be the caller.
+/// A parsed call to the gate. Its operation must come from [`Operation::new`], with the caller as
+/// its requester. Only the denial hash may differ.
 #[derive(Clone)]
 pub struct ParsedRequire {
     pub namespace: Namespace,
@@ -152,12 +153,17 @@ impl ParsedRequire {
         })
     }
 
-    /// An extension builds its own calls, and must not ask in somebody else's name.
-    fn check_requester(&self, caller: &Caller) -> Result<(), Error> {
-        if self.operation.requested_by == *caller.principal() {
+    /// An extension builds its own calls. It must not ask in somebody else's name, or show
+    /// approvers one context under the hash of another.
+    fn check_operation(&self, caller: &Caller) -> Result<(), Error> {
+        let Operation { workspace_id, action, context, on_behalf_of, denial_hash, .. } =
+            self.operation.clone();
+        let requester = caller.principal().clone();
+        let expected = Operation::new(workspace_id, action, context, requester, on_behalf_of);
+        if self.operation == (Operation { denial_hash, ..expected }) {
             Ok(())
         } else {
-            Err(Error::internal("the operation's requester is not the caller"))
+            Err(Error::internal("the operation does not match its hash or its caller"))
         }
     }
 
@@ -170,9 +176,31 @@ impl ParsedRequire {
 }
 
 impl ApprovalService {
+    /// `RequireApproval`, for a call that an extension has built. `deadline` is the client's.
+    pub async fn ask_gate(
+        self: &Arc<Self>,
+        deadline: Option<Duration>,
+        slot: &Arc<CallSlot>,
+        caller: Caller,
+        call: ParsedRequire,
+    ) -> Result<proto::RequireApprovalResponse, Error> {
+        call.check_operation(&caller)?;
+        self.answer_within_deadline(deadline, slot, caller, call).await
+    }
+
+    /// What the policy would require of such a call. It changes nothing.
+    pub async fn requirement(
+        &self,
+        caller: &Caller,
+        call: &ParsedRequire,
+    ) -> Result<Requirement, Error> {
+        call.check_operation(caller)?;
+        self.apply_policy(caller, call).await
+    }
+
     /// Answers a call to the gate within the client's deadline. If too many calls are waiting, it
     /// ignores the call's `wait`.
-    pub async fn answer_within_deadline(
+    async fn answer_within_deadline(
         self: &Arc<Self>,
         deadline: Option<Duration>,
         slot: &Arc<CallSlot>,
@@ -205,7 +233,7 @@ impl ApprovalService {
         caller: &Caller,
         parsed: &ParsedRequire,
     ) -> Option<Approval> {
-        parsed.check_requester(caller).ok()?;
+        parsed.check_operation(caller).ok()?;
         let call = parsed.call(caller, caller.policy().terms_of(&parsed.operation));
         let (inputs, _) = self.store.look_up(&[&call]).await.ok()?.pop()?;
         let is_own = |named: &Approval| named.request.operation.is_same_as(&parsed.operation);
@@ -344,12 +372,11 @@ impl ApprovalService {
     /// If the call names an approval, that approval answers it, even if the policy no longer
     /// requires one. Otherwise the approval would stay unused, and permit the same operation again
     /// later.
-    pub async fn apply_policy(
+    async fn apply_policy(
         &self,
         caller: &Caller,
         parsed: &ParsedRequire,
     ) -> Result<Requirement, Error> {
-        parsed.check_requester(caller)?;
         let ParsedRequire { namespace, operation, proxied, reason, consumes, .. } = parsed;
         let Operation { workspace_id, action, .. } = operation;
         let scope = caller.scope_for(Rpc::RequireApproval, namespace).ok_or(Error::RoleMissing)?;

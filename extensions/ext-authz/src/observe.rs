@@ -107,7 +107,7 @@ impl AuthorizationService {
 
     /// What the policy would require of the call.
     async fn foreseen_outcome(&self, caller: &Caller, call: &ParsedRequire) -> Counted {
-        let required = self.approvals.apply_policy(caller, call);
+        let required = self.approvals.requirement(caller, call);
         let required = tokio::time::timeout(TREE_TIMEOUT, required).await;
         match required.unwrap_or(Err(Error::StoreUnavailable)) {
             Ok(Requirement::Unlisted | Requirement::Exempt) => (TrafficOutcome::Exempt, None),

@@ -57,17 +57,14 @@ impl Waiting {
         let Self { wait, is_separate } = self;
         let wait = wait.within(deadline);
         if is_separate && matches!(call.consumes, Consumes::NotYet(_)) {
-            return approvals
-                .answer_within_deadline(None, slot, caller, ParsedRequire { wait, ..call })
-                .await;
+            return approvals.ask_gate(None, slot, caller, ParsedRequire { wait, ..call }).await;
         }
         // A caller that uses `consume` or `approval_id` does its own waiting.
         if is_separate || wait.is_zero() || call.consumes != Consumes::Any {
-            return approvals.answer_within_deadline(deadline, slot, caller, call).await;
+            return approvals.ask_gate(deadline, slot, caller, call).await;
         }
         let until = Instant::now() + wait;
-        let answer =
-            approvals.answer_within_deadline(deadline, slot, caller.clone(), call.clone()).await?;
+        let answer = approvals.ask_gate(deadline, slot, caller.clone(), call.clone()).await?;
         let wait = until.saturating_duration_since(Instant::now());
         let pending =
             answer.approval.as_ref().filter(|_| can_be_approved(&answer) && !wait.is_zero());
@@ -77,7 +74,7 @@ impl Waiting {
         // Without the id, the second of two identical waiters would ask the approvers again.
         let call = ParsedRequire { consumes: Consumes::Only(id), wait, ..call };
         // `wait` already ends before the deadline.
-        approvals.answer_within_deadline(None, slot, caller, call).await
+        approvals.ask_gate(None, slot, caller, call).await
     }
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use approval_api::{
+    digest::Context,
     names::{Namespace, Text},
     proto::ApprovalState,
 };
@@ -95,7 +96,7 @@ async fn role_to_request_lists_nothing() {
 }
 
 #[tokio::test]
-async fn only_a_requester_asks_the_gate_and_only_in_its_own_name() {
+async fn operation_must_match_its_hash_and_its_requester() {
     let database = Database::new().await;
     let (bare, sign_in) = bare_server(&database.url).await;
     let service = bare.approvals();
@@ -116,11 +117,14 @@ async fn only_a_requester_asks_the_gate_and_only_in_its_own_name() {
     let other = caller(&sign_in, "backend-2", Rpc::Check).await;
     let viewer = caller(&sign_in, "viewer", Rpc::ListApprovals).await;
 
-    // Every call to the gate begins with this step.
-    assert!(service.apply_policy(&backend, &call_by(&backend)).await.is_ok());
-    let in_other_name = service.apply_policy(&backend, &call_by(&other)).await;
+    assert!(service.requirement(&backend, &call_by(&backend)).await.is_ok());
+    let in_other_name = service.requirement(&backend, &call_by(&other)).await;
     assert!(matches!(in_other_name, Err(Error::Internal(_))), "{in_other_name:?}");
-    let by_viewer = service.apply_policy(&viewer, &call_by(&viewer)).await;
+    let mut disguised = call_by(&backend);
+    disguised.operation.context = Context::from_canonical(r#"{"dry_run":true}"#);
+    let disguised = service.requirement(&backend, &disguised).await;
+    assert!(matches!(disguised, Err(Error::Internal(_))), "{disguised:?}");
+    let by_viewer = service.requirement(&viewer, &call_by(&viewer)).await;
     assert_eq!(by_viewer.err(), Some(Error::RoleMissing));
 }
 
