@@ -3,8 +3,8 @@
 //!
 //! No extension depends on those two crates, which `scripts/check-architecture` checks. So an
 //! extension cannot create a store, an executor, unchecked commit permissions, or credentials of
-//! its own. It has only the handles that `server/src/wiring.rs` gives it, and no handle leads back
-//! to what it was made from.
+//! its own. It gets its handles from `server/src/wiring.rs`, and none of them exposes the store,
+//! the executor or the credentials.
 //!
 //! Before you add a name here, check what its constructors and methods allow.
 

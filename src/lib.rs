@@ -16,7 +16,7 @@
 //! | [`transport`] | authentication and limits. Knows nothing of approvals |
 //! | [`proto`] | the generated services, conversions and statuses |
 //! | [`urls`] | the inbox's address, and the checks of configured URLs |
-//! | [`extension`] | what extensions can name of the engine and the store |
+//! | [`extension`] | the types of the engine and the store that extensions can import |
 //!
 //! A module depends only on those below it in this table. `scripts/check-architecture` checks this.
 //!

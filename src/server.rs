@@ -63,7 +63,7 @@ const HEALTH_CALL_BYTES: usize = 16 * 1024;
 /// Memory of a call to reflection. It has two responses ready, each with the proto descriptors.
 const REFLECTION_CALL_BYTES: usize = 96 * 1024;
 
-/// What a server is made from.
+/// The server's database, credentials and limits.
 pub struct Settings {
     /// The database, after a check of its schema.
     pub store: Store,

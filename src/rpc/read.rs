@@ -72,8 +72,8 @@ impl ApprovalService {
         Ok(proto::GetApprovalResponse { approval: Some(reader.message(&approval, &notices)?) })
     }
 
-    /// Waits for the caller's turn to read a page with several statements. Otherwise each of their
-    /// calls would keep a page in memory while it queues for the next connection.
+    /// Waits for the caller's turn to read a page with several statements: see
+    /// [`Store::page_turn`].
     pub async fn page_turn(&self, caller: &Caller) -> Result<OwnedSemaphorePermit, Error> {
         Ok(self.store.page_turn(caller.principal()).await?)
     }

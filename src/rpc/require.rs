@@ -188,7 +188,7 @@ impl ApprovalService {
         self.answer_within_deadline(deadline, slot, caller, call).await
     }
 
-    /// What the policy would require of such a call. It changes nothing.
+    /// Applies the policy to an extension's call, without asking the gate.
     pub async fn requirement(
         &self,
         caller: &Caller,

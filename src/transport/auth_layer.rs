@@ -39,8 +39,8 @@ use super::{
 };
 use crate::{proto::grpc_status::to_status, transport::bodies};
 
-/// The policy and credentials, and the limits. It believes what a request says about its
-/// connection, so it must stay private to this crate.
+/// The policy and credentials, and the limits. It trusts the client certificate in a
+/// request's extensions, so it must stay private to this crate.
 #[derive(Clone, Debug)]
 pub(crate) struct AuthLayer {
     /// Reread for each call.

@@ -14,7 +14,7 @@
 //! | module | content |
 //! |---|---|
 //! | [`backend`] | the systems behind proxies, each with its [`Routes`] |
-//! | [`decision`] | what a backend does with a request, and what observe mode waives |
+//! | [`decision`] | a backend's decision about a request, in enforce and observe mode |
 //! | [`decode`] | decoders for gRPC and GraphQL |
 //! | [`words`] | guesses what an operation does from its wording |
 //!

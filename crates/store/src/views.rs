@@ -44,7 +44,7 @@ use crate::{
     log::{Log, Position, changed::ChangedLogs, events::LoggedEvent, tails::TailPage},
 };
 
-/// What the notifier needs: its endpoints' rows, and read access to the events of all namespaces.
+/// The notifier's view: its endpoints' rows, and read access to the events of all namespaces.
 /// Cheap to clone. Its methods fail as those of the [`Store`] do.
 #[derive(Clone)]
 pub struct Deliveries {

@@ -60,7 +60,7 @@ impl ApprovalService {
         mut after: Option<Position>,
         count: usize,
     ) -> Result<Vec<(Position, proto::Stop)>, Error> {
-        let _turn = self.store.page_turn(caller.principal()).await?;
+        let _turn = self.page_turn(caller).await?;
         let store = self.store.for_reader(caller.principal());
         let mut visible = Vec::new();
         loop {

@@ -8,7 +8,7 @@ use uuid::Uuid;
 
 use crate::proto::fields::FieldParser;
 
-/// What a caller wants to stop. The API and the page both get one from [`Self::parse`].
+/// The target of a new stop. The API and the page both get one from [`Self::parse`].
 pub struct NewStop {
     namespace: Namespace,
     workspace_id: WorkspaceId,

@@ -1,5 +1,5 @@
-//! What the service guarantees however an extension uses it. The doctests show what an extension
-//! cannot even compile.
+//! The service's checks at run time, with the tests acting as an extension. The doctests cover the
+//! compiler's checks.
 
 use std::time::Duration;
 

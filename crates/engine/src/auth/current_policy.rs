@@ -1,4 +1,4 @@
-//! The policy across reloads, for code that must not see the credentials.
+//! The current policy, for code that must not see the credentials.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The power to name a caller who presents no credential.
+//! Creates callers from sessions, which have no credential of the API.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What a backend does with a request, and what observe mode waives.
+//! A backend's decision about a request, in enforce mode and in observe mode.
 //!
 //! An observed backend makes the same decision as any other. [`Backend::decide`] also says whether
 //! that decision takes effect, and under which [`Group`] it is counted.

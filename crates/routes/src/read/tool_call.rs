@@ -58,7 +58,7 @@ pub(crate) struct ToolCall<'a> {
     pub(crate) unnamed: Vec<String>,
 }
 
-/// What a body says to an MCP server.
+/// A parsed message to an MCP server.
 #[derive(Debug)]
 pub(crate) enum McpMessage<'a> {
     ToolCall(ToolCall<'a>),

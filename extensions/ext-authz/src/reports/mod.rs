@@ -1,4 +1,4 @@
-//! The gRPC `ReportService`: what the proxies have asked about, with advice for the policy. The
+//! The gRPC `ReportService`: reports on the proxies' requests, with advice for the policy. The
 //! approval service answers `GetStats`.
 
 use std::sync::Arc;
