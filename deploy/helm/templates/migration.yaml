@@ -1,3 +1,4 @@
+{{- $needsCheckpoints := and .Values.evidence.secret .Values.newHistory }}
 # Upgrades the schema before the servers of a new version start. It alone has the owner's password.
 apiVersion: batch/v1
 kind: Job
@@ -40,6 +41,11 @@ spec:
             - name: APPROVAL_AUTHORITY_EVIDENCE__KEY_FILE
               value: /nowhere
             {{- end }}
+            {{- if $needsCheckpoints }}
+            # It names the namespaces that are newer than the backup. Servers refuse to start without their logs.
+            - name: APPROVAL_AUTHORITY_EVIDENCE__CHECKPOINT_FILE
+              value: /run/checkpoints/evidence.checkpoints
+            {{- end }}
           resources:
             requests: {cpu: 100m, memory: 64Mi}
             limits: {memory: 256Mi}
@@ -51,7 +57,17 @@ spec:
             - name: policy
               mountPath: /run/policy
               readOnly: true
+            {{- if $needsCheckpoints }}
+            - name: checkpoints
+              mountPath: /run/checkpoints
+              readOnly: true
+            {{- end }}
       volumes:
+        {{- if $needsCheckpoints }}
+        - name: checkpoints
+          persistentVolumeClaim:
+            claimName: {{ required "set evidence.claim" .Values.evidence.claim }}
+        {{- end }}
         - name: policy
           configMap:
             name: {{ .Release.Name }}-migrate

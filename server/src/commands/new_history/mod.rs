@@ -58,7 +58,8 @@ pub(super) async fn begin_histories(
     // active.
     owner_stops::stop_after_restore(&begun.store, to_stop).await?;
     let backup_time = backup_time.or(store.last_restored_event_time().await?);
-    let warnings = repeat_removals(config, &begun.store, &removals, backup_time).await?;
+    let mut warnings = repeat_removals(config, &begun.store, &removals, backup_time).await?;
+    warnings.extend(missing_checkpoint_file(config));
     begun.store.end_restored_logins().await?;
     begun.end().await?;
 
@@ -163,6 +164,19 @@ fn signed_namespaces(config: &Config) -> Result<BTreeSet<Namespace>> {
     let Some(evidence) = &config.evidence else { return Ok(BTreeSet::new()) };
     let file = evidence.checkpoint_file();
     checkpoint_file::namespaces_in(&file).map_err(|why| anyhow!("{} {why}", file.display()))
+}
+
+/// The warning for a command that cannot know which namespaces the servers have signed.
+fn missing_checkpoint_file(config: &Config) -> Option<String> {
+    let file = config.evidence.as_ref()?.checkpoint_file();
+    if file.exists() {
+        return None;
+    }
+    Some(format!(
+        "{} is missing, so servers may refuse to start if a namespace is newer than the backup; \
+         set evidence.checkpoint_file to the servers' file, and run `migrate --new-history`",
+        file.display()
+    ))
 }
 
 /// The namespaces in the database, those that the policy names, and the default one. The database

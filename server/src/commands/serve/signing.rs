@@ -21,9 +21,11 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
             Ok(_) => break,
             // The file may belong to another database, so this refuses only this server's start.
             Err(SignerError::Diverged(namespace)) => bail!(
-                "the log {namespace} does not extend its last checkpoint: the database was \
-                 restored; stop all servers and run `approval-authority migrate --new-history`; \
-                 until then, approvals from before the restore could be used twice"
+                "the log {namespace} does not extend its last checkpoint in {}: the database was \
+                 restored; stop all servers and run `approval-authority migrate --new-history` \
+                 with that file as evidence.checkpoint_file; until then, approvals from before \
+                 the restore could be used twice",
+                file.display()
             ),
             Err(SignerError::Store(failure)) => {
                 failure.log("waiting for the database");

@@ -282,10 +282,14 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
     let mut site = Site::new().await;
     let backup = site.database.copy().await;
     let server = site.server().await;
-    one_operation(&server, "w1").await;
+    let in_new_tenant = RequireApprovalRequest {
+        namespace: "newer".to_owned(),
+        ..request("w1", "delete_workspace")
+    };
+    server.caller("backend").await.ask(in_new_tenant).await.expect("held");
     while !std::fs::read_to_string(server.file("evidence.checkpoints"))
         .expect("text")
-        .contains(" 4 ")
+        .contains("newer ")
     {
         crate::poll::pause().await;
     }
@@ -294,7 +298,17 @@ async fn server_starts_after_restoring_a_backup_that_is_older_than_a_namespace()
 
     site.database = backup;
     write_deployment(site.dir.path(), &site.database.url, CONFIG);
-    assert!(refuses(site.dir.path()).await.contains("the database was restored"));
+    let elsewhere = tempfile::tempdir().expect("a directory");
+    let config = write_deployment(elsewhere.path(), &site.database.owner_url, CONFIG);
+    let mut without_file = program();
+    without_file.args(["migrate", "--new-history", "--config"]).arg(config);
+    let output = without_file.output().await.unwrap();
+    let warning = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{output:?}");
+    assert!(warning.contains("evidence.checkpoints is missing"), "{warning}");
+
+    let why = refuses(site.dir.path()).await;
+    assert!(why.contains("evidence.checkpoints: the database was restored"), "{why}");
     new_history(&site, &site.database).await;
     one_operation(&site.server().await, "w2").await;
 }

@@ -11,7 +11,8 @@ use crate::{
 };
 
 /// The runbook's backup and restore, after the commands of the guide. An approval is consumed
-/// between the two.
+/// between the two, and a new tenant makes its first request. The checkpoint file is configured as
+/// for systemd.
 fn restore(guide: &str) -> String {
     let backup = section("Backup");
     let steps = section("Restore");
@@ -26,18 +27,28 @@ fn restore(guide: &str) -> String {
     let start = guide.lines().filter(|line| line.ends_with(" &") || line.starts_with("until "));
     let start = start.collect::<Vec<&str>>().join("\n");
     let ask = "approvalctl require --server $first --token-file backend.token w2 delete_workspace";
+    let deploy = section("Deploy");
+    let set_file = deploy.lines().find(|line| line.contains("checkpoint_file =")).expect("a line");
+    let set_file = set_file.replace("/var/lib/approval-authority", "state");
     format!(
-        "{ask}
+        "kill %1 %2; wait
+        mkdir state; {set_file}
+        sed -i '/^role = .requester/a namespaces = [\"*\"]' policy.toml
+        {start}
+        {ask}
         alice=\"--server $first --token-file alice.token w2\"
         hash=$(approvalctl show $alice --output json | grep requestHash | cut -d '\"' -f 4)
         approvalctl approve $alice --request-hash $hash
         {dump}
         {ask}; echo before the restore: $?
-        kill %1 %2; wait
+        {ask} --namespace newer
+        until grep -q ^newer state/evidence.checkpoints; do sleep 0.1; done
+        kill $(jobs -p); wait
         {restore}
         {migrate}
         {start}
         {ask}; echo before the resume: $?
+        {ask} --namespace newer; echo the newer tenant: $?
         {resume}
         {ask}; echo after the restore: $?"
     )
@@ -88,6 +99,7 @@ async fn two_server_deployment_guide_works() {
         "open approvals cancelled: 1",
         "before the restore: 0",
         "before the resume: 5",
+        "the newer tenant: 5",
         "after the restore: 3",
         "the end",
     ] {

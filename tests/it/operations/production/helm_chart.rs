@@ -196,3 +196,30 @@ async fn the_chart_migrates_as_the_owner() {
     let why = String::from_utf8(refused.stderr).expect("text");
     assert!(why.contains("stop the servers first"), "{why}");
 }
+
+#[tokio::test]
+#[ignore = "needs Helm"]
+async fn new_history_of_the_chart_knows_the_namespaces_that_servers_have_signed() {
+    let database = Database::new().await;
+    let values = json!({
+        "image": {"repository": "registry.test/a"},
+        "policy": "unused",
+        "evidence": {"secret": "signing", "claim": "heads"},
+        "newHistory": true,
+    });
+    let objects = rendered(&tool("helm"), &values).await;
+    let [of_servers, of_job] = ["Deployment", "Job"].map(|kind| {
+        let volumes = list(&find(&objects, kind)["spec"]["template"]["spec"]["volumes"]);
+        volumes.iter().find(|volume| volume["name"] == "checkpoints").expect(kind)
+    });
+    assert_eq!(of_servers, of_job);
+
+    let secrets = [("approval-authority-owner", "url", database.owner_url.as_str())];
+    let job = Pod::of(&objects, "Job", &secrets);
+    let checkpoint = format!("acme {} 1 {}\n", uuid::Uuid::new_v4(), "00".repeat(32));
+    std::fs::write(job.moved("/run/checkpoints/evidence.checkpoints"), checkpoint).unwrap();
+    let output = job.command().output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let stops = database.store().active_stops().await.unwrap();
+    assert!(stops.iter().any(|stop| stop.namespace.as_str() == "acme"), "{stops:?}");
+}
