@@ -21,8 +21,8 @@ mod support;
 use guarantees::nothing_is_lost::watch;
 use operations::production::processes;
 use support::{
-    certificates, database, gitea, issuer, poll, port, program, relay, rng, server, service,
-    snapshot, tool,
+    certificates, database, gitea, issuer, poll, pooler, port, program, relay, rng, server,
+    service, snapshot, tool,
 };
 
 #[allow(dead_code)] // its main()

@@ -235,12 +235,10 @@ impl Store {
     }
 
     /// A handle with a single new connection, which reaches the primary that the URL names now.
-    /// Like the listener, it bypasses a pooler, which could still use sessions on a former primary.
     pub fn on_new_connection(&self) -> Result<Self, StoreError> {
-        let mut connector = self.listener.clone();
+        let mut connector = self.connector.clone();
         // Otherwise a failure of another session could move this one to another host.
         connector.generations = Default::default();
-        connector.closed_sessions = self.connector.closed_sessions.clone();
         let pool = new_pool(&connector, 1).map_err(|why| StoreError::Internal(why.to_string()))?;
         Ok(Self { pool, ..self.clone() })
     }

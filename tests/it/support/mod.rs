@@ -5,6 +5,7 @@ pub mod database;
 pub mod gitea;
 pub mod issuer;
 pub mod poll;
+pub mod pooler;
 pub mod port;
 pub mod program;
 pub mod relay;

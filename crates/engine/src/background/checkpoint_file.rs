@@ -19,7 +19,7 @@ use approval_api::names::Namespace;
 use approval_evidence::{checkpoint::Checkpoint, note::PublicKey, origin, tree::Hash};
 use approval_store::{
     Store, StoreError,
-    evidence::trees::{Tree, TreeRoot},
+    evidence::trees::{Consistency, Tree, TreeRoot},
 };
 use uuid::Uuid;
 
@@ -140,30 +140,40 @@ impl CheckpointFile {
     ) -> Result<Option<&'a Tree>, StoreError> {
         let mut to_compare = Vec::new();
         for tree in trees {
-            let Some(seen) = self.checkpoints.get(&tree.namespace) else { continue };
-            // The epoch is unknown after `migrate --new-history`.
-            let Some(index) = seen.iter().rposition(|seen| seen.epoch == tree.epoch) else {
-                continue;
-            };
-            let SavedCheckpoint { size, root, .. } = seen[index];
-            if index + 1 < seen.len() || tree.size.min(tree.newest) < size {
-                return Ok(Some(tree));
-            }
-            // Usually they are equal, which needs no read.
-            if signed(tree) != Some(seen[index]) {
-                to_compare.push((tree, TreeRoot { size, root }));
+            match self.compare(tree) {
+                Consistency::Extends => {}
+                Consistency::Diverged => return Ok(Some(tree)),
+                Consistency::ExtendsIf(earlier) => to_compare.push((tree, earlier)),
             }
         }
         store.first_diverged_tree(&to_compare).await
+    }
+
+    /// Compares a tree with the saved checkpoint of its log.
+    pub(super) fn compare(&self, tree: &Tree) -> Consistency {
+        let seen = self.checkpoints.get(&tree.namespace).map_or(&[][..], Vec::as_slice);
+        // The epoch is unknown after `migrate --new-history`.
+        let Some(index) = seen.iter().rposition(|seen| seen.epoch == tree.epoch) else {
+            return Consistency::Extends;
+        };
+        let SavedCheckpoint { size, root, .. } = seen[index];
+        if index + 1 < seen.len() || tree.size.min(tree.newest) < size {
+            Consistency::Diverged
+        } else if signed(tree) == Some(seen[index]) {
+            Consistency::Extends
+        } else {
+            Consistency::ExtendsIf(TreeRoot { size, root })
+        }
     }
 
     pub(super) fn has(&self, namespace: &Namespace) -> bool {
         self.checkpoints.contains_key(namespace)
     }
 
-    /// The newest known history of a log.
-    pub(super) fn epoch(&self, namespace: &Namespace) -> Option<Uuid> {
-        Some(self.checkpoints.get(namespace)?.last()?.epoch)
+    /// The newest known history of a log, and the size of its last checkpoint.
+    pub(super) fn newest(&self, namespace: &Namespace) -> Option<(Uuid, i64)> {
+        let checkpoint = self.checkpoints.get(namespace)?.last()?;
+        Some((checkpoint.epoch, checkpoint.size))
     }
 
     /// The namespaces with a checkpoint.

@@ -75,12 +75,8 @@ impl Signer {
     /// # Errors
     ///
     /// If one does not extend the last checkpoint that this server has seen, or the database fails.
-    pub async fn check(
-        &self,
-        store: &Store,
-        logs: &Selector<Namespace>,
-    ) -> Result<Vec<Tree>, SignerError> {
-        let trees = store.trees_of(logs).await?;
+    pub async fn check(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, SignerError> {
+        let trees = self.store.trees_of(logs).await?;
         let found: HashSet<&Namespace> = trees.iter().map(|tree| &tree.namespace).collect();
         let is_lost = |log: &&Namespace| !found.contains(log) && self.seen.has(log);
         let mut restored = match logs {
@@ -88,7 +84,7 @@ impl Signer {
             Selector::Some(logs) => logs.iter().find(is_lost),
         };
         if restored.is_none() {
-            let diverged = self.seen.first_diverged(store, &trees).await?;
+            let diverged = self.seen.first_diverged(&self.store, &trees).await?;
             restored = diverged.map(|tree| &tree.namespace);
         }
         let Some(namespace) = restored else { return Ok(trees) };
@@ -97,18 +93,8 @@ impl Signer {
 
     /// Reports a loss if a log has also diverged on the current primary.
     async fn verify_loss(&self, namespace: Namespace) -> Result<(), StoreError> {
-        let primary = self.store.on_new_connection()?;
-        let epoch = self.seen.epoch(&namespace).unwrap_or_default();
-        match self.check(&primary, &Selector::Some(vec![namespace])).await {
-            Ok(_) => {
-                self.store.retire_sessions();
-                Ok(())
-            }
-            Err(SignerError::Diverged(namespace)) => {
-                primary.report_loss(&namespace, epoch, None).await
-            }
-            Err(SignerError::Store(failure)) => Err(failure),
-        }
+        let checkpoint = self.seen.newest(&namespace).unwrap_or_default();
+        self.store.verify_checkpoint(&namespace, checkpoint, |tree| self.seen.compare(tree)).await
     }
 
     /// Signs until it is dropped.
@@ -156,7 +142,7 @@ impl Signer {
         if logs == Selector::Some(Vec::new()) {
             return Ok(true);
         }
-        let mut trees = self.check(&self.store, &logs).await?;
+        let mut trees = self.check(&logs).await?;
         for tree in &mut trees {
             // Another server may have signed it.
             self.seen.remember_published(tree, self.key.public());

@@ -9,7 +9,10 @@ use std::{
 use approval_core::error::Error;
 use approval_store::{
     Store,
-    log::{confirmed::ConfirmedEvent, events::LoggedEvent, loss::EventPresence, tails::TailPage},
+    log::{
+        confirmed::ConfirmedEvent, events::LoggedEvent, tails::TailPage,
+        verification::EventPresence,
+    },
 };
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -114,7 +114,7 @@ impl Lease {
     /// standby confirms a COMMIT only together with all that was committed before.
     pub(crate) async fn confirm(self) -> Result<(), StoreError> {
         self.check_standby().await?;
-        self.send_confirmation().await
+        self.send_confirmation(BEGIN).await
     }
 
     /// Runs a last read and [confirms](Self::confirm) it, in one round trip.
@@ -127,14 +127,15 @@ impl Lease {
         // Prepared first, or the confirmation would overtake the read.
         let statement = self.with_timeout(self.prepare_cached(statement)).await?;
         let read = self.with_timeout(self.query(&statement, parameters));
-        let (rows, ()) = tokio::try_join!(biased; read, self.send_confirmation())?;
+        let (rows, ()) = tokio::try_join!(biased; read, self.send_confirmation(BEGIN))?;
         Ok(rows)
     }
 
-    async fn send_confirmation(&self) -> Result<(), StoreError> {
+    /// `begin` is empty if a transaction is open.
+    async fn send_confirmation(&self, begin: &str) -> Result<(), StoreError> {
         self.mark_broken();
         // One message, and so one round trip.
-        let statements = format!("{BEGIN}; {CONFIRM}; COMMIT");
+        let statements = format!("{begin}; {CONFIRM}; COMMIT");
         let warnings = self.warnings();
         let answer = tokio::time::timeout(COMMIT_TIMEOUT, self.simple_query(&statements)).await;
         let messages = answer.map_err(|_| self.mark_timed_out())??;
@@ -222,6 +223,12 @@ impl Transaction {
                 Err(StoreError::Unknown)
             }
         }
+    }
+
+    /// Ends a transaction that has only read, and [confirms](Lease::confirm) its reads. Behind a
+    /// pooler, a separate confirmation could come from another database.
+    pub(crate) async fn confirm(self) -> Result<(), StoreError> {
+        self.lease.send_confirmation("").await
     }
 
     pub(crate) async fn rollback(self) -> Result<(), StoreError> {

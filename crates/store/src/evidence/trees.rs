@@ -47,6 +47,15 @@ pub struct TreeRoot {
     pub root: Hash,
 }
 
+/// Whether a tree extends a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Consistency {
+    Extends,
+    Diverged,
+    /// It does if it had this root at that size. Only its tiles can tell.
+    ExtendsIf(TreeRoot),
+}
+
 /// The head of each log, and its tree.
 const TREES: &str = "\
 SELECT /* trees_of() */ l.namespace, l.epoch, coalesce(t.size, 0) AS size, t.checkpoint,
@@ -81,8 +90,7 @@ impl Store {
 
     /// The trees of some logs, sorted by namespace.
     pub async fn trees_of(&self, logs: &Selector<Namespace>) -> Result<Vec<Tree>, StoreError> {
-        let rows = self.reading_connection().await?.rows(TREES, &[&names_or_null(logs)]).await?;
-        rows.iter().map(tree).collect()
+        read(&self.reading_connection().await?, logs).await
     }
 
     /// Some tiles of a tree. Those that do not exist are omitted.
@@ -97,19 +105,34 @@ impl Store {
         trees: &[(&'a Tree, TreeRoot)],
     ) -> Result<Option<&'a Tree>, StoreError> {
         for chunk in trees.chunks(MAX_TREES_PER_READ) {
-            let wanted = column(chunk, |(tree, earlier)| {
-                (*tree, Vec::from_iter(Tiles::for_root(earlier.size.cast_unsigned())))
-            });
-            let tiles = read_tiles(&self.reading_connection().await?, &wanted).await?;
-            for (&(tree, earlier), tiles) in chunk.iter().zip(tiles) {
-                let root = tiles.root(0..earlier.size.cast_unsigned());
-                if root.ok_or_else(|| missing_tiles(tree))? != earlier.root {
-                    return Ok(Some(tree));
-                }
+            let diverged = first_diverged(&self.reading_connection().await?, chunk).await?;
+            if diverged.is_some() {
+                return Ok(diverged);
             }
         }
         Ok(None)
     }
+}
+
+pub(crate) async fn read(on: &Lease, logs: &Selector<Namespace>) -> Result<Vec<Tree>, StoreError> {
+    on.rows(TREES, &[&names_or_null(logs)]).await?.iter().map(tree).collect()
+}
+
+/// Like [`Store::first_diverged_tree`], with one statement.
+pub(crate) async fn first_diverged<'a>(
+    on: &Lease,
+    trees: &[(&'a Tree, TreeRoot)],
+) -> Result<Option<&'a Tree>, StoreError> {
+    let wanted = column(trees, |(tree, earlier)| {
+        (*tree, Vec::from_iter(Tiles::for_root(earlier.size.cast_unsigned())))
+    });
+    for (&(tree, earlier), tiles) in trees.iter().zip(read_tiles(on, &wanted).await?) {
+        let root = tiles.root(0..earlier.size.cast_unsigned());
+        if root.ok_or_else(|| missing_tiles(tree))? != earlier.root {
+            return Ok(Some(tree));
+        }
+    }
+    Ok(None)
 }
 
 pub(super) fn missing_tiles(tree: &Tree) -> StoreError {

@@ -2,19 +2,16 @@
 //! asynchronous standby. A used approval may be open again, so it refuses all operations, raises
 //! the alert, and sets the [marker](crate::schema::new_history) that makes the others refuse too.
 //!
-//! That is an outage, so a missing event alone is not enough: an old session may sit on a deposed
-//! primary, and a restore loses events on purpose.
+//! That is an outage, so a missing event is [verified](super::verification) first.
 
-use std::mem;
+use std::collections::HashSet;
 
 use approval_api::names::Namespace;
-use approval_core::error::Error;
-use approval_runtime::telemetry::metrics::METRICS;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::confirmed::{ConfirmedEvent, ConfirmedEvents, ExpectedEvents, missing_event};
+use super::confirmed::{ConfirmedEvent, ConfirmedEvents};
 use crate::{Store, StoreError, client::rows::Columns};
 
 /// The columns of [`HistoryStatus`].
@@ -26,29 +23,13 @@ macro_rules! history_status {
 }
 pub(crate) use history_status;
 
-const VERIFY: &str = concat!("SELECT /* verify_event() */ ", missing_event!());
-
-/// Whether a restore explains the loss.
-const STATUS: &str = concat!(
-    "\
-SELECT /* report_loss() */
-    (SELECT l.epoch FROM approval_authority.logs AS l WHERE l.namespace = $1) AS epoch, ",
-    history_status!()
-);
-
-/// Changes nothing if the operator has restored meanwhile.
-const MARK: &str = "\
-INSERT /* mark_loss() */ INTO approval_authority.new_history (id) SELECT true
-WHERE (SELECT max(r.restore_time) FROM approval_authority.restores AS r) IS NOT DISTINCT FROM $1
-ON CONFLICT DO NOTHING";
-
 /// A server's knowledge of its database's history.
 #[derive(Default)]
 pub(crate) struct LossDetector {
     pub(crate) confirmed: Mutex<ConfirmedEvents>,
-    state: Mutex<HistoryState>,
+    pub(super) state: Mutex<HistoryState>,
     /// Each verification opens a connection, so they take turns.
-    verifying: tokio::sync::Mutex<()>,
+    pub(super) verifying: tokio::sync::Mutex<()>,
 }
 
 impl LossDetector {
@@ -56,39 +37,47 @@ impl LossDetector {
     pub(super) fn last_restore(&self) -> Option<Timestamp> {
         self.state.lock().last_restore
     }
+
+    /// Makes every batch and poll look for an event that a session lacks.
+    pub(super) fn record_missing(&self, event: &ConfirmedEvent) {
+        self.log_missing(&event.namespace, event.epoch, event.position.revision);
+        self.confirmed.lock().expect_everywhere(event);
+    }
+
+    /// A verification is repeated until it has a result, but each event is logged only once.
+    pub(super) fn log_missing(&self, namespace: &Namespace, epoch: Uuid, revision: i64) {
+        if self.state.lock().logged_events.insert((epoch, revision)) {
+            tracing::warn!(%namespace, revision, "a session lacks an event; checking whether it is lost");
+        }
+    }
 }
 
 #[derive(Default)]
-struct HistoryState {
+pub(super) struct HistoryState {
     /// The result of the first poll. Operators' commands don't poll, and report no loss.
-    at_start: Option<HistoryStatus>,
+    pub(super) at_start: Option<HistoryStatus>,
     /// The latest restore at the last poll.
     last_restore: Option<Timestamp>,
     /// Whether the last poll found the marker.
-    has_marker: bool,
+    pub(super) has_marker: bool,
     /// Stays set until the server restarts, even if the marker cannot be written.
-    has_found_loss: bool,
+    pub(super) has_found_loss: bool,
+    /// The epoch and revision of each event that was logged as missing.
+    logged_events: HashSet<(Uuid, i64)>,
 }
 
 impl HistoryState {
-    fn record_poll(&mut self, status: HistoryStatus) {
+    pub(super) fn record_poll(&mut self, status: HistoryStatus) {
         self.at_start.get_or_insert(status);
         self.last_restore = status.last_restore;
         self.has_marker = status.has_marker;
     }
 }
 
-/// Whether the current primary has an event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventPresence {
-    Present,
-    Missing,
-}
-
 #[derive(Clone, Copy)]
 pub(crate) struct HistoryStatus {
-    has_marker: bool,
-    last_restore: Option<Timestamp>,
+    pub(super) has_marker: bool,
+    pub(super) last_restore: Option<Timestamp>,
 }
 
 impl HistoryStatus {
@@ -115,81 +104,5 @@ impl Store {
     /// Whether the last poll found the marker, so that a loss needs no further report.
     pub fn has_marker(&self) -> bool {
         self.losses.state.lock().has_marker
-    }
-
-    /// Acts on a poll. If this fails, nothing else that the poll has read may be used.
-    pub(crate) async fn check_history(
-        &self,
-        status: HistoryStatus,
-        missing: Option<&ConfirmedEvent>,
-    ) -> Result<(), StoreError> {
-        self.losses.state.lock().record_poll(status);
-        if let Some(event) = missing {
-            self.verify_event(event).await?;
-        }
-        if self.needs_new_history() {
-            return Err(StoreError::NeedsNewHistory);
-        }
-        if missing.is_some() { Err(missing_event_error()) } else { Ok(()) }
-    }
-
-    /// Asks the current primary for an event that a session lacks. If it is present, the old
-    /// sessions are retired. Otherwise this [reports the loss](Self::report_loss). Once the marker
-    /// is set, every event counts as missing.
-    ///
-    /// After an error, the next poll asks again, and no batch commits without the event.
-    pub async fn verify_event(&self, event: &ConfirmedEvent) -> Result<EventPresence, StoreError> {
-        if self.has_marker() {
-            return Ok(EventPresence::Missing);
-        }
-        self.losses.confirmed.lock().expect_everywhere(event);
-        let _turn = self.losses.verifying.lock().await;
-        let primary = self.on_new_connection()?;
-        let expected = ExpectedEvents(vec![event.clone()]);
-        let (logs, revisions, tags) = expected.parameters();
-        let rows = primary.connection().await?.rows(VERIFY, &[&logs, &revisions, &tags]).await?;
-        let row = rows.first().ok_or_else(|| StoreError::corrupt("no row"))?;
-        if expected.missing(&Columns::of(row))?.is_none() {
-            self.retire_sessions();
-            return Ok(EventPresence::Present);
-        }
-        primary.report_loss(&event.namespace, event.epoch, event.after_restore).await?;
-        Ok(EventPresence::Missing)
-    }
-
-    /// Refuses all further operations, raises the alert and sets the marker, unless a restore has
-    /// replaced the history `epoch` since this server started, and since `after_restore`. Call it
-    /// on the handle from [`on_new_connection`](Self::on_new_connection) that has found the loss.
-    pub async fn report_loss(
-        &self,
-        namespace: &Namespace,
-        epoch: Uuid,
-        after_restore: Option<Timestamp>,
-    ) -> Result<(), StoreError> {
-        let at_start = self.losses.state.lock().at_start.ok_or_else(missing_event_error)?;
-        let lease = self.connection().await?;
-        let rows = lease.rows(STATUS, &[&namespace.as_str()]).await?;
-        let columns = Columns::of(rows.first().ok_or_else(|| StoreError::corrupt("no row"))?);
-        let HistoryStatus { has_marker, last_restore } = HistoryStatus::from_columns(&columns)?;
-        // A deposed primary can look writable, but its synchronous standby no longer answers.
-        lease.confirm().await?;
-        if has_marker {
-            self.losses.state.lock().has_marker = true;
-            return Ok(());
-        }
-        // Another epoch alone proves nothing, because a lost log may have been created again.
-        if last_restore > after_restore.max(at_start.last_restore)
-            && columns.get::<Option<Uuid>>("epoch")? != Some(epoch)
-        {
-            self.losses.confirmed.lock().forget(epoch);
-            return Ok(());
-        }
-        let was_known = mem::replace(&mut self.losses.state.lock().has_found_loss, true);
-        if !was_known {
-            METRICS.lost_histories.inc();
-            tracing::error!(%namespace, "events that this server has seen are missing: {}", Error::NeedsNewHistory);
-        }
-        let writer = Self { writes_new_history: true, ..self.clone() };
-        writer.write(MARK, &[&last_restore]).await.map(drop)
     }
 }

@@ -26,6 +26,7 @@ pub mod events;
 pub mod loss;
 pub mod retention;
 pub mod tails;
+pub mod verification;
 pub mod wakeup;
 
 /// How many logs a restore changes in one transaction.
@@ -238,7 +239,7 @@ pub(super) async fn heads_and_time(
         let columns = Columns::of(row);
         if let Some(event) = expected.missing(&columns)? {
             // The next poll verifies the loss, because this transaction holds locks.
-            tx.losses.confirmed.lock().expect_everywhere(event);
+            tx.losses.record_missing(event);
             tx.generation.retire();
             return Err(loss::missing_event_error());
         }

@@ -17,7 +17,7 @@ pub(super) async fn start(config: &EvidenceConfig, store: &Store) -> Result<Abor
     let signer = Signer::new(store, key, &file).map_err(|why| anyhow!("{} {why}", file.display()));
     let signer = signer.context("evidence.checkpoint_file")?;
     loop {
-        match signer.check(store, &Selector::All).await {
+        match signer.check(&Selector::All).await {
             Ok(_) => break,
             // The file may belong to another database, so this refuses only this server's start.
             Err(SignerError::Diverged(namespace)) => bail!(

@@ -24,7 +24,7 @@ async fn assert_no_alarm(store: &Store, database: &Database) {
 }
 
 /// Commits a request, and returns its event.
-async fn commit(store: &Store) -> ConfirmedEvent {
+pub(super) async fn commit(store: &Store) -> ConfirmedEvent {
     let executor = Executor::new(store.clone());
     let held =
         executor.submit_call(call(), CommitPermissions::unchecked(), &Default::default()).await;

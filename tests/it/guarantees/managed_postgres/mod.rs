@@ -14,6 +14,7 @@ use crate::{
 
 mod false_alarms;
 mod lost_commits;
+mod poolers;
 mod standby_outage;
 mod switchover;
 

@@ -1,59 +1,16 @@
 //! PgBouncer between the servers and their database.
 
-use std::{net::SocketAddr, os::unix::fs::PermissionsExt, process::Stdio};
-
 use futures_util::future::join_all;
-use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 use super::processes::refuses;
 use crate::{
     database::Database,
-    inbox::address,
     operations::{documents::section, telemetry::until_failing},
+    pooler::{Pooler, TRANSACTION_POOLING},
     server::{ServerBuilder, program, write_deployment},
-    tool::{listening, optional_tool, tool},
+    tool::{optional_tool, tool},
 };
-
-struct Pooler {
-    address: SocketAddr,
-    _dir: TempDir,
-    _child: Child,
-}
-
-impl Pooler {
-    async fn new(program: &str, database: &Database, settings: &str) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let address = address();
-        let socket = database.url.split('\'').nth(1).expect("a directory");
-        let users = dir.path().join("users");
-        let config = format!(
-            "[databases]\n* = host={socket}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\nunix_socket_dir =\n\
-             auth_type = trust\nauth_file = {}\n{settings}\n",
-            address.ip(),
-            address.port(),
-            users.display(),
-        );
-        std::fs::write(&users, "\"service\" \"\"\n\"authority\" \"\"\n").unwrap();
-        std::fs::write(dir.path().join("config"), config).unwrap();
-        // PgBouncer refuses to run as root, and PostgreSQL's socket is for its own user.
-        let readable = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(dir.path(), readable).expect("changed");
-        let mut command = Command::new(program);
-        command.arg(dir.path().join("config")).stderr(Stdio::null());
-        if nix::unistd::geteuid().is_root() {
-            command.args(["--user", "postgres"]);
-        }
-        let child = listening(&mut command, address).await;
-        Self { address, _dir: dir, _child: child }
-    }
-
-    fn url(&self, database: &Database) -> String {
-        let host = self.address.ip();
-        let port = self.address.port();
-        format!("host={host} port={port} user=service dbname={}", database.name)
-    }
-}
 
 /// Whether it can keep prepared statements, as versions from 1.21 on can.
 async fn keeps_statements() -> bool {
@@ -90,7 +47,6 @@ async fn server_refuses_a_pooler_that_loses_session_state() {
 #[tokio::test]
 #[ignore = "needs PgBouncer"]
 async fn a_new_pgbouncer_pools_transactions_with_the_settings_of_the_guide() {
-    const TRANSACTION_POOLING: &str = "pool_mode = transaction\nmax_prepared_statements = 100";
     const LOST_SETTINGS_MESSAGE: &str = "the pooler does not keep session settings";
     let Some(pgbouncer) = optional_tool("pgbouncer-new") else { return };
     let database = Database::new().await;
