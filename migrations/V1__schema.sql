@@ -448,6 +448,7 @@ CREATE TABLE approval_authority.events (
     tags         jsonb,
     stop_id      uuid,
     stop_aliases jsonb,
+    is_merged_stop boolean   NOT NULL DEFAULT false,
     requester    text,
     budget_use   jsonb,
     approval_id  uuid,
@@ -509,6 +510,8 @@ COMMENT ON COLUMN approval_authority.events.tags IS
     'The workspace''s own tags after a change of the tree; null: none';
 COMMENT ON COLUMN approval_authority.events.stop_aliases IS
     'For STOPPED: the stop''s aliases, so that an audit can check them; null: none';
+COMMENT ON COLUMN approval_authority.events.is_merged_stop IS
+    'For STOPPED: as stops.is_merged, so that an audit can check it';
 COMMENT ON COLUMN approval_authority.events.requester IS
     'As in stops; or the person for whom a budget was used';
 COMMENT ON COLUMN approval_authority.events.budget_use IS
@@ -538,7 +541,7 @@ COMMENT ON COLUMN approval_authority.events.batch_id IS
     'The transaction that wrote it. '
     'A server that lost the answer to COMMIT looks for it; cursors are checked by it';
 COMMENT ON COLUMN approval_authority.events.salt IS
-    'Random bytes in the private part of its leaf (crates/core/src/evidence/leaf.rs); '
+    'Random bytes in the private part of its leaf (crates/evidence/src/leaf.rs); '
     'null: written without [evidence], or erased';
 COMMENT ON COLUMN approval_authority.events.private_hash IS
     'Hash of the private part, once that was erased';
@@ -948,6 +951,7 @@ CREATE TABLE approval_authority.stops (
     stop_time    timestamptz NOT NULL,
     resume_time  timestamptz,
     is_swept     boolean     NOT NULL DEFAULT false,
+    is_merged    boolean     NOT NULL DEFAULT false,
     CONSTRAINT stops_pkey PRIMARY KEY (namespace, id),
     CONSTRAINT stops_permanent_check CHECK (
         id <> 'ffffffff-ffff-ffff-ffff-ffffffffffff'
@@ -972,6 +976,8 @@ COMMENT ON COLUMN approval_authority.stops.stop_time IS
 COMMENT ON COLUMN approval_authority.stops.resume_time IS 'When it was resumed; null: it is active';
 COMMENT ON COLUMN approval_authority.stops.is_swept IS
     'Whether all approvals that are older have ended. A stop that is resumed and swept is over';
+COMMENT ON COLUMN approval_authority.stops.is_merged IS
+    'Whether a move has created it for everybody, in place of stops of single requesters';
 CREATE INDEX stops_recent_idx ON approval_authority.stops (namespace, stop_time);
 COMMENT ON INDEX approval_authority.stops_recent_idx IS
     'Finds the stops that may have ended an idempotency key';

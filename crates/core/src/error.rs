@@ -161,6 +161,9 @@ errors! {
     /// The caller is itself the target of a stop.
     #[error("you cannot resume a stop that applies to you")]
     OwnStop => PermissionDenied, "OWN_STOP";
+    /// The stop was merged from others, and one of those may have been the caller's.
+    #[error("a move merged several stops into this one, so you cannot resume it while another stop applies to you")]
+    OwnMergedStop => PermissionDenied, "OWN_STOP";
     /// No such stop, or it is no longer active.
     #[error("no such stop is active")]
     StopNotFound => NotFound, "STOP_NOT_FOUND";

@@ -24,6 +24,8 @@ struct ChangeLeaf<'a> {
     tags: Option<&'a Tags>,
     #[serde(skip_serializing_if = "Option::is_none")]
     stop_id: Option<Uuid>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_merged_stop: bool,
     /// Microseconds since 1970.
     event_time: i64,
     batch_id: Uuid,
@@ -73,6 +75,7 @@ pub fn texts(
         requester,
         budget_use: None,
         stop_aliases,
+        is_merged_stop,
         note,
         passkeys,
         event_time,
@@ -106,6 +109,7 @@ pub fn texts(
         moved_from: *moved_from,
         tags: tags.as_ref(),
         stop_id: *stop_id,
+        is_merged_stop: *is_merged_stop,
         event_time: event_time.as_microsecond(),
         batch_id: *batch_id,
         private: Hex(private_hash),

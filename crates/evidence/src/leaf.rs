@@ -256,6 +256,7 @@ pub struct PlainLeaf<'a> {
     pub requester: Option<&'a str>,
     pub budget_use: Option<Box<Use>>,
     pub stop_aliases: Option<Vec<String>>,
+    pub is_merged_stop: bool,
     pub note: Option<&'a str>,
     pub passkeys: Option<Vec<Uuid>>,
     pub event_time: Timestamp,
@@ -295,6 +296,7 @@ impl<'a> PlainLeaf<'a> {
             },
             Entry::Stop(event) => Self {
                 stop_id: Some(event.stop_id),
+                is_merged_stop: event.is_merged,
                 stop_aliases: Some(event.aliases.clone()).filter(|aliases| !aliases.is_empty()),
                 requester: event.requester.as_ref().map(OnBehalfOf::as_str),
                 note: Some(event.reason.as_str()),

@@ -51,6 +51,7 @@ pub struct StopRow {
     pub stop_time: Timestamp,
     pub resume_time: Option<Timestamp>,
     pub is_swept: bool,
+    pub is_merged: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -201,6 +202,7 @@ impl ReplayedTables {
                 stop_time: event.event_time,
                 resume_time: resumes.then_some(event.event_time),
                 is_swept: false,
+                is_merged: event.is_merged_stop,
             };
             if resumes {
                 self.resumed.insert(id, row);

@@ -88,6 +88,7 @@ pub fn texts(
         tags: None,
         stop_id: None,
         stop_aliases: None,
+        is_merged_stop: false,
         passkeys: None,
         requester,
         budget_use: Some(used),

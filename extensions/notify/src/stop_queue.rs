@@ -99,6 +99,7 @@ mod tests {
             workspace_id: WorkspaceId::wildcard(),
             requester: None,
             aliases: Vec::new(),
+            is_merged: false,
             reason: Text::parse("a restore").unwrap(),
             resumes: false,
             actor: Principal::parse("database:owner").unwrap(),

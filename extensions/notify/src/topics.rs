@@ -171,6 +171,7 @@ mod tests {
             workspace_id: workspace,
             requester: Some(person("alice")),
             aliases: Vec::new(),
+            is_merged: false,
             reason: Text::empty(),
             resumes: false,
             actor: example_principal("alice"),

@@ -166,6 +166,7 @@ async fn stop_permanently(store: &Store, namespace: &Namespace) -> Result<usize>
         stopped_by: owner(store).await?,
         stop_time: Timestamp::now(),
         is_resumed: false,
+        is_merged: false,
     };
     let stop = store.stop(stop).await?;
     let executor = Executor::new(store.clone());

@@ -95,6 +95,8 @@ table! {
         => FailedPrecondition, "REFUSED_AFTER_USE", None, false;
     Error::OwnStop, Error::OwnStop
         => PermissionDenied, "OWN_STOP", None, false;
+    Error::OwnMergedStop, Error::OwnMergedStop
+        => PermissionDenied, "OWN_STOP", None, false;
     Error::StopNotFound, Error::StopNotFound
         => NotFound, "STOP_NOT_FOUND", None, false;
     Error::LogLocked, Error::LogLocked

@@ -132,25 +132,18 @@ impl ApprovalService {
             Error::NotAnApprover => Error::RoleMissing,
             error => error,
         })?;
-        // Until a restore is complete, roles follow the backup's tree.
-        if let Some(restore) = stops.iter().find(|stop| stop.is_from_restore()) {
-            return Err(Error::stopped(restore));
-        }
-        // Without the alias of its issuer, the caller could be anyone.
-        let may_be_theirs =
-            !caller.may_approve() || stop.may_name(&caller.actor(), caller.policy().people());
-        if stop.requester.is_some() && may_be_theirs {
-            return Err(Error::OwnStop);
-        }
+        let resumer = caller.may_approve().then(|| caller.actor());
+        stop.check_resumer(resumer.as_ref(), &stops, caller.policy().people())?;
         // Resuming restores permission for all actions, so it needs the confirmation for all of
         // them.
         caller.confirm_all(Timestamp::now())?;
-        // During the wait for the lock, the caller may give up or lose their role, and the
-        // workspace may leave their subtree.
-        let permit = |path: &[WorkspaceId]| {
+        // During the wait for the lock, the caller may give up, lose their role or be stopped, and
+        // the workspace may leave their subtree.
+        let permit = |path: &[WorkspaceId], active: &[Stop]| {
             if !scope.covers(path) {
                 return Err(Error::RoleMissing);
             }
+            stop.check_resumer(resumer.as_ref(), active, caller.policy().people())?;
             caller.commit_permissions().begin_commit()?.or_fail()
         };
         let resume = || {

@@ -46,6 +46,7 @@ impl NewStop {
             stopped_by: caller.principal().clone(),
             stop_time: Timestamp::now(),
             is_resumed: false,
+            is_merged: false,
         }
     }
 }

@@ -7,8 +7,11 @@ use super::{
     people::{Actor, People},
     transition::Command,
 };
-use crate::approval::people::target::{Target, significant_name};
 pub use crate::model::stop::{EVERYWHERE, Stop, StopEvent, is_everywhere};
+use crate::{
+    approval::people::target::{Target, significant_name},
+    error::Error,
+};
 
 /// The authenticator in the principal of the schema's owner, as in `database:approvals_owner`. No
 /// issuer may have this name.
@@ -54,10 +57,39 @@ impl Stop {
     }
 
     /// Whether it may name an actor. False positives are possible.
-    pub fn may_name(&self, actor: &Actor, people: &People) -> bool {
+    fn may_name(&self, actor: &Actor, people: &People) -> bool {
         self.requester.as_ref().is_some_and(|name| {
             people.may_mean(&significant_name(name), actor) || self.applies_to(actor, None, people)
         })
+    }
+
+    /// Checks that a person may resume it, beyond their role. `active` are the active stops of its
+    /// namespace. `resumer` is `None` if their token lacks its alias, so they could be anyone.
+    ///
+    /// # Errors
+    ///
+    /// - [`Error::Stopped`] during a restore, because roles then follow the backup's tree.
+    /// - [`Error::OwnStop`] if it may name them.
+    /// - [`Error::OwnMergedStop`] if it is merged, and any active stop may name them. Other stops
+    ///   lack this rule, or an approver could lock out colleagues by naming them.
+    pub fn check_resumer(
+        &self,
+        resumer: Option<&Actor>,
+        active: &[Self],
+        people: &People,
+    ) -> Result<(), Error> {
+        let may_be_theirs = |stop: &Self| {
+            stop.requester.is_some() && resumer.is_none_or(|actor| stop.may_name(actor, people))
+        };
+        if let Some(restore) = active.iter().find(|stop| stop.is_from_restore()) {
+            Err(Error::stopped(restore))
+        } else if may_be_theirs(self) {
+            Err(Error::OwnStop)
+        } else if self.is_merged && active.iter().any(may_be_theirs) {
+            Err(Error::OwnMergedStop)
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether it cancels an approval in its scope, which it does if the approval is open and
@@ -102,6 +134,7 @@ mod tests {
             stopped_by: principal.clone(),
             stop_time: Timestamp::UNIX_EPOCH,
             is_resumed: false,
+            is_merged: false,
         };
         stop.may_name(&Actor { principal, alias: Alias::parse(alias).ok() }, people)
     }

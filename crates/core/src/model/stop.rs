@@ -24,6 +24,8 @@ pub struct Stop {
     pub stop_time: Timestamp,
     /// Whether it was resumed. Approvals that predate it are still cancelled.
     pub is_resumed: bool,
+    /// Whether a move has created it for everybody, in place of stops of single requesters.
+    pub is_merged: bool,
 }
 
 /// Somebody has stopped operations, or resumed them.
@@ -37,6 +39,8 @@ pub struct StopEvent {
     /// As in [`Stop::aliases`], so that an audit can check the stop's row. Empty if the event
     /// resumes the stop.
     pub aliases: Vec<String>,
+    /// As in [`Stop::is_merged`], for the same purpose. False if the event resumes the stop.
+    pub is_merged: bool,
     /// The reason of this event.
     pub reason: Text,
     /// Whether the event resumes the stop.
@@ -69,6 +73,7 @@ impl Stop {
             workspace_id: self.workspace_id.clone(),
             requester: self.requester.clone(),
             aliases: self.aliases.clone(),
+            is_merged: self.is_merged,
             reason: self.reason.clone(),
             resumes: false,
             actor: self.stopped_by.clone(),
@@ -79,7 +84,15 @@ impl Stop {
 
     /// The event that records its end, without passkeys.
     pub fn resume_event(&self, actor: Principal, reason: Text, time: Timestamp) -> StopEvent {
-        StopEvent { resumes: true, aliases: Vec::new(), actor, reason, time, ..self.event() }
+        StopEvent {
+            resumes: true,
+            aliases: Vec::new(),
+            is_merged: false,
+            actor,
+            reason,
+            time,
+            ..self.event()
+        }
     }
 
     /// Whether it applies to all workspaces.

@@ -28,7 +28,7 @@ pub(crate) const EVENTS: &str = "\
 SELECT /* events_to_check() */ e.revision, e.approval_id, e.salt, e.private_hash, e.leaf_hash,
     coalesce(
         e.parent_id, e.moved_from, e.move_paths::text, e.tags::text, e.stop_id::text, e.requester,
-        e.budget_use::text, e.stop_aliases::text
+        e.budget_use::text, e.stop_aliases::text, nullif(e.is_merged_stop, false)::text
     ) AS foreign_value,
     e.type, e.workspace_id, e.version, e.state, e.verdicts, e.expire_time, e.decide_time,
     e.consume_time, e.consumed_by, e.cooldown_end, e.result, e.actor, e.note, e.passkeys,
@@ -41,8 +41,8 @@ ORDER BY e.namespace, e.approval_id, e.version";
 macro_rules! plain_columns {
     () => {
         "e.revision, e.type, e.workspace_id, e.parent_id, e.moved_from, e.tags, e.stop_id,
-    e.requester, e.budget_use, e.stop_aliases, e.note, e.passkeys, e.event_time, e.actor,
-    e.batch_id, e.salt, e.private_hash, e.leaf_hash,
+    e.requester, e.budget_use, e.stop_aliases, e.is_merged_stop, e.note, e.passkeys, e.event_time,
+    e.actor, e.batch_id, e.salt, e.private_hash, e.leaf_hash,
     num_nonnulls(
         e.version, e.state, e.verdicts, e.expire_time, e.decide_time, e.consume_time, e.consumed_by,
         e.cooldown_end, e.result, e.stale_time, e.cancellation
@@ -265,6 +265,7 @@ pub(crate) fn plain_event(row: &Row) -> Result<StoredPlainEvent<'_>, StoreError>
         requester: columns.get("requester")?,
         budget_use: columns.optional_json("budget_use")?,
         stop_aliases: columns.optional_json("stop_aliases")?,
+        is_merged_stop: columns.get("is_merged_stop")?,
         note: columns.get("note")?,
         passkeys: columns.optional_json("passkeys")?,
         event_time: columns.get("event_time")?,

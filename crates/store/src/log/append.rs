@@ -36,7 +36,8 @@ INSERT /* append_events() */ INTO approval_authority.events (
     result, stale_time, parent_id,
     moved_from, stop_id, requester,
     budget_use, stop_aliases, passkeys,
-    cancellation, move_paths, tags
+    cancellation, move_paths, tags,
+    is_merged_stop
 )
 SELECT $1,
     unnest($2::text[]), unnest($3::bigint[]), unnest($4::text[]),
@@ -48,7 +49,8 @@ SELECT $1,
     unnest($20::text[]), unnest($21::timestamptz[]), unnest($22::text[]),
     unnest($23::text[]), unnest($24::uuid[]), unnest($25::text[]),
     unnest($26::jsonb[]), unnest($27::jsonb[]), unnest($28::jsonb[]),
-    unnest($29::jsonb[]), unnest($30::jsonb[]), unnest($31::jsonb[])";
+    unnest($29::jsonb[]), unnest($30::jsonb[]), unnest($31::jsonb[]),
+    unnest($32::boolean[])";
 
 /// The events of one transaction, with their revisions and seals.
 pub struct NewEvents<'a> {
@@ -144,6 +146,7 @@ impl<'a> NewEvents<'a> {
             }),
             &sparse_column(entries, |(_, entry)| entry.move_paths().map(Json)),
             &sparse_column(&plain, |event| event.tags.as_ref().map(Json)),
+            &column(&plain, |event| event.is_merged_stop),
         ];
         tx.execute(statement, parameters).await?;
         tx.progress.lock().appended.extend_from_slice(ends);

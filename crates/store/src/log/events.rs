@@ -112,13 +112,14 @@ static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
         "\
 SELECT /* read_pages() */ q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to,
     e.parent_id, e.moved_from, e.actor, e.note, e.event_time, e.stop_id, e.requester, e.budget_use,
-    e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, {approval_after_event}
+    e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, e.is_merged_stop,
+    {approval_after_event}
 FROM unnest($1::text[], $2::bigint[], $3::bigint[])
     WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
 CROSS JOIN LATERAL (
     SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor,
         e.note, e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys,
-        e.move_paths, e.tags, e.approval_id, {copied}
+        e.move_paths, e.tags, e.is_merged_stop, e.approval_id, {copied}
     FROM approval_authority.events AS e
     WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size
     OFFSET 0
@@ -311,6 +312,7 @@ fn logged_event(
                     workspace_id,
                     requester,
                     aliases: aliases.map(|Json(aliases)| aliases).unwrap_or_default(),
+                    is_merged: columns.get("is_merged_stop")?,
                     reason,
                     resumes,
                     actor,

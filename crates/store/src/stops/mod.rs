@@ -28,7 +28,7 @@ const MAX_SCANNED_PAGES: usize = 20;
 macro_rules! stop {
     () => {
         "s.id, s.namespace, s.workspace_id, s.requester, s.aliases, s.reason, s.stopped_by,
-    s.stop_time, s.resume_time IS NOT NULL AS is_resumed,
+    s.stop_time, s.resume_time IS NOT NULL AS is_resumed, s.is_merged,
     ARRAY(
         SELECT u.principal FROM approval_authority.used_aliases AS u WHERE u.name = ANY (s.aliases)
     ) AS users"
@@ -95,8 +95,8 @@ LIMIT 1"
 
 const INSERT: &str = "\
 INSERT /* insert_stop() */ INTO approval_authority.stops
-    (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time)
-VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
+    (namespace, workspace_id, requester, reason, stopped_by, id, aliases, stop_time, is_merged)
+VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
 
 /// The approvals that a stop has cancelled. Searches the newest events, because servers start
 /// closing approvals as soon as a stop is active.
@@ -135,8 +135,7 @@ WHERE namespace = $1 AND id = $2 AND NOT is_swept";
 impl Store {
     /// The stops of a namespace that have not been resumed, oldest first.
     pub async fn active_stops_in(&self, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
-        let rows = self.reading_connection().await?.rows(ACTIVE, &[&namespace.as_str()]).await?;
-        rows.iter().map(|row| stop(&Columns::of(row))).collect()
+        active_in(&self.reading_connection().await?, namespace).await
     }
 
     /// At most `limit` active stops, in order of time and id, after the stop with this time and id.
@@ -209,11 +208,12 @@ impl Store {
         passkeys: &[Uuid],
         reason: Text,
     ) -> Result<(), Error> {
-        self.resume_if(stop, actor, passkeys, reason, |_| Ok(())).await
+        self.resume_if(stop, actor, passkeys, reason, |_, _| Ok(())).await
     }
 
     /// Like [`Self::resume`], but calls `permit` once it holds the log's lock, and keeps the result
-    /// until the commit has ended. `permit` gets the stop's workspace and its ancestors.
+    /// until the commit has ended. `permit` gets the stop's workspace with its ancestors, and the
+    /// active stops of the namespace.
     ///
     /// # Errors
     ///
@@ -224,7 +224,7 @@ impl Store {
         actor: &Principal,
         passkeys: &[Uuid],
         reason: Text,
-        permit: impl FnOnce(&[WorkspaceId]) -> Result<Permit, Error>,
+        permit: impl FnOnce(&[WorkspaceId], &[Stop]) -> Result<Permit, Error>,
     ) -> Result<(), Error> {
         if stop.is_permanent() {
             return Err(Error::stopped(stop));
@@ -238,7 +238,8 @@ impl Store {
         }
         let paths =
             crate::workspaces::paths_in_order(tx, &[(&stop.namespace, &stop.workspace_id)]).await?;
-        let _permit = match permit(&paths.concat()) {
+        let active = active_in(tx, &stop.namespace).await?;
+        let _permit = match permit(&paths.concat(), &active) {
             Ok(permit) => permit,
             Err(refusal) => {
                 log.tx.rollback().await?;
@@ -342,9 +343,14 @@ impl Store {
     }
 }
 
+async fn active_in(on: &Lease, namespace: &Namespace) -> Result<Vec<Stop>, StoreError> {
+    let rows = on.rows(ACTIVE, &[&namespace.as_str()]).await?;
+    rows.iter().map(|row| stop(&Columns::of(row))).collect()
+}
+
 /// Stores an active stop. The same transaction must append its event.
 pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
-    let parameters: [&(dyn ToSql + Sync); 8] = [
+    let parameters: [&(dyn ToSql + Sync); 9] = [
         &stop.namespace.as_str(),
         &stop.workspace_id.as_str(),
         &stop.requester.as_ref().map(OnBehalfOf::as_str),
@@ -353,6 +359,7 @@ pub(super) async fn insert(tx: &Lease, stop: &Stop) -> Result<(), StoreError> {
         &stop.id,
         &stop.aliases,
         &stop.stop_time,
+        &stop.is_merged,
     ];
     tx.rows(INSERT, &parameters).await?;
     Ok(())
@@ -379,6 +386,7 @@ pub(super) fn stop(columns: &Columns<'_>) -> Result<Stop, StoreError> {
         stopped_by: columns.parse("stopped_by", Principal::parse)?,
         stop_time: columns.get("stop_time")?,
         is_resumed: columns.get("is_resumed")?,
+        is_merged: columns.get("is_merged")?,
         users: {
             let users: Vec<&str> = columns.get("users")?;
             let users: Result<_, _> = users.into_iter().map(Principal::parse).collect();

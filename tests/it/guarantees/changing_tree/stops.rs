@@ -75,6 +75,50 @@ async fn moved_workspace_gets_its_own_stops_which_are_resumed_separately() {
 }
 
 #[tokio::test]
+async fn stopped_approver_cannot_resume_a_merged_stop() {
+    let scene = Scene::new().await;
+    let Scene { admin, backend, lead, alice, .. } = &scene;
+    admin.put_workspace("child", "w1").await.unwrap();
+    let original = stop(lead, "tree", "alice").await.unwrap();
+    for number in 0..10 {
+        stop(alice, "tree", &format!("made-up-{number}")).await.unwrap();
+    }
+    // Her own stop for everybody must not replace the merged one, and a second move keeps it.
+    for moved in ["w1", "child"] {
+        let own = stop(alice, moved, "").await.unwrap();
+        admin.put_workspace(moved, "other").await.unwrap();
+        resume(alice, &own).await.unwrap();
+        let merged = stops_of(alice, moved).await.pop().expect("a merged stop");
+        assert_reason(resume(alice, &merged.id).await, "OWN_STOP");
+        assert_reason(backend.ask(request_for("alice", moved)).await, "STOPPED");
+    }
+    resume(lead, &original).await.unwrap();
+    resume(alice, &stops_of(alice, "w1").await[0].id).await.unwrap();
+    backend.ask(request_for("alice", "w1")).await.unwrap();
+}
+
+/// A move that carries nothing, because the workspace has a merged stop, relies on that one.
+#[tokio::test]
+async fn approver_who_is_stopped_while_their_resume_waits_cannot_end_a_merged_stop() {
+    let scene = Scene::new().await;
+    let Scene { admin, lead, alice, database, .. } = &scene;
+    for number in 0..11 {
+        stop(lead, "tree", &format!("agent-{number}")).await.unwrap();
+    }
+    admin.put_workspace("w1", "other").await.unwrap();
+    let merged = stops_of(alice, "w1").await.pop().expect("a merged stop");
+    let holder = database.connect().await;
+    holder.batch_execute(&format!("BEGIN; {LOCK_LOG}")).await.unwrap();
+    let stop_alice = async {
+        database.until_a_lock_is_waited_for().await;
+        let rename = "UPDATE approval_authority.stops SET requester = 'alice'
+            WHERE requester = 'agent-0'; COMMIT";
+        holder.batch_execute(rename).await.unwrap();
+    };
+    assert_reason(tokio::join!(resume(alice, &merged.id), stop_alice).0, "OWN_STOP");
+}
+
+#[tokio::test]
 async fn move_sees_the_stops_that_its_own_transaction_has_carried() {
     let scene = Scene::new().await;
     scene.admin.put_workspace("child", "w1").await.unwrap();

@@ -192,6 +192,7 @@ async fn an_approval_that_is_older_than_a_stop_is_never_consumed() {
         stopped_by: principal("alice"),
         stop_time: jiff::Timestamp::now(),
         is_resumed: false,
+        is_merged: false,
     };
     let stop = service.store.stop(everything).await.expect("stopped");
     let refused = service.require(call()).await;

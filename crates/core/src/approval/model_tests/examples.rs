@@ -54,6 +54,7 @@ pub(super) fn stop_of_everything(now: Timestamp) -> Stop {
         stopped_by: example_principal("alice"),
         stop_time: now,
         is_resumed: false,
+        is_merged: false,
     }
 }
 

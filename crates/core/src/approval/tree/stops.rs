@@ -53,18 +53,20 @@ pub(super) fn carry_stops(
     let own = by_requester(active().filter(|stop| stop.workspace_id == change.id));
     let mut escaped = by_requester(active().filter(|stop| is_left_behind(stop, paths)));
     escaped.retain(|requester, originals| {
-        own.get(requester).is_none_or(|own| !aliases(originals).is_subset(&aliases(own)))
+        own.get(requester).is_none_or(|own| !can_replace(own, originals))
     });
     if escaped.len() <= MAX_CARRIED_STOPS {
         let carry = |originals: Vec<&Stop>| merge(&originals, change, now).map(CarriedStop);
         return escaped.into_values().map(carry).collect();
     }
-    if own.contains_key(&None) {
+    // Any other stop of the workspace may be a stopped approver's own, which they can resume.
+    if own.get(&None).is_some_and(|own| has_merged(own)) {
         return Ok(Vec::new());
     }
     let originals: Vec<&Stop> = escaped.into_values().flatten().collect();
     let merged = merge(&originals, change, now)?;
-    let for_everybody = Stop { requester: None, aliases: Vec::new(), users: Vec::new(), ..merged };
+    let for_everybody =
+        Stop { requester: None, aliases: Vec::new(), users: Vec::new(), is_merged: true, ..merged };
     Ok(vec![CarriedStop(for_everybody)])
 }
 
@@ -81,6 +83,15 @@ fn by_requester<'a>(
         groups.entry(stop.requester.as_ref().map(OnBehalfOf::as_str)).or_default().push(stop);
     }
     groups
+}
+
+/// Whether the workspace's `own` stops of a requester make a copy of `originals` redundant.
+fn can_replace(own: &[&Stop], originals: &[&Stop]) -> bool {
+    aliases(originals).is_subset(&aliases(own)) && (has_merged(own) || !has_merged(originals))
+}
+
+fn has_merged(stops: &[&Stop]) -> bool {
+    stops.iter().any(|stop| stop.is_merged)
 }
 
 /// Stops of the same name have different aliases if the policy changed between them.
@@ -110,5 +121,6 @@ fn merge(originals: &[&Stop], change: &Change, now: Timestamp) -> Result<Stop, E
         // It must invalidate the same idempotency keys, even if the clock was set back.
         stop_time: originals.iter().map(|stop| stop.stop_time).fold(now, Timestamp::max),
         is_resumed: false,
+        is_merged: has_merged(originals),
     })
 }

@@ -15,6 +15,7 @@ fn active(stop_time: Timestamp) -> Stop {
         stopped_by: example_principal("alice"),
         stop_time,
         is_resumed: false,
+        is_merged: false,
     }
 }
 

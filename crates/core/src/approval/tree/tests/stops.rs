@@ -4,6 +4,7 @@ use approval_api::names::{Namespace, OnBehalfOf, Text};
 use uuid::Uuid;
 
 use super::*;
+use crate::approval::people::{Actor, People};
 
 const EARLIER: Timestamp = Timestamp::constant(100, 0);
 const LATER: Timestamp = Timestamp::constant(200, 0);
@@ -20,6 +21,7 @@ fn active_stop(workspace_id: WorkspaceId) -> Stop {
         stopped_by: example_principal("alice"),
         stop_time: EARLIER,
         is_resumed: false,
+        is_merged: false,
     }
 }
 
@@ -93,6 +95,41 @@ fn more_than_ten_requesters_become_one_stop_for_everybody() {
     let merged = carried(&stops);
     assert!(matches!(&merged[..], [stop] if stop.requester.is_none()), "{merged:?}");
     assert_eq!(carried(&[stops, merged].concat()), [], "a second move adds no duplicate");
+}
+
+#[test]
+fn only_a_merged_stop_of_the_workspace_replaces_a_merged_one() {
+    let plain = Arc::new(active_stop(id("w1")));
+    let many = (0..11).map(|n| stop_in_staging(&format!("agent-{n}"), "bot"));
+    let merged_earlier = Arc::new(Stop { is_merged: true, ..active_stop(id("staging")) });
+    for originals in [many.collect(), vec![merged_earlier]] {
+        let stops = [originals, vec![plain.clone()]].concat();
+        let merged = carried(&stops);
+        assert!(matches!(&merged[..], [stop] if stop.is_merged), "{merged:?}");
+        assert_eq!(carried(&[stops, merged].concat()), []);
+    }
+    assert!(!carried(&[active_stop(id("staging")).into()])[0].is_merged);
+}
+
+#[test]
+fn only_a_merged_stop_bars_the_targets_of_other_stops() {
+    let named = Stop::clone(&stop_in_staging("tokens:stan", "stan"));
+    let plain = active_stop(id("w1"));
+    let merged = Stop { is_merged: true, ..plain.clone() };
+    let stan = Actor::example("stan");
+    let olivia = Actor::example("olivia");
+    let check = |stop: &Stop, resumer, others: &[Stop]| {
+        let active = [others, std::slice::from_ref(stop)].concat();
+        stop.check_resumer(resumer, &active, &People::default())
+    };
+    let others = std::slice::from_ref(&named);
+    for barred in [Some(&stan), None] {
+        assert_eq!(check(&named, barred, &[]), Err(Error::OwnStop));
+        assert_eq!(check(&merged, barred, others), Err(Error::OwnMergedStop));
+        assert_eq!(check(&merged, barred, &[]), Ok(()));
+        assert_eq!(check(&plain, barred, others), Ok(()));
+    }
+    assert_eq!(check(&merged, Some(&olivia), others), Ok(()));
 }
 
 #[test]
