@@ -252,6 +252,7 @@ fn classify(code: Code, reason: ErrorReason) -> (Exit, &'static str) {
         ErrorReason::TooManyPending => (Exit::TryAgain, "wait until some are decided"),
         ErrorReason::ActionUnknown
         | ErrorReason::WorkspaceDeleted
+        | ErrorReason::GroupRequired
         | ErrorReason::AlreadyCounted => (Exit::Refused, ""),
         ErrorReason::RefusedByPolicy => {
             (Exit::Refused, "nobody can approve it, so do not repeat it or work around it")

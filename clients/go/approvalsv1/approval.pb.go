@@ -377,8 +377,8 @@ const (
 	Eligibility_ELIGIBILITY_ALREADY_APPROVED Eligibility = 9
 	// They, or someone with their name, have approved it with another principal.
 	Eligibility_ELIGIBILITY_ALREADY_COUNTED Eligibility = 10
-	// Decide would record the verdict, but it would not count, because they are in
-	// none of the groups that must still approve.
+	// Their approval would not count, because they are in none of the groups that
+	// must still approve. Decide records it unless the request has 100 verdicts.
 	Eligibility_ELIGIBILITY_GROUP_REQUIRED Eligibility = 11
 	// The current policy refuses the operation.
 	Eligibility_ELIGIBILITY_REFUSED Eligibility = 12

@@ -110,6 +110,9 @@ errors! {
     AlreadyCounted {
         approver: Principal,
     } => FailedPrecondition, "ALREADY_COUNTED";
+    /// The request has so many verdicts that it takes only approvals that count.
+    #[error("your approval does not count, because you are not in a group that must still approve")]
+    GroupRequired => FailedPrecondition, "GROUP_REQUIRED";
     /// The request could never run, so it cannot be approved.
     #[error(
         "the policy has become stricter since this request; the requester must ask again, which \

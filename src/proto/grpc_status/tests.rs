@@ -125,6 +125,8 @@ table! {
         => FailedPrecondition, "NOT_APPROVED", Some(("state", "CANCELLED")), false;
     Error::AlreadyCounted { .. }, Error::AlreadyCounted { approver: example_principal("alex") }
         => FailedPrecondition, "ALREADY_COUNTED", None, false;
+    Error::GroupRequired, Error::GroupRequired
+        => FailedPrecondition, "GROUP_REQUIRED", None, false;
     Error::ParentNotFound, Error::ParentNotFound
         => FailedPrecondition, "PARENT_NOT_FOUND", None, false;
     Error::WorkspaceCycle, Error::WorkspaceCycle

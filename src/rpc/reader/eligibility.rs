@@ -70,6 +70,7 @@ impl Reader<'_> {
             Err(Error::SamePerson) => Eligibility::SamePerson,
             Err(Error::RequestedForCaller) => Eligibility::RequestedForCaller,
             Err(Error::AlreadyCounted { .. }) => Eligibility::AlreadyCounted,
+            Err(Error::GroupRequired) => Eligibility::GroupRequired,
             // The caller has the role, so their principal and their alias are two people's.
             Err(Error::NotAnApprover) => Eligibility::Unidentified,
             Err(_) => Eligibility::NotPending,

@@ -13,10 +13,11 @@ use crate::{
 };
 
 /// The reasons that this test does not cause, and why.
-const OTHER_REASONS: [(ErrorReason, &str); 21] = [
+const OTHER_REASONS: [(ErrorReason, &str); 22] = [
     (ErrorReason::Unspecified, "no server gives it"),
     (ErrorReason::TermsOutdated, "guarantees::stricter_policy causes it"),
     (ErrorReason::AlreadyCounted, "guarantees::duplicate_requests causes it"),
+    (ErrorReason::GroupRequired, "guarantees::many_verdicts causes it"),
     (ErrorReason::WorkspaceDeleted, "guarantees::changing_tree causes it"),
     (ErrorReason::WorkspaceHasChildren, "guarantees::changing_tree causes it"),
     (ErrorReason::TreeTooDeep, "and this one"),

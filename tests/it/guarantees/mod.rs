@@ -9,6 +9,7 @@ pub mod fail_closed;
 pub mod history;
 mod lifted_denials;
 mod managed_postgres;
+mod many_verdicts;
 mod no_self_approval;
 pub mod nothing_is_lost;
 mod once;

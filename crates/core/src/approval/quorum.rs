@@ -11,6 +11,10 @@ use super::{
 };
 use crate::error::Error;
 
+/// The largest `approvals_required`. A request with this many verdicts takes only new approvers who
+/// bring its quorum closer, so it has at most twice as many.
+pub const MAX_QUORUM: u32 = 100;
+
 /// Checks that an actor may approve a request.
 ///
 /// The person behind the calling principal never may. The person in `on_behalf_of` may only if the
@@ -67,6 +71,25 @@ pub struct Missing {
 /// Whether enough people have approved, including at least one from each required group.
 pub(super) fn is_met(request: &Request, verdicts: &[Verdict], people: &People) -> bool {
     request.approvals_required > 0 && missing(request, verdicts, people).people == 0
+}
+
+/// Refuses the approval of a new principal if a request has [`MAX_QUORUM`] verdicts, unless it
+/// helps. `after` are the verdicts with that approval. Every event repeats all of them.
+pub(super) fn check_verdict_limit(
+    approval: &Approval,
+    after: &[Verdict],
+    people: &People,
+) -> Result<(), Error> {
+    let before = &approval.status.verdicts;
+    if before.len() < MAX_QUORUM as usize || after.len() == before.len() {
+        return Ok(());
+    }
+    let lacking = missing(&approval.request, after, people).people;
+    if lacking == 0 || lacking < approval.missing(people).people {
+        Ok(())
+    } else {
+        Err(Error::GroupRequired)
+    }
 }
 
 fn missing(request: &Request, verdicts: &[Verdict], people: &People) -> Missing {

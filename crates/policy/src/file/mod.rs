@@ -9,6 +9,7 @@ use approval_api::{
 use approval_core::approval::{
     case_fold::fold,
     people::{People, Person},
+    quorum::MAX_QUORUM,
 };
 use approval_routes::Source;
 use jiff::SignedDuration;
@@ -48,6 +49,9 @@ const MAX_DURATION: SignedDuration = SignedDuration::from_hours(24 * 366);
 
 /// Maximum number of escalation steps.
 const MAX_ESCALATION_STEPS: usize = 16;
+
+/// The largest `max_pending`.
+const MAX_PENDING: u32 = 10_000;
 
 /// The span of an error that concerns the whole file.
 const WHOLE_FILE: Range<usize> = 0..0;
@@ -270,19 +274,23 @@ fn rules(
 impl RuleTable {
     /// The rule. Unset keys are taken from `base`.
     fn rule(&self, base: &Rule, errors: &mut FileErrors) -> Rule {
-        let mut count = |key, written: &Option<Spanned<i64>>, base| {
+        let mut count = |key, written: &Option<Spanned<i64>>, base, max: u32| {
             let Some(written) = written else { return base };
             match u32::try_from(*written.get_ref()) {
-                Ok(count @ 1..=10_000) => count,
+                Ok(count) if (1..=max).contains(&count) => count,
                 _ => {
-                    errors.add(&written.span(), format!("{key} must be between 1 and 10000"));
+                    errors.add(&written.span(), format!("{key} must be between 1 and {max}"));
                     base
                 }
             }
         };
-        let approvals_required =
-            count("approvals_required", &self.approvals_required, base.approvals_required);
-        let max_pending = count("max_pending", &self.max_pending, base.max_pending);
+        let approvals_required = count(
+            "approvals_required",
+            &self.approvals_required,
+            base.approvals_required,
+            MAX_QUORUM,
+        );
+        let max_pending = count("max_pending", &self.max_pending, base.max_pending, MAX_PENDING);
         let approvers_from = match &self.approvers_from {
             Some(groups) => groups.get_ref().clone(),
             None => base.approvers_from.clone(),

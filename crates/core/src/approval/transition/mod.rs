@@ -163,6 +163,9 @@ fn decide(
     }
     let earlier = approval.status.verdicts.iter().filter(|v| v.approver != verdict.approver);
     let verdicts: Vec<Verdict> = earlier.chain([&verdict]).cloned().collect();
+    if decision == Decision::Approve {
+        quorum::check_verdict_limit(approval, &verdicts, people)?;
+    }
     let is_approved = quorum::is_met(request, &verdicts, people);
     let kind = match decision {
         Decision::Deny => EventKind::Denied,

@@ -73,6 +73,30 @@ fn approver_does_not_inherit_the_groups_of_an_earlier_approver() {
 }
 
 #[test]
+fn request_with_a_hundred_verdicts_takes_only_approvers_who_help() {
+    let members = |range: std::ops::Range<u32>| {
+        Vec::from_iter(range.map(|number| approve(&format!("member{number}"))))
+    };
+    let full = after_all(requiring_both_groups(2), &members(0..100));
+    assert_eq!(full.status.verdicts.len(), 100);
+    let answer = |approval: &Approval, command| apply_in_time(approval, &command).answer;
+    assert_eq!(answer(&full, approve("kim")), Err(Error::GroupRequired));
+    assert_eq!(answer(&full, approve("member7")), Ok(full.clone()), "a repeat");
+    assert_eq!(answer(&full, deny("kim")).unwrap().state(), State::Denied);
+
+    let helped = after_all(full, &[approve_in("tokens:kim", &[FINANCE])]);
+    assert_eq!(answer(&helped, approve_in("tokens:sam", &[FINANCE])), Err(Error::GroupRequired));
+    let known = answer(&helped, approve_in("tokens:member7", &[FINANCE])).unwrap();
+    assert_eq!(known.status.verdicts.len(), 101, "it replaces the earlier verdict");
+    let last = approve_in("tokens:sam", &[SECURITY]);
+    assert_eq!(answer(&helped, last).unwrap().state(), State::Approved);
+
+    // A reload has completed the quorum, so nobody can bring it closer.
+    let complete = helped.with_request(|request| request.approvers_from = [].into());
+    assert_eq!(answer(&complete, approve("sam")).unwrap().state(), State::Approved);
+}
+
+#[test]
 fn group_is_missing_if_another_of_its_members_would_help() {
     for (groups_of_alice, of_groups, groups) in [
         (vec![], 2, vec![FINANCE, SECURITY]),
