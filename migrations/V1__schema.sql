@@ -258,6 +258,8 @@ COMMENT ON COLUMN approval_authority.approvals.erase_time IS
 -- Updates of an approval stay within its page and write no index entries (HOT), because indexes
 -- hold only immutable columns. The exceptions are written once, when it is consumed or cancelled.
 ALTER TABLE approval_authority.approvals SET (fillfactor = 70);
+-- Not compressed, so that pg_column_size() tells a reader their size without reading them.
+ALTER TABLE approval_authority.approvals ALTER COLUMN verdicts SET STORAGE EXTERNAL;
 CREATE INDEX approvals_workspace_idx ON approval_authority.approvals (namespace, workspace_id, id);
 COMMENT ON INDEX approval_authority.approvals_workspace_idx IS 'Lists a workspace, newest first';
 CREATE INDEX approvals_runs_idx
@@ -487,6 +489,8 @@ CREATE TABLE approval_authority.events (
             ELSE 5
         END)
 );
+-- As in approvals.
+ALTER TABLE approval_authority.events ALTER COLUMN verdicts SET STORAGE EXTERNAL;
 COMMENT ON TABLE approval_authority.events IS
     'The event logs, in commit order. '
     'Each event holds the changeable part of its approval after the change';

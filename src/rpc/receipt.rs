@@ -10,6 +10,9 @@ use uuid::Uuid;
 
 use super::{ApprovalService, reader::Reader, scope::is_in_scope};
 
+/// A receipt has every event of its approval, and each repeats the verdicts before it.
+const MAX_RECEIPT_VERDICT_BYTES: i64 = 8 * 1024 * 1024;
+
 impl ApprovalService {
     /// Whether `[evidence]` is configured.
     pub fn has_receipts(&self) -> bool {
@@ -54,9 +57,15 @@ impl ApprovalService {
         namespace: &Namespace,
         id: Uuid,
     ) -> Result<Option<Receipt>, Error> {
+        let store = self.store.for_reader(caller.principal());
         // A use names no workspace but its own.
         if !self.has_visible_use(caller, namespace, id).await? {
             let approval = self.visible(caller, namespace, id).await?;
+            if store.history_bytes(namespace, id).await? > MAX_RECEIPT_VERDICT_BYTES {
+                let why = "has a receipt that is too large to download; ask the operator to run \
+                       `approval-authority receipt`";
+                return Err(Error::invalid("approval_id", why));
+            }
             let page = std::slice::from_ref(&approval);
             let reader = self.reader(caller, namespace, page, Timestamp::now()).await?;
             if !self.may_read_receipt(&reader, &approval).await? {
@@ -65,7 +74,6 @@ impl ApprovalService {
         }
         let scope = caller.scope_for(Rpc::ListApprovals, namespace);
         let scope = scope.unwrap_or(Scope::Subtrees(Vec::new()));
-        let store = self.store.for_reader(caller.principal());
         match store.trees(Some(namespace)).await?.first() {
             Some(tree) => match store.receipt(tree, id, scope.roots()).await {
                 Err(StoreError::NeedsNewerVersion { .. }) => Ok(None),

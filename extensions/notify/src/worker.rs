@@ -171,7 +171,8 @@ impl EndpointWorker {
         let beginning = Position { revision: log.floor, tag: log.floor_tag };
         let error = match events {
             Ok(events) => {
-                let has_more = events.last().is_some_and(|last| last.revision < log.head);
+                let has_more =
+                    events.last().map_or(after.revision, |last| last.revision) < log.head;
                 return Ok(Page { start: after, events, has_more });
             }
             Err(error @ (Error::CursorExpired | Error::HistoryChanged)) if after != beginning => {

@@ -322,19 +322,15 @@ impl Watch {
 
     /// Reads more pending approvals, and the bookmark at their end.
     async fn read_pending(&mut self) -> Result<(), Error> {
-        let ids: Vec<Uuid> =
-            self.pending.drain(..PENDING_PAGE_SIZE.min(self.pending.len())).collect();
+        let ids: Vec<Uuid> = self.pending.iter().take(PENDING_PAGE_SIZE).copied().collect();
+        let start = self.subscription.position().revision;
+        let approvals = self.store.approvals_as_of(&self.namespace, &ids, start).await?;
+        self.pending.drain(..approvals.len());
         if self.pending.is_empty() {
             // Otherwise its memory would be kept until the stream ends.
             self.pending = VecDeque::new();
         }
         let bookmark = self.first.pop_back();
-        let start = self.subscription.position().revision;
-        let approvals = self.store.approvals_as_of(&self.namespace, &ids, start).await?;
-        if approvals.len() < ids.len() {
-            // Retention has deleted events that are needed to restore these approvals.
-            return Err(Error::CursorExpired);
-        }
         let caller = self.permissions.caller();
         self.first.extend(approvals.into_iter().map(|approval| {
             let payload = Payload::Pending(Box::new(approval));

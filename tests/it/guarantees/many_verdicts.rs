@@ -1,17 +1,27 @@
 //! A tenant whose members all approve one request cannot make it, or reads of it, grow without
 //! limit.
 
-use approval_api::names::{Namespace, Principal, Text};
-use approval_client::proto::{Decision, Eligibility};
+use approval_api::names::{Namespace, Principal, Text, WorkspaceId};
+use approval_client::proto::{
+    Decision, Eligibility, WatchStart, watch_approvals_response::Message,
+};
 use approval_core::approval::{self, people::Actor, transition::Command};
 use approval_engine::{auth::commit_permissions::CommitPermissions, executor::Executor};
+use approval_service::proto::convert;
+use approval_store::{
+    approvals::listing::{Filter, Selection},
+    log::{Log, events::LoggedEvent},
+};
+use jiff::Timestamp;
+use prost::Message as _;
 use tonic::Code;
 
 use crate::{
     database::Database,
     harness::{TestServer, id, refusal},
-    server::{ServerBuilder, policy_text},
+    server::{ServerBuilder, bare_server, policy_text},
     service::principal,
+    watch::{from, next},
 };
 
 const ACTION: &str = "
@@ -61,6 +71,33 @@ async fn approved_by_members(
     held
 }
 
+/// An upper bound: twice the largest quorum, where each verdict has the longest reason, 100 groups
+/// of 64 bytes, and the longest path.
+#[test]
+fn largest_approval_fits_into_a_response() {
+    let names = |count, width| (0..count).map(move |number| format!("{number:0width$}"));
+    let groups = Vec::from_iter(names(100, 57).map(|name| principal(&name)));
+    let path = Vec::from_iter(names(100, 512).map(|id| WorkspaceId::parse(id).unwrap()));
+    let reason = Text::parse("👍".repeat(Text::MAX_CHARS).as_str()).unwrap();
+    let mut largest = approval::Approval::example();
+    largest.status.verdicts.extend(names(200, 505).map(|name| approval::Verdict {
+        approver: principal(&name),
+        alias: None,
+        decision: approval::Decision::Approve,
+        reason: reason.clone(),
+        time: Timestamp::UNIX_EPOCH,
+        path: path.clone(),
+        groups: groups.clone(),
+        passkeys: Vec::new(),
+        signature: None,
+    }));
+    let policy = approval_policy::file::parse(&policy_text()).unwrap();
+    let message = convert::approval(&largest, &Default::default(), &policy).unwrap();
+    let stored = serde_json::to_vec(&largest.status.verdicts).unwrap().len();
+    let tenths_of_megabytes = [message.encoded_len(), stored].map(|bytes| bytes.div_ceil(100_000));
+    assert_eq!(tenths_of_megabytes, [31, 134], "docs/reference/limits.md has these figures");
+}
+
 #[tokio::test]
 #[ignore = "slow"]
 async fn approval_that_does_not_help_is_refused_after_a_hundred_verdicts() {
@@ -73,4 +110,53 @@ async fn approval_that_does_not_help_is_refused_after_a_hundred_verdicts() {
     let refused = alice.decide(&held, Decision::Approve).await.unwrap_err();
     assert_eq!(refusal(&refused), (Code::FailedPrecondition, "GROUP_REQUIRED".to_owned()));
     assert_eq!(alice.deny(&held).await.verdicts.len(), 101);
+
+    let (bare, sign_in) = bare_server(&database.url).await;
+    let viewer = sign_in.holder_of("viewer-token-for-tests", Timestamp::now()).await.unwrap();
+    let namespace = Namespace::default_namespace();
+    let receipt = bare.approvals().receipt(&viewer, &namespace, held.parse().unwrap()).await;
+    assert!(receipt.err().unwrap().to_string().contains("too large to download"));
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn reads_of_large_approvals_are_short_but_skip_nothing() {
+    let database = Database::new().await;
+    let server = server(&database).await;
+    let mut ids = Vec::new();
+    for workspace in ["w1", "w2", "w3", "w4", "w5", "w6", "w7", "w8"] {
+        ids.push(approved_by_members(&database, &server, workspace, 20, "👍").await);
+    }
+    let store = database.store();
+    let namespace = Namespace::default_namespace();
+    let head = store.log(&namespace).await.unwrap().head;
+
+    let mut position = Log::NONE.end();
+    let mut position_before_last = position;
+    while position.revision < head {
+        let mut tails = store.read_tails(&[(&namespace, Some(position))], 16).await.unwrap();
+        let events = tails.remove(0).events.unwrap();
+        let bytes: usize = events.iter().map(LoggedEvent::text_bytes).sum();
+        assert!(events.len() == 1 || bytes <= 128 * 1024, "{bytes} in {} events", events.len());
+        assert_eq!(events[0].previous(), position);
+        position_before_last = events.last().unwrap().previous();
+        position = events.last().unwrap().position();
+    }
+
+    // The last event has 160 KB, and each reader of it stands for another log.
+    let readers = vec![(&namespace, Some(position_before_last)); 64];
+    let tails = store.read_tails(&readers, 64).await.unwrap();
+    let returned: usize = tails.into_iter().map(|tail| tail.events.unwrap().len()).sum();
+    assert_eq!(returned, 7);
+
+    let uuids = Vec::from_iter(ids.iter().map(|id| id.parse().unwrap()));
+    assert_eq!(store.approvals_as_of(&namespace, &uuids, head).await.unwrap().len(), 1);
+    let page = store.approvals(&namespace, &Filter::open_in(Selection::All), None, 50).await;
+    assert_eq!(page.unwrap().approvals.len(), 6, "each has 160 KB");
+
+    let mut stream = server.caller("viewer").await.watch(from(WatchStart::Pending)).await.unwrap();
+    for id in ids {
+        let message = next(&mut stream).await.message;
+        assert!(matches!(message, Some(Message::PendingApproval(approval)) if approval.id == id));
+    }
 }

@@ -239,7 +239,7 @@ impl Approval {
         self.state() == State::Denied && self.status.cooldown_end == self.status.decide_time
     }
 
-    /// The total length of its free-text fields, in bytes.
+    /// The total length of its free-text fields and its verdicts' lists, in bytes.
     pub fn text_bytes(&self) -> usize {
         let request = &self.request;
         let status = &self.status;
@@ -248,7 +248,14 @@ impl Approval {
         let reasons: usize = reasons.map(|reason| reason.as_str().len()).sum();
         let signatures = status.verdicts.iter().filter_map(|verdict| verdict.signature.as_deref());
         let signed = |one: &Signature| one.statement.len() + one.assertion.client_data_json.0.len();
-        request.operation.context.as_str().len() + reasons + signatures.map(signed).sum::<usize>()
+        let lists = status.verdicts.iter().flat_map(|verdict| {
+            let path = verdict.path.iter().map(WorkspaceId::as_str);
+            path.chain(verdict.groups.iter().map(Principal::as_str))
+        });
+        request.operation.context.as_str().len()
+            + reasons
+            + signatures.map(signed).sum::<usize>()
+            + lists.map(str::len).sum::<usize>()
     }
 
     /// Whether its time ran out while it was open.

@@ -281,12 +281,16 @@ pub(crate) fn series_status(state: &str, shows_run: &str) -> String {
     )
 }
 
-/// The length of the large text columns of `approvals AS a`. PostgreSQL knows it without reading
-/// them.
+/// The size of the large columns of `approvals AS a`, with the verdicts of the table `a` or `e`.
+/// PostgreSQL knows most of it without reading them.
 macro_rules! text_bytes {
-    () => {
-        "octet_length(a.context) + octet_length(a.reason)
-    + octet_length(a.additional_reasons::text)"
+    ($verdicts_of:literal) => {
+        concat!(
+            "octet_length(a.context) + octet_length(a.reason)
+    + octet_length(a.additional_reasons::text) + pg_column_size(",
+            $verdicts_of,
+            ".verdicts)"
+        )
     };
 }
 

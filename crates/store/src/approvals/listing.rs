@@ -98,8 +98,8 @@ const MAX_WINDOW_SIZE: usize = 1_000;
 /// can be short or even empty before the end of the list (AIP-158).
 const MAX_SCANNED_APPROVALS: usize = 10_000;
 
-/// The maximum number of bytes of contexts on a page with more than one approval.
-const MAX_PAGE_CONTEXT_BYTES: i32 = 1024 * 1024;
+/// The maximum size of the contexts, reasons and verdicts on a page with several approvals.
+const MAX_PAGE_TEXT_BYTES: i32 = 1024 * 1024;
 
 impl Store {
     /// At most `size` approvals and budget uses older than `before`, newest first.
@@ -150,13 +150,13 @@ pub(super) fn first_id(millisecond: i64) -> Uuid {
     Uuid::from_u128(u128::try_from(millisecond).unwrap_or(0) << 80)
 }
 
-/// How many approvals fit on a page with their contexts; at least one.
+/// How many approvals fit on a page; at least one.
 fn count_within_byte_limit(listed: &[ListedApproval]) -> usize {
     let bytes = listed.iter().scan(0, |bytes: &mut i32, one| {
         *bytes = bytes.saturating_add(one.text_bytes);
         Some(*bytes)
     });
-    bytes.take_while(|bytes| *bytes <= MAX_PAGE_CONTEXT_BYTES).count().max(1)
+    bytes.take_while(|bytes| *bytes <= MAX_PAGE_TEXT_BYTES).count().max(1)
 }
 
 struct ScanResult {

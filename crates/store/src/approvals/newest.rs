@@ -24,7 +24,7 @@ macro_rules! listed {
         concat!(
             "a.id, a.workspace_id, a.action, a.state, a.on_behalf_of, a.create_time,
     a.consume_time, ",
-            columns::text_bytes!(),
+            columns::text_bytes!("a"),
             " AS text_bytes, CASE WHEN ",
             $with_names,
             " THEN concat_ws(

@@ -6,7 +6,7 @@ use approval_api::{
     names::{Namespace, Principal, WorkspaceId},
     selector::Selector,
 };
-use approval_core::approval::ApprovalView;
+use approval_core::{approval::ApprovalView, error::Error};
 use tokio_postgres::{Row, types::ToSql};
 use uuid::Uuid;
 
@@ -16,8 +16,8 @@ use super::{
 };
 use crate::{
     Store, StoreError,
-    client::rows::{Columns, sql_limit},
-    log::{self, Log},
+    client::rows::{Columns, column, sql_limit},
+    log::{self, Log, events::MAX_AVERAGE_EVENT_BYTES},
 };
 
 /// How many approvals are read at a time. With a limit of a million, the planner would read and
@@ -52,20 +52,33 @@ static AS_OF: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let copied = columns::copied_to_event();
+    let approval_bytes = columns::text_bytes!("e");
     format!(
         "\
 SELECT /* approvals_as_of() */ {approval_after_event}
-FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
+FROM (
+    SELECT q.id, q.ordinal, e.revision, sum(e.bytes) OVER (ORDER BY q.ordinal) AS total_bytes
+    FROM unnest($2::uuid[]) WITH ORDINALITY AS q (id, ordinal)
+    CROSS JOIN LATERAL (
+        SELECT e.revision,
+            (
+                SELECT {approval_bytes} FROM approval_authority.approvals AS a
+                WHERE a.namespace = $1 AND a.id = q.id
+            ) AS bytes
+        FROM approval_authority.events AS e
+        WHERE e.namespace = $1 AND e.approval_id = q.id AND e.revision <= $3
+        ORDER BY e.namespace, e.approval_id, e.version DESC LIMIT 1
+    ) AS e
+) AS q
 CROSS JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a
     WHERE a.namespace = $1 AND a.id = q.id OFFSET 0
 ) AS a
 CROSS JOIN LATERAL (
-    SELECT e.event_time, e.actor, e.note, {copied}
-    FROM approval_authority.events AS e
-    WHERE e.namespace = $1 AND e.approval_id = q.id AND e.revision <= $3
-    ORDER BY e.namespace, e.approval_id, e.version DESC LIMIT 1
+    SELECT e.event_time, e.actor, e.note, {copied} FROM approval_authority.events AS e
+    WHERE e.namespace = $1 AND e.revision = q.revision OFFSET 0
 ) AS e
+WHERE q.total_bytes <= cardinality($2) * {MAX_AVERAGE_EVENT_BYTES} OR q.ordinal = 1
 ORDER BY q.ordinal"
     )
 });
@@ -164,16 +177,27 @@ impl Store {
         Ok((ids, log))
     }
 
-    /// Some approvals as they were at a revision of their log, in the order of `ids`.
+    /// The first of some approvals as they were at a revision of their log, in the order of `ids`.
+    /// If they are large, it returns fewer, but at least one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::CursorExpired`] if retention has deleted the events that this needs.
     pub async fn approvals_as_of(
         &self,
         namespace: &Namespace,
         ids: &[Uuid],
         revision: i64,
-    ) -> Result<Vec<ApprovalView>, StoreError> {
+    ) -> Result<Vec<ApprovalView>, Error> {
         let lease = self.reading_connection().await?;
         let rows = lease.rows(&AS_OF, &[&namespace.as_str(), &ids, &revision]).await?;
-        rows.iter().map(|row| decode::view(&Columns::of(row))).collect()
+        let views = rows.iter().map(|row| decode::view(&Columns::of(row)));
+        let views = views.collect::<Result<Vec<_>, _>>()?;
+        let found = column(&views, |view| view.id());
+        if !ids.starts_with(&found) || found.first() != ids.first() {
+            return Err(Error::CursorExpired);
+        }
+        Ok(views)
     }
 }
 

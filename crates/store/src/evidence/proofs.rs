@@ -58,6 +58,10 @@ LEFT JOIN LATERAL (
 ) AS e ON true
 WHERE l.namespace = $1";
 
+const HISTORY_BYTES: &str = "\
+SELECT /* history_bytes() */ coalesce(sum(pg_column_size(e.verdicts)), 0) AS bytes
+FROM approval_authority.events AS e WHERE e.namespace = $1 AND e.approval_id = $2";
+
 /// All tiles of one level, in order.
 const LEVEL: &str = "\
 SELECT /* level_of_tree() */ t.hashes FROM approval_authority.tree_tiles AS t
@@ -137,6 +141,13 @@ impl Store {
         let leaves = hashes(&client, tree, 0).await?;
         let own_leaves = hashes(&client, &Tree { epoch, ..tree.clone() }, 0).await?;
         Ok(checkpoint.is_extended_by(&leaves, &own_leaves, floor.cast_unsigned()))
+    }
+
+    /// The stored size of the verdicts in all events of an approval. Its receipt repeats them.
+    pub async fn history_bytes(&self, namespace: &Namespace, id: Uuid) -> Result<i64, StoreError> {
+        let lease = self.reading_connection().await?;
+        let rows = lease.rows(HISTORY_BYTES, &[&namespace.as_str(), &id]).await?;
+        Ok(rows.first().ok_or_else(|| StoreError::corrupt("no row"))?.try_get("bytes")?)
     }
 
     /// The receipt of an approval or a budget use up to the last signed checkpoint. `None` if it

@@ -102,32 +102,64 @@ fn origin(entry: &Entry) -> &WorkspaceId {
     }
 }
 
-/// A page of each log. Begins at the position itself, to check that its event is still the same.
-/// Events about workspaces have no approval.
+/// A page of `limit` events has at most this many stored bytes for each. Each event repeats its
+/// approval, which can be a thousand times as large as a typical one.
+pub(crate) const MAX_AVERAGE_EVENT_BYTES: usize = 8 * 1024;
+
+/// An event that is too large for its page is returned alone. A read of several logs returns such
+/// events until they exceed this size. It picks them at random, so that no log starves.
+const MAX_OVERSIZED_BYTES: usize = 1024 * 1024;
+
+/// A page of each log. Begins with the tag at the position itself, to check that its event is still
+/// the same. Events about workspaces have no approval.
 static EVENTS_AFTER: LazyLock<String> = LazyLock::new(|| {
     let approval_after_event = columns::after_event();
     let beside_event = columns::beside_event();
     let copied = columns::copied_to_event();
+    let approval_bytes = columns::text_bytes!("e");
     format!(
         "\
-SELECT /* read_pages() */ q.ordinal, e.revision, e.batch_id, e.type, e.workspace_id AS addressed_to,
+SELECT /* read_pages() */ p.ordinal, p.revision, p.batch_id, e.type, e.workspace_id AS addressed_to,
     e.parent_id, e.moved_from, e.actor, e.note, e.event_time, e.stop_id, e.requester, e.budget_use,
     e.stop_aliases, e.passkeys, e.move_paths, e.tags AS workspace_tags, e.is_merged_stop,
     {approval_after_event}
-FROM unnest($1::text[], $2::bigint[], $3::bigint[])
-    WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
-CROSS JOIN LATERAL (
-    SELECT e.revision, e.batch_id, e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor,
-        e.note, e.event_time, e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys,
-        e.move_paths, e.tags, e.is_merged_stop, e.approval_id, {copied}
+FROM (
+    SELECT q.ordinal, q.namespace, s.revision, s.batch_id, s.is_new, s.bytes, s.fits,
+        sum(s.bytes) FILTER (WHERE NOT s.fits) OVER (ORDER BY random()) AS oversized_bytes
+    FROM unnest($1::text[], $2::bigint[], $3::bigint[])
+        WITH ORDINALITY AS q (namespace, revision, page_size, ordinal)
+    CROSS JOIN LATERAL (
+        SELECT e.revision, e.batch_id, e.revision > q.revision AS is_new, b.bytes,
+            sum(b.bytes) OVER (ORDER BY e.revision)
+                <= q.page_size * {MAX_AVERAGE_EVENT_BYTES} AS fits
+        FROM approval_authority.events AS e
+        CROSS JOIN LATERAL (
+            SELECT CASE WHEN e.revision = q.revision THEN 0 ELSE coalesce(
+                (
+                    SELECT {approval_bytes} FROM approval_authority.approvals AS a
+                    WHERE a.namespace = q.namespace AND a.id = e.approval_id
+                ),
+                octet_length(concat(e.budget_use, e.move_paths, e.note))
+            ) END AS bytes
+            OFFSET 0
+        ) AS b
+        WHERE e.namespace = q.namespace
+            AND e.revision BETWEEN q.revision AND q.revision + q.page_size
+    ) AS s
+    WHERE s.fits OR s.revision = q.revision + 1
+) AS p
+LEFT JOIN LATERAL (
+    SELECT e.type, e.workspace_id, e.parent_id, e.moved_from, e.actor, e.note, e.event_time,
+        e.stop_id, e.requester, e.budget_use, e.stop_aliases, e.passkeys, e.move_paths, e.tags,
+        e.is_merged_stop, e.approval_id, {copied}
     FROM approval_authority.events AS e
-    WHERE e.namespace = q.namespace AND e.revision BETWEEN q.revision AND q.revision + q.page_size
-    OFFSET 0
-) AS e
+    WHERE e.namespace = p.namespace AND e.revision = p.revision AND p.is_new OFFSET 0
+) AS e ON true
 LEFT JOIN LATERAL (
     SELECT {beside_event} FROM approval_authority.approvals AS a
-    WHERE a.namespace = q.namespace AND a.id = e.approval_id AND e.revision > q.revision OFFSET 0
-) AS a ON true"
+    WHERE a.namespace = p.namespace AND a.id = e.approval_id OFFSET 0
+) AS a ON true
+WHERE p.fits OR p.oversized_bytes - p.bytes < {MAX_OVERSIZED_BYTES}"
     )
 });
 
@@ -165,8 +197,8 @@ impl Store {
         Ok(LogReader { lease: self.reading_connection().await? })
     }
 
-    /// At most `limit` events after a position, in order and without a gap. No failover can
-    /// remove them.
+    /// At most `limit` events after a position, in order and without a gap. There are fewer if they
+    /// are large, but at least one if the log has any. No failover can remove them.
     ///
     /// # Errors
     ///

@@ -12,7 +12,7 @@ use crate::{Store, StoreError, client::rows::column};
 #[derive(Debug)]
 pub struct TailPage {
     pub log: Log,
-    /// Ends at the head of `log`, or earlier if there are too many events.
+    /// Ends at the head of `log`, or earlier if the events are too many or too large.
     pub events: Page,
 }
 
@@ -20,7 +20,8 @@ impl Store {
     /// Reads each log after its position, and returns the results in the same order. A log without
     /// a position returns no events. No failover can remove anything that is returned.
     ///
-    /// The logs share `max_events`, but each returns at least one new event if it has any.
+    /// The logs share `max_events`, but each may return one. If their next events are very large,
+    /// only some of the logs return theirs.
     pub async fn read_tails(
         &self,
         tails: &[(&Namespace, Option<Position>)],

@@ -18,6 +18,7 @@ pub async fn proofs(store: &Store, approval: uuid::Uuid) {
         let head = key.sign(&Checkpoint { origin, size, root: grown.root }.to_string());
         store.publish_checkpoints(&[(&tree, grown, head)]).await.expect("published");
     }
+    store.history_bytes(&Namespace::default_namespace(), approval).await.expect("summed");
     assert!(
         store.receipt(&tree().await, approval, None).await.expect("looked up").is_none(),
         "it has no leaves"
