@@ -47,7 +47,7 @@ pub struct Snapshot {
     /// The series of these approvals and of the calls. A missing one is empty.
     pub series: BTreeMap<SeriesKey, Series>,
     /// For each approval that a step may close by a withdrawal, a duplicate's denial or a change of
-    /// the tree: the stops that cover its workspace.
+    /// the tree, and each denial that a step lifts: the stops that cover its workspace.
     pub stops: BTreeMap<ApprovalKey, Vec<Arc<Stop>>>,
     /// Which passkeys of the steps, and of the open approvals' verdicts, were removed.
     pub removed_passkeys: BTreeSet<Uuid>,
@@ -285,6 +285,12 @@ impl Batch {
         // The caller's session was checked before the log was locked.
         if command.passkeys().iter().any(|id| self.state.removed_passkeys.contains(id)) {
             return Err(Error::Unauthenticated);
+        }
+        // Until a restore is complete, roles follow the backup's tree.
+        if let (Command::LiftDenial { .. }, Some(stops)) = (command, self.state.stops.get(key))
+            && let Some(restore) = stops.iter().find(|s| s.is_from_restore() && !s.is_resumed)
+        {
+            return Err(Error::stopped(restore));
         }
         self.void_removed_passkeys(key, people);
         // These commands start no block, so they must not overtake the sweep of a stop.

@@ -208,7 +208,7 @@ async fn begin(
         namespaces: jobs.iter().map(|job| job.namespace.clone()).collect(),
         named: jobs.iter().filter_map(Job::named).collect(),
         denied: keys(Job::denies),
-        withdrawn: keys(Job::withdraws),
+        with_stops: keys(Job::needs_stops),
         with_path: keys(Job::needs_path),
         calls: jobs.iter().filter_map(Job::call).collect(),
         found: jobs.iter().flat_map(|job| job.found.iter().cloned()).collect(),

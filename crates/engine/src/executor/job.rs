@@ -135,8 +135,9 @@ impl Job {
         matches!(self.command(), Some(Command::Decide { decision: Decision::Deny, .. }))
     }
 
-    pub(super) fn withdraws(&self) -> bool {
-        matches!(self.command(), Some(Command::Withdraw { .. }))
+    /// Whether it depends on the stops of the approval's workspace.
+    pub(super) fn needs_stops(&self) -> bool {
+        matches!(self.command(), Some(Command::Withdraw { .. } | Command::LiftDenial { .. }))
     }
 
     /// Whether it reads or changes approvals other than its own.

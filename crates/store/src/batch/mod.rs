@@ -52,8 +52,8 @@ pub struct Subjects<'a> {
     pub named: BTreeSet<ApprovalKey>,
     /// The named approvals that are being denied.
     pub denied: Vec<ApprovalKey>,
-    /// The named approvals that are being withdrawn.
-    pub withdrawn: Vec<ApprovalKey>,
+    /// The named approvals whose stops are needed.
+    pub with_stops: Vec<ApprovalKey>,
     /// The named approvals whose workspace ancestors are needed.
     pub with_path: Vec<ApprovalKey>,
     /// The calls to the gate.
@@ -111,10 +111,10 @@ impl Subjects<'_> {
         Ok(keys.into_iter().zip(workspaces::paths_in_order(tx, &ids).await?).collect())
     }
 
-    /// The approvals that a withdrawal or a duplicate's denial may close.
-    fn closing<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
-        let may_close = |key| !self.denied.is_empty() || self.withdrawn.contains(key);
-        locked.iter().filter(|(key, _)| may_close(key)).map(|(_, approval)| approval).collect()
+    /// The approvals in `with_stops`, and those that a duplicate's denial may close.
+    fn needing_stops<'a>(&self, locked: &'a BTreeMap<ApprovalKey, Approval>) -> Vec<&'a Approval> {
+        let needs_stops = |key| !self.denied.is_empty() || self.with_stops.contains(key);
+        locked.iter().filter(|(key, _)| needs_stops(key)).map(|(_, approval)| approval).collect()
     }
 
     /// The passkeys of the commands, and of the verdicts of some approvals.
@@ -275,7 +275,7 @@ impl Store {
             let BatchReads { snapshot, inputs, paths, has_stops, .. } = &mut found;
             if *has_stops {
                 snapshot.stops =
-                    stops::of_approvals(&tx, &subjects.closing(&snapshot.approvals)).await?;
+                    stops::of_approvals(&tx, &subjects.needing_stops(&snapshot.approvals)).await?;
             }
             *paths = subjects.paths(&tx, &snapshot.approvals).await?;
             snapshot.series = series::read(&tx, subjects.series(&snapshot.approvals)).await?;

@@ -99,6 +99,23 @@ async fn approvals_consumed_after_the_backup_are_not_restored() {
     assert!(new_history(&restored).await.contains("cancelled: 1\n"), "only the new request");
 }
 
+/// The backup's tree may still give a former approver their role.
+#[tokio::test]
+async fn denial_cannot_be_lifted_until_the_restore_is_complete() {
+    let (database, server) = TestServer::new().await;
+    let held = id(&server.caller("backend").await.require("w1", "delete_workspace").await);
+    server.caller("alice").await.deny(&held).await;
+    server.drain().await;
+    assert!(begin_history(&database).await.status.success());
+    let server = ServerBuilder::new(&database.url).start().await;
+    let alice = server.caller("alice").await;
+    let refused = alice.lift(&held).await.unwrap_err();
+    assert_eq!(refusal(&refused), (Code::FailedPrecondition, "STOPPED".to_owned()));
+    stop(&alice, "", "").await.unwrap();
+    run_as_owner(&database.owner_url, RESUME_RESTORE).await;
+    alice.lift(&held).await.expect("an ordinary stop is no obstacle");
+}
+
 /// The attempt may have finished after the backup, so its key must not allow it again.
 #[tokio::test]
 async fn no_idempotency_key_survives_a_restore_despite_narrower_stops() {
