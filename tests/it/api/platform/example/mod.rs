@@ -225,15 +225,19 @@ async fn tenant_signs_up_grows_and_is_erased() {
 
 /// Follows the guide, and checks that the strings in `private` disappear from the database.
 async fn export_and_erase(example: &Example, tenant: &str, private: &[&str]) {
-    let step =
-        |program: &str| guide_command("When a tenant leaves", program).replace("acme", tenant);
-    let export = example.shell(&format!("{}; cat {tenant}.csv", step("approvalctl"))).await;
-    assert!(export.contains("WAREHOUSE_KEY") && export.contains("Finance still"), "{export}");
+    let guide = section("When a tenant leaves").replace("acme", tenant);
+    let (_, block) = guide.split_once("```sh\n").expect("a block");
+    let script = format!("echo {tenant} | {{ {} }}", block.split("```").next().unwrap());
 
     // The sample tenants have the same display names and reasons.
     let dump = format!("$PG_BIN/pg_dump --data-only {DATABASE} | grep -Ev '^(acme|globex)\\s'");
     let before = example.shell(&dump).await;
-    example.shell(&format!("echo {tenant} | {}", step("approval-authority"))).await;
+    let failed_export = format!("BACKEND_TOKEN_FILE=/dev/null; {script} || rm {tenant}.csv");
+    example.shell(&failed_export).await;
+    example.shell(&script).await;
+    assert!(!example.output(&script).await.status.success(), "the export exists");
+    let export = example.shell(&format!("cat {tenant}.csv")).await;
+    assert!(export.contains("WAREHOUSE_KEY") && export.contains("Finance still"), "{export}");
     let after = example.shell(&dump).await;
     assert!(after.contains(tenant) && !before.contains("hunter2"));
     for text in private {
